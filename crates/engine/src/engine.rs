@@ -97,6 +97,7 @@ impl<K: Kv> Engine<K> {
             let lane = part.lane;
             parts.push(PartTold { lane, result: self.apply_part(part)? });
         }
+        crate::task_group::callback::create_due(&mut self.state)?;
         overlap::follow(&mut self.state)?;
         alerts::evaluate(&mut self.state)?;
         self.state.finish();

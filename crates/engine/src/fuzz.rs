@@ -28,7 +28,9 @@ use crate::tables::message::MessageRow;
 use crate::tables::moves::MovesRow;
 use crate::tables::package::PackageRow;
 use crate::tables::pool::PoolRow;
-use crate::tables::project::{ProjectRow, TokenOwner, decode_token, encode_token};
+use crate::tables::project::{
+    ProjectRow, TokenOwner, decode_access_key, decode_token, encode_access_key, encode_token,
+};
 use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::push_retention::{StatusRange, StatusUsage};
 use crate::tables::queue::{QueueRow, StoreOwner};
@@ -39,6 +41,8 @@ use crate::tables::schedule::ScheduleRow;
 use crate::tables::secret::{SecretRow, decode_key, encode_key};
 use crate::tables::stats::{CodeStatsRow, Sample, decode_usage, encode_usage};
 use crate::tables::task::TaskRow;
+use crate::tables::task_group::{GroupRow, GroupUsage, MemberRow, Occurrences};
+use crate::tables::task_key::KeyRow;
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::usage::WorkUsage;
 use crate::{
@@ -47,7 +51,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 45;
+const ROW_KINDS: u8 = 50;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -128,6 +132,9 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         0 => same(bytes, Core::decode, Core::encode),
         1 => same(bytes, ProjectRow::decode, ProjectRow::encode),
         2 => same(bytes, TokenOwner::decode, TokenOwner::encode),
+        3 if matches!(decode_access_key(bytes), Ok(Some(_))) => {
+            same(bytes, decode_access_key, |key| key.iter().flat_map(encode_access_key).collect())
+        }
         3 => same(bytes, decode_token, encode_token),
         4 => same(bytes, QueueRow::decode, QueueRow::encode),
         5 => same(bytes, StoreOwner::decode, StoreOwner::encode),
@@ -168,6 +175,11 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         42 => same(bytes, AttemptRow::decode, AttemptRow::encode),
         43 => same(bytes, StatusRange::decode, StatusRange::encode),
         44 => same(bytes, StatusUsage::decode, StatusUsage::encode),
+        45 => same(bytes, KeyRow::decode, KeyRow::encode),
+        46 => same(bytes, GroupRow::decode, GroupRow::encode),
+        47 => same(bytes, MemberRow::decode, MemberRow::encode),
+        48 => same(bytes, Occurrences::decode, Occurrences::encode),
+        49 => same(bytes, GroupUsage::decode, GroupUsage::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }
@@ -200,8 +212,11 @@ mod tests {
         let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
         let routing = [1, 2, 3, 5, 6].map(|number| super::ROUTING_KINDS + number);
         let queue = (1..=7).map(|number| super::QUEUE_KINDS + number);
-        let kinds =
-            (0..=23).chain(security).chain(routing).chain(queue).chain([super::EGRESS_KINDS + 4]);
+        let kinds = (0..=23)
+            .chain(security)
+            .chain(routing)
+            .chain(queue)
+            .chain([33, super::EGRESS_KINDS + 4]);
         check("engine_request", kinds, 5000, super::request);
     }
 

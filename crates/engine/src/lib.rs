@@ -31,6 +31,7 @@ mod state;
 mod stats;
 mod tables;
 mod task;
+mod task_group;
 
 #[cfg(feature = "mutants")]
 pub use apply::retry::forget_keyed_outcomes;
@@ -47,6 +48,7 @@ pub use group::stopped::pause_stopped;
 pub use reads::explain;
 pub use reads::read;
 pub use reads::read_egress;
+pub use reads::read_keys;
 pub use reads::read_log;
 pub use reads::read_logins;
 pub use reads::read_messages;
@@ -59,6 +61,7 @@ pub use reads::read_routing;
 pub use reads::read_running;
 pub use reads::read_security;
 pub use reads::read_stats;
+pub use reads::read_task_groups;
 pub use reads::read_traces;
 pub use reads::read_trigger;
 pub use reads::read_waiting;

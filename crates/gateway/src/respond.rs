@@ -250,6 +250,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::MessageMissing { .. }
         | Rejection::CodeMissing { .. }
         | Rejection::TaskMissing { .. }
+        | Rejection::TaskGroupMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
@@ -271,6 +272,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         Rejection::ProjectExists { .. }
         | Rejection::TokenExists { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::TaskGroupExists { .. }
+        | Rejection::TaskGroupClosed { .. }
+        | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized

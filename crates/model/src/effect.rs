@@ -2,6 +2,7 @@
 //! found again by looking at the state.
 
 use crate::ids::{NodeId, PoolName, ProjectId, QueueName, RunnerId, TaskId};
+use crate::work::task_group::TaskGroupId;
 
 /// Something that became true by applying an entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -24,6 +25,8 @@ pub enum Effect {
     RunnerChanged { runner: RunnerId },
     /// Something is new about the task: who waits for it may look.
     TaskChanged { task: TaskId },
+    /// The task group is complete, failed or cancelled.
+    TaskGroupEnded { group: TaskGroupId },
     /// An attempt of a task with a sampled trace context has ended, or the task has ended while
     /// it waited for that attempt. `node` proposed the command, unless it is the leader's own.
     SpansEnded { task: TaskId, attempt: u32, node: Option<NodeId> },

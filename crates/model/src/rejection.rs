@@ -13,6 +13,7 @@ use crate::ids::{
 };
 use crate::security::KeyId;
 use crate::units::Millis;
+use crate::work::task_group::{GroupState, OWN_GROUP};
 
 /// Why a command changed nothing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -92,6 +93,22 @@ pub enum Rejection {
     /// The task has ended: nothing of it changes any more.
     TaskEnded {
         task: TaskId,
+    },
+    TaskGroupMissing {
+        group: Box<str>,
+    },
+    /// A task group of this name has another callback.
+    TaskGroupExists {
+        group: Box<str>,
+    },
+    /// The task group's state does not allow the command.
+    TaskGroupClosed {
+        group: Box<str>,
+        state: GroupState,
+    },
+    /// The task group, one of its members or its callback has not ended.
+    TaskGroupBusy {
+        group: Box<str>,
     },
     ScheduleMissing {
         schedule: ScheduleId,
@@ -251,6 +268,8 @@ pub enum Named {
     TagName,
     TagValue,
     StoredAttributes,
+    TaskGroupName,
+    MemberName,
 }
 
 /// What a count belongs to.
@@ -288,6 +307,8 @@ pub enum Counted {
     Tags,
     MessageBytes,
     MoveRate,
+    GroupMembers,
+    GroupCodes,
 }
 
 impl Counted {
@@ -297,6 +318,8 @@ impl Counted {
             Counted::Percent
             | Counted::Slots
             | Counted::Stacks
+            | Counted::GroupMembers
+            | Counted::GroupCodes
             | Counted::SchedulesQuota
             | Counted::Permissions
             | Counted::Secrets
@@ -347,6 +370,7 @@ pub enum Timed {
     Wait,
     TimeToRun,
     Pause,
+    SealWithin,
 }
 
 /// What a quota limits.
@@ -369,6 +393,9 @@ pub enum Quotum {
     Secrets,
     OperatorTokens,
     Routes,
+    TaskGroups,
+    TaskGroupMembers,
+    TaskGroupBytes,
 }
 
 /// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
@@ -424,6 +451,10 @@ impl Rejection {
             Rejection::CodeMissing { .. } => "CodeMissing",
             Rejection::TaskMissing { .. } => "TaskMissing",
             Rejection::TaskEnded { .. } => "TaskEnded",
+            Rejection::TaskGroupMissing { .. } => "TaskGroupMissing",
+            Rejection::TaskGroupExists { .. } => "TaskGroupExists",
+            Rejection::TaskGroupClosed { .. } => "TaskGroupClosed",
+            Rejection::TaskGroupBusy { .. } => "TaskGroupBusy",
             Rejection::ScheduleMissing { .. } => "ScheduleMissing",
             Rejection::ScheduleBusy { .. } => "ScheduleBusy",
             Rejection::TimetableInvalid { .. } => "TimetableInvalid",
@@ -508,6 +539,11 @@ impl fmt::Display for Rejection {
             } => {
                 write!(f, "The limit of {limit} {what} is reached. Remove some")
             }
+            Rejection::OverQuota {
+                what:
+                    what @ (Quotum::TaskGroups | Quotum::TaskGroupMembers | Quotum::TaskGroupBytes),
+                limit,
+            } => write!(f, "The limit of {limit} {what} is reached. Wait, or cancel some groups"),
             Rejection::OverQuota { what, limit } => write!(
                 f,
                 "The limit of {limit} {what} is reached. Remove some, or ask the operator to \
@@ -526,6 +562,27 @@ impl fmt::Display for Rejection {
             }
             Rejection::TaskMissing { task } => write!(f, "Task {task} not found"),
             Rejection::TaskEnded { task } => write!(f, "Task {task} has ended"),
+            Rejection::TaskGroupMissing { group } if **group == *OWN_GROUP => {
+                write!(f, "{OWN_GROUP} needs the token of a task group's member or callback")
+            }
+            Rejection::TaskGroupMissing { group } => write!(f, "Task group {group} not found"),
+            Rejection::TaskGroupExists { group } => {
+                write!(f, "Task group {group} exists with a different callback. Use another name")
+            }
+            Rejection::TaskGroupClosed { group, state: GroupState::Sealed } => {
+                write!(f, "Task group {group} is sealed. Only its running members can add members")
+            }
+            Rejection::TaskGroupClosed { group, state } => write!(
+                f,
+                "Task group {group} has ended in state {}. Delete it to use its name again",
+                state.name()
+            ),
+            Rejection::TaskGroupBusy { group } => {
+                write!(
+                    f,
+                    "Task group {group} or one of its tasks has not ended. Wait, or cancel it"
+                )
+            }
             Rejection::ScheduleMissing { schedule } => write!(f, "Schedule {schedule} not found"),
             Rejection::ScheduleBusy { schedule, task } => write!(
                 f,

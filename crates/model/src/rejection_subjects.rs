@@ -44,6 +44,8 @@ impl fmt::Display for Named {
             Named::Sender => "sender id",
             Named::TraceHeader => "trace header",
             Named::ReceiveAttempt => "receive attempt id",
+            Named::TaskGroupName => "task group name",
+            Named::MemberName => "member name",
             Named::TagName => "tag name",
             Named::TagValue => "tag value",
             Named::StoredAttributes => "set of stored queue attributes",
@@ -85,6 +87,8 @@ impl fmt::Display for Counted {
             Counted::Kicks => "The number of messages to kick",
             Counted::Tags => "The number of tags",
             Counted::MessageBytes => "The message size limit",
+            Counted::GroupMembers => "The number of members in the task group",
+            Counted::GroupCodes => "The number of code packages in the task group",
             Counted::MoveRate => "The number of messages to move per second",
         })
     }
@@ -106,6 +110,7 @@ impl fmt::Display for Timed {
             Timed::Snooze => "snooze",
             Timed::Wait => "wait",
             Timed::TimeToRun => "The time to run",
+            Timed::SealWithin => "The time to seal a task group",
             Timed::Pause => "The length of a pause",
         })
     }
@@ -126,6 +131,9 @@ impl fmt::Display for Quotum {
             Quotum::Schedules => "schedules",
             Quotum::Secrets => "secrets",
             Quotum::OperatorTokens => "operator tokens",
+            Quotum::TaskGroups => "active task groups",
+            Quotum::TaskGroupMembers => "members of active task groups",
+            Quotum::TaskGroupBytes => "bytes in active task groups",
             Quotum::Routes => "routes",
             Quotum::PackageBytes => "bytes of packages",
             Quotum::Logins => "registry logins",

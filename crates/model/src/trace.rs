@@ -151,6 +151,7 @@ impl Command {
             Command::Work(WorkCommand::SubmitTasks { tasks }) => {
                 tasks.iter_mut().for_each(|task| visit(&mut task.trace));
             }
+            Command::Work(WorkCommand::TaskGroup(command)) => command.traces().for_each(visit),
             Command::Work(WorkCommand::SubmitWebhook { task, .. }) => visit(&mut task.trace),
             Command::Transaction { commands } => {
                 commands.iter_mut().for_each(|command| command.for_each_trace(visit));

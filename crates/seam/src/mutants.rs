@@ -169,10 +169,20 @@ mutants! {
         "A slot makes its task though the one before has not ended." "";
     LimitOffByOne "limit-off-by-one" "engine/tables/code.rs"
         "One more task of a code runs than may." "";
+    KeyLimitOffByOne "key-limit-off-by-one" "engine/tables/task_key.rs"
+        "A key runs one task more than its concurrency limit." "";
+    QueueWorkerSkipsRate "queue-worker-skips-rate" "engine/code/limits.rs"
+        "The start of a queue worker's task does not count towards the rate limit." "";
+    RetrySkipsKeyRate "retry-skips-key-rate" "engine/task/keys.rs"
+        "The start of a retry does not count towards its key's rate limit." "";
+    LostAttemptKeepsPermit "lost-attempt-keeps-permit" "engine/task/keys.rs"
+        "A lost attempt never returns its key's permit." "";
     CountedOnceItRuns "counted-once-it-runs" "engine/task/life.rs"
         "A task counts towards the limit of its code only when its worker has begun." "";
     ProjectLimitOffByOne "project-limit-off-by-one" "engine/tables/usage.rs"
         "One more task of a project runs than may." "";
+    MemoryNotCounted "memory-not-counted" "engine/runner/memory.rs, duties/memory.rs"
+        "The memory that a runner's tasks declare counts as free." "";
     SlotsNotCounted "slots-not-counted" "engine/tables/runner.rs, duties/placer.rs"
         "A runner that is full counts as free." "";
     ReservedSlotTaken "reserved-slot-taken" "engine/pool/standing.rs, duties/placer.rs"
@@ -211,6 +221,10 @@ mutants! {
         "A runner that has joined again forgets what it has begun." "";
     FoundBeginsAgain "found-begins-again" "runner/attempt.rs"
         "A worker that a restarted runner finds is started once more." "";
+    SealRepeatsCallback "seal-repeats-callback" "engine/task_group/add.rs"
+        "Sealing a complete task group creates its callback again." "";
+    CallbackBeforeRetry "callback-before-retry" "engine/task_group/members.rs"
+        "A member of a task group counts as failed although a retry follows." "";
     CancelChangesEnd "cancel-changes-the-end" "engine/task/cancel.rs"
         "A task that has ended can still be cancelled." "";
     LostWithItsRunner "lost-with-its-runner" "engine/task/life.rs"

@@ -34,6 +34,7 @@ use crate::runner_tokens::RunnerTokens;
 use crate::traces::without_traces;
 use crate::waiters::Waiters;
 use crate::work::Watched;
+use crate::work::defaults::with_fallbacks;
 
 /// How often the lines of waiters are compared with the state: hints may be lost.
 const PATROL_PERIOD: Duration = Duration::from_secs(1);
@@ -188,6 +189,7 @@ impl Service {
         caller: &Caller,
         mut request: Request,
     ) -> Result<Outcome, ServiceError> {
+        self.adapt_triggers(&mut request);
         self.attach_traces(caller, &mut request);
         let (project, changes) = (request.project.clone(), audit::changes(&request.command));
         let result = async {
@@ -300,6 +302,7 @@ impl Service {
                 Effect::QueueDeleted { project, queue } => self.waiters.deleted(project, queue),
                 Effect::TokenRevoked { token, .. } => tokens.forget(token),
                 Effect::TaskChanged { task } => self.watched.changed(*task),
+                Effect::TaskGroupEnded { group } => self.watched.changed(*group),
                 // Not asked for.
                 Effect::GarbageLeft
                 | Effect::MoveStarted
@@ -358,6 +361,7 @@ fn concerns_us(effect: &Effect) -> bool {
             | Effect::QueueDeleted { .. }
             | Effect::TokenRevoked { .. }
             | Effect::TaskChanged { .. }
+            | Effect::TaskGroupEnded { .. }
     )
 }
 
@@ -366,7 +370,9 @@ fn concerns_us(effect: &Effect) -> bool {
 pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) -> Request {
     let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
-        let hash = without_traces(&mut request, |plain| blake3::hash(&encode_request(plain)));
+        let hash = with_fallbacks(&mut request, |request| {
+            without_traces(request, |plain| blake3::hash(&encode_request(plain)))
+        });
         let mut request_hash = [0; 16];
         request_hash.copy_from_slice(&hash.as_bytes()[..16]);
         request.retry = Some(RetryKey { key: key.into(), request_hash });

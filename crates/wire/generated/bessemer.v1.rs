@@ -67,7 +67,8 @@ pub mod operation_options {
         Operate = 9,
         /// Needs a runner token.
         Run = 10,
-        /// Learn the id and name of the token's own project. Any token but a runner's may.
+        /// Learn the id and name of the token's own project. Any token but a runner's may. Reads of a
+        /// task group use it too, and are then authorized by the group's tasks.
         Identify = 11,
     }
     impl Action {
@@ -1185,7 +1186,7 @@ pub struct ListAttentionResponse {
 pub struct AttentionItem {
     #[prost(enumeration = "AttentionKind", tag = "1")]
     pub kind: i32,
-    /// Name of the queue, code package or quota, or id of the schedule.
+    /// Name of the queue, code package, task group or quota, or id of the schedule.
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
     /// The number that `kind` describes.
@@ -1231,6 +1232,8 @@ pub enum AttentionKind {
     /// `count` copies of a failing message return to the queue `subject` through dead-letter queues,
     /// and multiply with each round.
     MultiplyingLoop = 11,
+    /// The task group `subject`, with `count` members, failed in the last 24 hours.
+    TaskGroupFailed = 12,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1251,6 +1254,7 @@ impl AttentionKind {
             Self::BuriedMessages => "ATTENTION_KIND_BURIED_MESSAGES",
             Self::QueuePaused => "ATTENTION_KIND_QUEUE_PAUSED",
             Self::MultiplyingLoop => "ATTENTION_KIND_MULTIPLYING_LOOP",
+            Self::TaskGroupFailed => "ATTENTION_KIND_TASK_GROUP_FAILED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1268,6 +1272,7 @@ impl AttentionKind {
             "ATTENTION_KIND_BURIED_MESSAGES" => Some(Self::BuriedMessages),
             "ATTENTION_KIND_QUEUE_PAUSED" => Some(Self::QueuePaused),
             "ATTENTION_KIND_MULTIPLYING_LOOP" => Some(Self::MultiplyingLoop),
+            "ATTENTION_KIND_TASK_GROUP_FAILED" => Some(Self::TaskGroupFailed),
             _ => None,
         }
     }
@@ -2391,7 +2396,7 @@ pub struct CodeSettings {
     /// Maximum number of tasks running at once, at least 1. Default: unlimited.
     #[prost(uint32, optional, tag = "6")]
     pub concurrency_max: ::core::option::Option<u32>,
-    /// How many times a failed task is retried, 0 to 10. Default 0.
+    /// How many times a failed task is retried, 0 to 100 (10 before cluster version 3). Default 0.
     #[prost(uint32, tag = "7")]
     pub retries: u32,
     /// Delay before each retry, 0 to 604,800,000 (7 days). Default 0.
@@ -2435,9 +2440,25 @@ pub struct CodeSettings {
     /// inferred from an uploaded package. A command gets it as `$_HANDLER`.
     #[prost(string, tag = "19")]
     pub handler: ::prost::alloc::string::String,
-    /// Instances that each runner of the default pool keeps ready, 0 to 100. Above 0, implies `warm`.
+    /// Instances that each runner of `pool` keeps ready, 0 to 100. Above 0, implies `warm`.
     #[prost(uint32, tag = "20")]
     pub warm_min: u32,
+    /// Enables exponential backoff with jitter: the delay starts at `retry_delay_ms` (1 second if that
+    /// is 0) and doubles up to this, at most 7 days. Default 0: off. Requires cluster version 3.
+    #[prost(uint64, tag = "21")]
+    pub retry_delay_max_ms: u64,
+    /// Runner pool of tasks whose trigger names none, 1 to 64 bytes. A scoped token needs
+    /// `invoke:pool:NAME` to set it. Default `default`. Requires cluster version 3.
+    #[prost(string, tag = "22")]
+    pub pool: ::prost::alloc::string::String,
+    /// Timeout of tasks whose trigger has none, from 1,000 to the quota `run_time_ms_max`. Default 1
+    /// hour, or the quota if that is lower. Requires cluster version 3.
+    #[prost(uint64, optional, tag = "23")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Memory limit of each task in MiB, 16 to 67,108,864. A task waits for a runner that has this
+    /// much left. Default: the limit of the pool or runner. Requires cluster version 3.
+    #[prost(uint32, optional, tag = "24")]
+    pub memory_mib: ::core::option::Option<u32>,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2448,7 +2469,7 @@ pub struct TaskDestination {
     /// The code package that gets a task.
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
-    /// With `code`: the runner pool. Default `default`.
+    /// With `code`: the runner pool. Default: the code package's, or `default`.
     #[prost(string, tag = "3")]
     pub pool: ::prost::alloc::string::String,
 }
@@ -2480,6 +2501,9 @@ pub struct Code {
     /// Number of tasks assigned to a runner.
     #[prost(uint64, tag = "9")]
     pub running: u64,
+    /// Absent if it has no limit besides `concurrency_max`.
+    #[prost(message, optional, tag = "40")]
+    pub limits: ::core::option::Option<CodeLimits>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCodesRequest {
@@ -2536,6 +2560,10 @@ pub struct PutCodeRequest {
     /// With `package_from`: the revision that has the archive. Default (0): the newest.
     #[prost(uint32, tag = "9")]
     pub package_from_revision: u32,
+    /// Changes limits together with the upload. Omitted rate and key limits are always kept. Requires
+    /// cluster version 3.
+    #[prost(message, optional, tag = "40")]
+    pub limits: ::core::option::Option<CodeLimits>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutCodeResponse {
@@ -2706,6 +2734,83 @@ pub struct CancelTasksResponse {
     /// it until this is 0.
     #[prost(uint32, tag = "1")]
     pub cancelled: u32,
+}
+/// Limits on the task starts of a code package. A response omits those that are not set, and a
+/// request keeps those that it omits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CodeLimits {
+    /// Maximum number of tasks running at once; 0 removes the limit. Each new revision replaces it
+    /// with its own setting.
+    #[prost(uint32, optional, tag = "1")]
+    pub concurrency_max: ::core::option::Option<u32>,
+    /// Maximum number of tasks with the same key running at once; 0 removes the limit.
+    #[prost(uint32, optional, tag = "2")]
+    pub key_concurrency: ::core::option::Option<u32>,
+    /// Maximum rate of task starts, such as `100/s`, `5/m` or `20/15m`: 1 to 1,000,000 per 1 second to
+    /// 1 day. `none` removes the limit.
+    #[prost(string, optional, tag = "3")]
+    pub rate: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `rate`: how many tasks may start at once after an idle time. Default: the starts of a
+    /// tenth of a second, and at least 1. A response omits the default.
+    #[prost(uint32, optional, tag = "4")]
+    pub burst: ::core::option::Option<u32>,
+    /// As `rate`, for the tasks with the same key.
+    #[prost(string, optional, tag = "5")]
+    pub key_rate: ::core::option::Option<::prost::alloc::string::String>,
+    /// As `burst`, with `key_rate`.
+    #[prost(uint32, optional, tag = "6")]
+    pub key_burst: ::core::option::Option<u32>,
+}
+/// The limits also apply to waiting tasks. Running tasks continue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetCodeLimitsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub limits: ::core::option::Option<CodeLimits>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCodeKeysRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Number of keys, 1 to 100. Default (0): 30.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCodeKeysResponse {
+    /// Busiest first. If `total` exceeds 1,000, an omitted key can have up to 4 times as many tasks as
+    /// a listed one.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<CodeKey>,
+    /// Number of keys with waiting or running tasks.
+    #[prost(uint64, tag = "2")]
+    pub total: u64,
+}
+/// The tasks of a code package that have the same key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CodeKey {
+    /// The `key` that the tasks were submitted with.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// Number of waiting tasks, without delayed ones.
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// Number of tasks assigned to a runner.
+    #[prost(uint64, tag = "3")]
+    pub running: u64,
+    /// The limit that holds back its waiting tasks, if any: `key_concurrency` or `key_rate`.
+    #[prost(string, tag = "4")]
+    pub limited_by: ::prost::alloc::string::String,
 }
 /// Tasks with a higher priority start first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3041,6 +3146,53 @@ pub mod code_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "ResumeCode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the concurrency and rate limits of a code package without creating a revision.
+        pub async fn set_code_limits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetCodeLimitsRequest>,
+        ) -> std::result::Result<tonic::Response<super::CodeLimits>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.CodeService/SetCodeLimits",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.CodeService", "SetCodeLimits"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the keys of a code package that have the most waiting and running tasks.
+        pub async fn list_code_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCodeKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCodeKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.CodeService/ListCodeKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.CodeService", "ListCodeKeys"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels the waiting tasks of a code package.
@@ -4019,6 +4171,12 @@ pub struct RunnerInfo {
     /// cluster version 1.
     #[prost(uint64, optional, tag = "8")]
     pub last_contact_ms: ::core::option::Option<u64>,
+    /// Memory that it offers to tasks that declare theirs, in MiB. Recorded from cluster version 3.
+    #[prost(uint64, tag = "9")]
+    pub memory_mib: u64,
+    /// Memory that its tasks declare, in MiB.
+    #[prost(uint64, tag = "10")]
+    pub memory_used_mib: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRunnerRequest {
@@ -5900,10 +6058,11 @@ pub struct QueueWorker {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// Runner pool for the tasks, 1 to 64 bytes. Default `default`.
+    /// Runner pool for the tasks, 1 to 64 bytes. Default: the code package's, or `default`.
     #[prost(string, tag = "2")]
     pub pool: ::prost::alloc::string::String,
-    /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default 1 hour.
+    /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default: the code package's,
+    /// or 1 hour.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event. Needs
@@ -6716,6 +6875,8 @@ pub enum DeadLetterReason {
     MaxReservations = 1,
     /// The message reports a push whose last retry failed.
     PushFailed = 2,
+    /// The queue's worker reported a permanent failure.
+    NoRetry = 3,
 }
 impl DeadLetterReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6727,6 +6888,7 @@ impl DeadLetterReason {
             Self::Unspecified => "DEAD_LETTER_REASON_UNSPECIFIED",
             Self::MaxReservations => "DEAD_LETTER_REASON_MAX_RESERVATIONS",
             Self::PushFailed => "DEAD_LETTER_REASON_PUSH_FAILED",
+            Self::NoRetry => "DEAD_LETTER_REASON_NO_RETRY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6735,6 +6897,7 @@ impl DeadLetterReason {
             "DEAD_LETTER_REASON_UNSPECIFIED" => Some(Self::Unspecified),
             "DEAD_LETTER_REASON_MAX_RESERVATIONS" => Some(Self::MaxReservations),
             "DEAD_LETTER_REASON_PUSH_FAILED" => Some(Self::PushFailed),
+            "DEAD_LETTER_REASON_NO_RETRY" => Some(Self::NoRetry),
             _ => None,
         }
     }
@@ -7402,7 +7565,7 @@ pub struct RouteSettings {
     /// The queue that gets each request as a message.
     #[prost(string, tag = "4")]
     pub queue: ::prost::alloc::string::String,
-    /// With `code`: the runner pool. Default `default`.
+    /// With `code`: the runner pool. Default: the code package's, or `default`.
     #[prost(string, tag = "5")]
     pub pool: ::prost::alloc::string::String,
     /// With `code`: the maximum run time of a task. Default: as for a submitted task.
@@ -7733,6 +7896,12 @@ pub struct RunnerCapabilities {
     /// Whether it can run warm code packages. Recorded from cluster version 3.
     #[prost(bool, tag = "5")]
     pub handlers: bool,
+    /// Memory for all tasks that declare theirs, in MiB. Recorded from cluster version 3.
+    #[prost(uint32, optional, tag = "6")]
+    pub memory_mib: ::core::option::Option<u32>,
+    /// With `memory_mib`: its limit per task in MiB, if one is configured.
+    #[prost(uint32, optional, tag = "7")]
+    pub task_memory_mib_max: ::core::option::Option<u32>,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7930,7 +8099,7 @@ pub struct Job {
     /// The project's login for the image's registry, if it has one.
     #[prost(message, optional, tag = "8")]
     pub login: ::core::option::Option<JobLogin>,
-    /// The pool's memory limit per task, in MiB. If absent, the runner's limit applies.
+    /// The memory limit of the code package or pool, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "9")]
     pub memory_mib: ::core::option::Option<u32>,
     /// The pool's disk limit per task, in MiB. If absent, the runner's limit applies.
@@ -8081,6 +8250,9 @@ pub struct JobSettings {
     /// Only if `warm`: tasks with different permissions never share an instance.
     #[prost(string, repeated, tag = "19")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The memory that the revision declares, in MiB. The limit is the job's `memory_mib`.
+    #[prost(uint32, optional, tag = "20")]
+    pub memory_mib: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobVariable {
@@ -8222,6 +8394,12 @@ pub struct AttemptEnded {
     /// Absent if the worker wrote none. Dropped at cluster version 1.
     #[prost(message, optional, tag = "4")]
     pub result: ::core::option::Option<AttemptResult>,
+    /// The worker reported a permanent failure. Requires cluster version 3.
+    #[prost(bool, tag = "5")]
+    pub no_retry: bool,
+    /// The delay that the worker requested for its retry. Requires cluster version 3.
+    #[prost(uint64, optional, tag = "6")]
+    pub retry_after_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptResult {
@@ -8543,14 +8721,14 @@ pub struct NewTask {
     /// Tasks with a higher priority start first. Default: the code package's priority.
     #[prost(enumeration = "Priority", tag = "3")]
     pub priority: i32,
-    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default 1 hour, or the quota if
-    /// that is lower.
+    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default: the code package's, or
+    /// else 1 hour, or the quota if that is lower.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Delay before the task may start, 0 to 604,800,000 (7 days). Default 0.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
-    /// Runner pool, 1 to 64 bytes. Default `default`.
+    /// Runner pool, 1 to 64 bytes. Default: the code package's, or `default`.
     #[prost(string, tag = "6")]
     pub pool: ::prost::alloc::string::String,
     /// Label for filtering task lists, up to 255 bytes.
@@ -8563,6 +8741,23 @@ pub struct NewTask {
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
     #[prost(string, tag = "9")]
     pub tracestate: ::prost::alloc::string::String,
+    /// While a task of the same code package with this value is unfinished, including its retries,
+    /// that task is returned instead of a new one. Up to 255 bytes. Not allowed in a schedule or a
+    /// group. Requires cluster version 3.
+    #[prost(string, tag = "10")]
+    pub unique: ::prost::alloc::string::String,
+    /// With `unique`: the existing task gets this payload, delay and other settings. If it has been
+    /// assigned to a runner, one successor is created, which starts after it.
+    #[prost(bool, tag = "11")]
+    pub replace: bool,
+    /// With `replace`: the task is not postponed beyond this time after its creation, from `delay_ms`
+    /// to 7 days. Default: 10 times `delay_ms`, and at least 5 minutes.
+    #[prost(uint64, optional, tag = "12")]
+    pub delay_max_ms: ::core::option::Option<u64>,
+    /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
+    /// take turns with other keys. Up to 255 bytes. Requires cluster version 3.
+    #[prost(string, tag = "50")]
+    pub key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
@@ -8579,6 +8774,9 @@ pub struct SubmitTasksResponse {
     /// Task ids, in the order of the request.
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For each id, whether the task existed before. Empty if all are new.
+    #[prost(bool, repeated, tag = "2")]
+    pub existed: ::prost::alloc::vec::Vec<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {
@@ -8627,7 +8825,8 @@ pub struct Task {
     /// If this task is a retry, the id of the first task in the chain of retries.
     #[prost(string, optional, tag = "16")]
     pub original: ::core::option::Option<::prost::alloc::string::String>,
-    /// Id of the task that retries this one, if any.
+    /// Id of the task that retries this one, if any. An automatic retry is recorded together with the
+    /// task's end, so a failed task without it has failed for good.
     #[prost(string, optional, tag = "17")]
     pub again: ::core::option::Option<::prost::alloc::string::String>,
     /// The task's input. Returned only by GetTask.
@@ -8657,6 +8856,33 @@ pub struct Task {
     /// Set if a queue worker got its messages as an SQS event.
     #[prost(message, optional, tag = "26")]
     pub batch: ::core::option::Option<TaskBatch>,
+    /// The unique value that it was submitted with.
+    #[prost(string, tag = "27")]
+    pub unique: ::prost::alloc::string::String,
+    /// Id of the task with the same unique value that must end before this one starts.
+    #[prost(string, optional, tag = "28")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+    /// While it is delayed, the earliest time at which it may start.
+    #[prost(uint64, optional, tag = "29")]
+    pub delayed_until_ms: ::core::option::Option<u64>,
+    /// Its worker reported a permanent failure.
+    #[prost(bool, tag = "30")]
+    pub no_retry: bool,
+    /// The delay that its worker requested for the retry.
+    #[prost(uint64, optional, tag = "31")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+    /// The memory that its revision declares, in MiB.
+    #[prost(uint32, optional, tag = "32")]
+    pub memory_mib: ::core::option::Option<u32>,
+    /// The key whose limits and turns it shares, if any.
+    #[prost(string, tag = "50")]
+    pub key: ::prost::alloc::string::String,
+    /// Name of the task group of which it is a member or the callback, if any.
+    #[prost(string, optional, tag = "70")]
+    pub group: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its index among the members of `group`. Absent for the callback.
+    #[prost(uint32, optional, tag = "71")]
+    pub group_index: ::core::option::Option<u32>,
 }
 /// The messages of a queue worker's task.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8725,7 +8951,7 @@ pub struct InvokeCodeRequest {
     /// Maximum run time. Default: as for a submitted task.
     #[prost(uint64, optional, tag = "6")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Runner pool. Default `default`.
+    /// Runner pool. Default: the code package's, or `default`.
     #[prost(string, tag = "7")]
     pub pool: ::prost::alloc::string::String,
     /// Label for filtering task lists, up to 255 bytes.
@@ -8740,6 +8966,10 @@ pub struct InvokeCodeRequest {
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
     #[prost(string, tag = "11")]
     pub tracestate: ::prost::alloc::string::String,
+    /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
+    /// take turns with other keys. Up to 255 bytes. Requires cluster version 3.
+    #[prost(string, tag = "50")]
+    pub key: ::prost::alloc::string::String,
 }
 /// Over HTTP, the responses are those of InvokeCode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8872,6 +9102,9 @@ pub struct ListTasksRequest {
     /// time of a request whose filters match few tasks.
     #[prost(uint32, tag = "14")]
     pub examine_max: u32,
+    /// Returns only tasks with this key.
+    #[prost(string, tag = "50")]
+    pub key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {
@@ -9004,11 +9237,14 @@ pub struct Explanation {
     /// Why the task cannot start and how to fix that. Empty otherwise.
     #[prost(string, tag = "3")]
     pub hint: ::prost::alloc::string::String,
+    /// The task's group, and what that waits for. Empty without a group.
+    #[prost(string, tag = "70")]
+    pub group_hint: ::prost::alloc::string::String,
 }
 /// The time that a task spent in one phase.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Spent {
-    /// `delay`: the requested delay. `limit`: the code package was paused or at its concurrency limit.
+    /// `delay`: the requested delay. `limit`: the code package was paused, or a limit was reached.
     /// `slot`: waiting for a free slot. `code`: fetching the package. `create`: creating the sandbox.
     /// `release`: starting the program. `run`: running it. `report`: communication between cluster and
     /// runner. `lost`: lost attempts. `cold_start`: starting a warm instance, in place of `release`.
@@ -9070,12 +9306,18 @@ pub struct RetryTaskRequest {
     pub delay_ms: u64,
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Runner pool of the new task. Default: the same pool. Requires cluster version 3.
+    #[prost(string, tag = "5")]
+    pub pool: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskResponse {
     /// Id of the new task.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// No task was created: `id` is the unfinished task with the same unique value.
+    #[prost(bool, tag = "2")]
+    pub existed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProgressRequest {
@@ -9155,7 +9397,7 @@ pub enum TaskPart {
     Unspecified = 0,
     /// The delay requested at submission.
     Delay = 1,
-    /// The code package or the cluster was paused, or a concurrency limit was reached.
+    /// The code package or the cluster was paused, or a concurrency or rate limit was reached.
     Limit = 2,
     /// Waiting for a free slot.
     Slot = 3,
@@ -9765,7 +10007,8 @@ pub struct PatchScheduleRequest {
     /// What to do with runs missed during an outage.
     #[prost(enumeration = "CatchUp", tag = "11")]
     pub catch_up: i32,
-    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, or `repeat` to run only once more.
+    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, `pool`, `timeout_ms`, or `repeat` to
+    /// run only once more.
     #[prost(string, repeated, tag = "12")]
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
@@ -9795,6 +10038,9 @@ pub struct TaskPatch {
     /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, optional, tag = "7")]
     pub label: ::core::option::Option<::prost::alloc::string::String>,
+    /// Key for per-key limits, up to 255 bytes; empty for none. Requires cluster version 3.
+    #[prost(string, optional, tag = "50")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Runs that become due are skipped and not made up for; a one-time run is deferred until the
 /// schedule is resumed. Existing tasks continue.
@@ -11321,6 +11567,637 @@ pub mod stream_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.StreamService", "UploadCode"));
             self.inner.client_streaming(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskGroup {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `complete` does not imply that every member succeeded: see `failed` and `cancelled`.
+    #[prost(enumeration = "TaskGroupState", tag = "2")]
+    pub state: i32,
+    /// Why the group failed.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Number of members: the sum of the next four.
+    #[prost(uint32, tag = "4")]
+    pub total: u32,
+    /// Members that have not ended, or will be retried.
+    #[prost(uint32, tag = "5")]
+    pub pending: u32,
+    /// Members that succeeded.
+    #[prost(uint32, tag = "6")]
+    pub complete: u32,
+    /// Members whose last try ended with an error or timed out.
+    #[prost(uint32, tag = "7")]
+    pub failed: u32,
+    /// Members that were cancelled.
+    #[prost(uint32, tag = "8")]
+    pub cancelled: u32,
+    /// Results that the group did not keep, because they exceeded its size limit.
+    #[prost(uint32, tag = "9")]
+    pub results_dropped: u32,
+    /// Destination of the callback, if there is one.
+    #[prost(message, optional, tag = "10")]
+    pub then: ::core::option::Option<TaskDestination>,
+    /// The callback once it is created: a message, or the latest try of a task.
+    #[prost(message, optional, tag = "11")]
+    pub callback: ::core::option::Option<HandedTo>,
+    /// The code packages of the members.
+    #[prost(string, repeated, tag = "12")]
+    pub codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the group was created.
+    #[prost(uint64, tag = "13")]
+    pub created_at_ms: u64,
+    /// While the group is open: when it fails.
+    #[prost(uint64, optional, tag = "14")]
+    pub seal_by_ms: ::core::option::Option<u64>,
+    /// When the group ended.
+    #[prost(uint64, optional, tag = "15")]
+    pub ended_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewTaskGroupMember {
+    /// `unique` is not allowed.
+    #[prost(message, optional, tag = "1")]
+    pub task: ::core::option::Option<NewTask>,
+    /// Up to 255 bytes. Adding a name again returns the existing member. Without a name, a member that
+    /// a task adds is recognized by its content when that task runs again.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Repeating a request changes nothing while the group is retained.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 255 bytes without control characters, not starting with `@`. With `seal` it may be
+    /// omitted: the generated name is the same whenever the same task sends the same request.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Gets the callback: a JSON object with `group`, `total`, `complete`, `failed`, `cancelled`,
+    /// `results_dropped` and `payload`. Default: no callback.
+    #[prost(message, optional, tag = "3")]
+    pub then: ::core::option::Option<TaskDestination>,
+    /// The text for `payload` in the callback, up to 65,536 bytes.
+    #[prost(string, tag = "4")]
+    pub then_payload: ::prost::alloc::string::String,
+    /// 0 to 1,000 members.
+    #[prost(message, repeated, tag = "5")]
+    pub tasks: ::prost::alloc::vec::Vec<NewTaskGroupMember>,
+    /// Seals the group after adding `tasks`.
+    #[prost(bool, tag = "6")]
+    pub seal: bool,
+    /// The group fails unless it is sealed in this time, 1,000 to 604,800,000. Default 24 hours.
+    #[prost(uint64, optional, tag = "7")]
+    pub seal_within_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "8")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateTaskGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<TaskGroup>,
+    /// False if the group already existed.
+    #[prost(bool, tag = "2")]
+    pub created: bool,
+    /// Task ids, in the order of the request. For an existing member, that of its latest try.
+    #[prost(string, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddTaskGroupMembersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// Up to 1,000 members.
+    #[prost(message, repeated, tag = "3")]
+    pub tasks: ::prost::alloc::vec::Vec<NewTaskGroupMember>,
+    /// Seals the group after adding `tasks`.
+    #[prost(bool, tag = "4")]
+    pub seal: bool,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddTaskGroupMembersResponse {
+    /// Task ids, in the order of the request. For an existing member, that of its latest try.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Sealing a sealed or complete group changes nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SealTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Cancelling a cancelled group succeeds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteTaskGroupResponse {}
+/// A scoped token must belong to a task of the group, be allowed to seal it, or have `read` for its
+/// callback or a member's code package.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// How long to wait for the group to end, 0 to 30,000. After that, its current state is returned.
+    /// Default 0.
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTaskGroupsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The `next` of the previous response. Default: start at the newest group.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30.
+    #[prost(uint32, tag = "3")]
+    pub per_page: u32,
+    /// Returns only groups in this state.
+    #[prost(enumeration = "TaskGroupState", tag = "4")]
+    pub state: i32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTaskGroupsResponse {
+    /// Newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<TaskGroup>,
+    /// Set if more may follow: send it as `previous`. For a scoped token, even an empty page can have
+    /// a next one.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A scoped token must belong to the group's callback, or have `read` for every member's code
+/// package.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTaskGroupMembersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The `next` of the previous response. Default: start at the first member.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 1,000. Default (0): 100. A page also ends after 1 MiB of results.
+    #[prost(uint32, tag = "4")]
+    pub per_page: u32,
+    /// Returns only members in this state.
+    #[prost(enumeration = "TaskGroupMemberState", tag = "5")]
+    pub state: i32,
+    /// Includes the members' results.
+    #[prost(bool, tag = "6")]
+    pub results: bool,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "7")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTaskGroupMembersResponse {
+    /// By ascending `index`.
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<TaskGroupMember>,
+    /// Set if more follow: send it as `previous`.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskGroupMember {
+    /// Position in the order of submission, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// The name that it was added with, if any.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Task id of its latest try. The task may have left the history.
+    #[prost(string, tag = "3")]
+    pub task: ::prost::alloc::string::String,
+    /// Name of the code package.
+    #[prost(string, tag = "4")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(enumeration = "TaskGroupMemberState", tag = "5")]
+    pub state: i32,
+    /// Why it did not complete. Only for callers who may read the task.
+    #[prost(string, tag = "6")]
+    pub message: ::prost::alloc::string::String,
+    /// Its result, if it has one and `results` was set.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    /// True if the group did not keep its result. GetTaskResult has it while the task is retained.
+    #[prost(bool, tag = "8")]
+    pub result_dropped: bool,
+}
+/// In COMPLETE, FAILED and CANCELLED, the group has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TaskGroupState {
+    Unspecified = 0,
+    /// It accepts members.
+    Open = 1,
+    /// It waits for its pending members. Only they can add more.
+    Sealed = 2,
+    /// Every member has ended, in whatever state, and the callback was created.
+    Complete = 3,
+    /// It was not sealed in time, or its callback could not be created.
+    Failed = 4,
+    Cancelled = 5,
+}
+impl TaskGroupState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TASK_GROUP_STATE_UNSPECIFIED",
+            Self::Open => "TASK_GROUP_STATE_OPEN",
+            Self::Sealed => "TASK_GROUP_STATE_SEALED",
+            Self::Complete => "TASK_GROUP_STATE_COMPLETE",
+            Self::Failed => "TASK_GROUP_STATE_FAILED",
+            Self::Cancelled => "TASK_GROUP_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TASK_GROUP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TASK_GROUP_STATE_OPEN" => Some(Self::Open),
+            "TASK_GROUP_STATE_SEALED" => Some(Self::Sealed),
+            "TASK_GROUP_STATE_COMPLETE" => Some(Self::Complete),
+            "TASK_GROUP_STATE_FAILED" => Some(Self::Failed),
+            "TASK_GROUP_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// The state of a member's latest try.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TaskGroupMemberState {
+    Unspecified = 0,
+    /// It has not ended.
+    Pending = 1,
+    Complete = 2,
+    /// It ended with an error or timed out, and is not retried.
+    Failed = 3,
+    Cancelled = 4,
+}
+impl TaskGroupMemberState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TASK_GROUP_MEMBER_STATE_UNSPECIFIED",
+            Self::Pending => "TASK_GROUP_MEMBER_STATE_PENDING",
+            Self::Complete => "TASK_GROUP_MEMBER_STATE_COMPLETE",
+            Self::Failed => "TASK_GROUP_MEMBER_STATE_FAILED",
+            Self::Cancelled => "TASK_GROUP_MEMBER_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TASK_GROUP_MEMBER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TASK_GROUP_MEMBER_STATE_PENDING" => Some(Self::Pending),
+            "TASK_GROUP_MEMBER_STATE_COMPLETE" => Some(Self::Complete),
+            "TASK_GROUP_MEMBER_STATE_FAILED" => Some(Self::Failed),
+            "TASK_GROUP_MEMBER_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod task_group_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The task groups of a project.
+    #[derive(Debug, Clone)]
+    pub struct TaskGroupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TaskGroupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TaskGroupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TaskGroupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a group, and optionally adds members and seals it, atomically.
+        pub async fn create_task_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateTaskGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateTaskGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/CreateTaskGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TaskGroupService", "CreateTaskGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the groups of a project, newest first.
+        pub async fn list_task_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTaskGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/ListTaskGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TaskGroupService", "ListTaskGroups"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a group's state and counts, optionally waiting for it to end.
+        pub async fn get_task_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetTaskGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::TaskGroup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/GetTaskGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskGroupService", "GetTaskGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Submits tasks as members of a group, and optionally seals it, atomically.
+        pub async fn add_task_group_members(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddTaskGroupMembersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddTaskGroupMembersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/AddTaskGroupMembers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "bessemer.v1.TaskGroupService",
+                        "AddTaskGroupMembers",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists a group's members in the order of their submission, optionally with their results.
+        pub async fn list_task_group_members(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTaskGroupMembersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTaskGroupMembersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/ListTaskGroupMembers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "bessemer.v1.TaskGroupService",
+                        "ListTaskGroupMembers",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Seals a group, so that its callback is created once no member is pending.
+        pub async fn seal_task_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SealTaskGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::TaskGroup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/SealTaskGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TaskGroupService", "SealTaskGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends a group without its callback, and cancels its pending members in the background.
+        pub async fn cancel_task_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelTaskGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::TaskGroup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/CancelTaskGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TaskGroupService", "CancelTaskGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a group whose members and callback have ended, which frees its name.
+        pub async fn delete_task_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteTaskGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTaskGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskGroupService/DeleteTaskGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.TaskGroupService", "DeleteTaskGroup"),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }

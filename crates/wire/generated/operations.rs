@@ -321,6 +321,24 @@ impl Operation for ResumeCodeRequest {
 impl Unary for ResumeCodeRequest {}
 impl Routed for ResumeCodeRequest {}
 
+impl Operation for SetCodeLimitsRequest {
+    type Response = CodeLimits;
+    const SPEC: Spec = Spec { name: "set_code_limits", rpc: "/bessemer.v1.CodeService/SetCodeLimits", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/codes/{code}/limits", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for SetCodeLimitsRequest {}
+impl Routed for SetCodeLimitsRequest {}
+
+impl Operation for ListCodeKeysRequest {
+    type Response = ListCodeKeysResponse;
+    const SPEC: Spec = Spec { name: "list_code_keys", rpc: "/bessemer.v1.CodeService/ListCodeKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/keys", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListCodeKeysRequest {}
+impl Routed for ListCodeKeysRequest {}
+
 impl Operation for CancelTasksRequest {
     type Response = CancelTasksResponse;
     const SPEC: Spec = Spec { name: "cancel_all", rpc: "/bessemer.v1.CodeService/CancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -1118,6 +1136,78 @@ impl Operation for UploadCodeRequest {
     type Response = PutCodeResponse;
     const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.StreamService/UploadCode", route: None, action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, streams_requests: true, streams_responses: false };
 }
+
+impl Operation for CreateTaskGroupRequest {
+    type Response = CreateTaskGroupResponse;
+    const SPEC: Spec = Spec { name: "create_task_group", rpc: "/bessemer.v1.TaskGroupService/CreateTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateTaskGroupRequest {}
+impl Routed for CreateTaskGroupRequest {}
+
+impl Operation for ListTaskGroupsRequest {
+    type Response = ListTaskGroupsResponse;
+    const SPEC: Spec = Spec { name: "list_task_groups", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroups", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListTaskGroupsRequest {}
+impl Routed for ListTaskGroupsRequest {}
+
+impl Operation for GetTaskGroupRequest {
+    type Response = TaskGroup;
+    const SPEC: Spec = Spec { name: "get_task_group", rpc: "/bessemer.v1.TaskGroupService/GetTaskGroup", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetTaskGroupRequest {}
+impl Routed for GetTaskGroupRequest {}
+
+impl Operation for AddTaskGroupMembersRequest {
+    type Response = AddTaskGroupMembersResponse;
+    const SPEC: Spec = Spec { name: "add_task_group_members", rpc: "/bessemer.v1.TaskGroupService/AddTaskGroupMembers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/members", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for AddTaskGroupMembersRequest {}
+impl Routed for AddTaskGroupMembersRequest {}
+
+impl Operation for ListTaskGroupMembersRequest {
+    type Response = ListTaskGroupMembersResponse;
+    const SPEC: Spec = Spec { name: "list_task_group_members", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroupMembers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}/members", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListTaskGroupMembersRequest {}
+impl Routed for ListTaskGroupMembersRequest {}
+
+impl Operation for SealTaskGroupRequest {
+    type Response = TaskGroup;
+    const SPEC: Spec = Spec { name: "seal_task_group", rpc: "/bessemer.v1.TaskGroupService/SealTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/seal", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for SealTaskGroupRequest {}
+impl Routed for SealTaskGroupRequest {}
+
+impl Operation for CancelTaskGroupRequest {
+    type Response = TaskGroup;
+    const SPEC: Spec = Spec { name: "cancel_task_group", rpc: "/bessemer.v1.TaskGroupService/CancelTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CancelTaskGroupRequest {}
+impl Routed for CancelTaskGroupRequest {}
+
+impl Operation for DeleteTaskGroupRequest {
+    type Response = DeleteTaskGroupResponse;
+    const SPEC: Spec = Spec { name: "delete_task_group", rpc: "/bessemer.v1.TaskGroupService/DeleteTaskGroup", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteTaskGroupRequest {}
+impl Routed for DeleteTaskGroupRequest {}
 object!(crate::v1::AccessKey, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
@@ -1147,6 +1237,16 @@ object!(crate::v1::AddSubscribersRequest, self:
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { items_max: 100, required: true, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AddTaskGroupMembersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
+    3 Field::new("seal"), &self.seal, &mut self.seal;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AddTaskGroupMembersResponse, self:
+    0 Field::new("ids"), &self.ids, &mut self.ids;
 );
 object!(crate::v1::Alert, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -1240,6 +1340,11 @@ object!(crate::v1::CancelScheduleRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::CancelScheduleResponse);
+object!(crate::v1::CancelTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::CancelTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1311,12 +1416,31 @@ object!(crate::v1::Code, self:
     19 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
     20 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
     21 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
-    22 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    23 Field::new("paused"), &self.paused, &mut self.paused;
-    24 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    25 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    26 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    27 Field::new("running"), &self.running, &mut self.running;
+    22 Field { omit_empty: true, ..Field::new("retry_delay_max_ms") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(20)), self.settings.get_or_insert_default().get_mut(20);
+    23 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
+    24 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
+    25 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
+    26 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    27 Field::new("paused"), &self.paused, &mut self.paused;
+    28 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    29 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    30 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    31 Field::new("running"), &self.running, &mut self.running;
+    32 Field::new("limits"), &self.limits, &mut self.limits;
+);
+object!(crate::v1::CodeKey, self:
+    0 Field::new("key"), &self.key, &mut self.key;
+    1 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    2 Field::new("running"), &self.running, &mut self.running;
+    3 Field { omit_empty: true, ..Field::new("limited_by") }, &self.limited_by, &mut self.limited_by;
+);
+object!(crate::v1::CodeLimits, self:
+    0 Field::new("concurrency_max"), &self.concurrency_max, &mut self.concurrency_max;
+    1 Field::new("key_concurrency"), &self.key_concurrency, &mut self.key_concurrency;
+    2 Field::new("rate"), &self.rate, &mut self.rate;
+    3 Field::new("burst"), &self.burst, &mut self.burst;
+    4 Field::new("key_rate"), &self.key_rate, &mut self.key_rate;
+    5 Field::new("key_burst"), &self.key_burst, &mut self.key_burst;
 );
 object!(crate::v1::CodeSettings, self:
     0 Field { omit_empty: true, ..Field::new("image") }, &self.image, &mut self.image;
@@ -1339,6 +1463,10 @@ object!(crate::v1::CodeSettings, self:
     17 Field { omit_empty: true, ..Field::new("warm") }, &self.warm, &mut self.warm;
     18 Field { omit_empty: true, ..Field::new("handler") }, &self.handler, &mut self.handler;
     19 Field { omit_empty: true, ..Field::new("warm_min") }, &self.warm_min, &mut self.warm_min;
+    20 Field { omit_empty: true, ..Field::new("retry_delay_max_ms") }, &self.retry_delay_max_ms, &mut self.retry_delay_max_ms;
+    21 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    22 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    23 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -1383,6 +1511,21 @@ object!(crate::v1::CreateSchedulesRequest, self:
 );
 object!(crate::v1::CreateSchedulesResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
+);
+object!(crate::v1::CreateTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field::new("name"), &self.name, &mut self.name;
+    2 Field::new("then"), &self.then, &mut self.then;
+    3 Field::new("then_payload"), &self.then_payload, &mut self.then_payload;
+    4 Field { items_max: 1000, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
+    5 Field::new("seal"), &self.seal, &mut self.seal;
+    6 Field::new("seal_within_ms"), &self.seal_within_ms, &mut self.seal_within_ms;
+    7 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::CreateTaskGroupResponse, self:
+    0 Field::new("group"), &self.group, &mut self.group;
+    1 Field::new("created"), &self.created, &mut self.created;
+    2 Field::new("ids"), &self.ids, &mut self.ids;
 );
 object!(crate::v1::CreateTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1447,6 +1590,12 @@ object!(crate::v1::DeleteSecretRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteSecretResponse);
+object!(crate::v1::DeleteTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteTaskGroupResponse);
 object!(crate::v1::DrainRunnerRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
 );
@@ -1518,6 +1667,7 @@ object!(crate::v1::Explanation, self:
     0 Field::new("total_ms"), &self.total_ms, &mut self.total_ms;
     1 Field::new("parts"), &self.parts, &mut self.parts;
     2 Field { omit_empty: true, ..Field::new("hint") }, &self.hint, &mut self.hint;
+    3 Field { omit_empty: true, ..Field::new("group_hint") }, &self.group_hint, &mut self.group_hint;
 );
 object!(crate::v1::ExtendMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1611,6 +1761,12 @@ object!(crate::v1::GetStatsRequest, self:
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetStatusRequest);
+object!(crate::v1::GetTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GetTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1676,6 +1832,7 @@ object!(crate::v1::InvokeCodeRequest, self:
     8 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
     9 Field { place: Place::Query, ..Field::new("traceparent") }, &self.traceparent, &mut self.traceparent;
     10 Field { place: Place::Query, ..Field::new("tracestate") }, &self.tracestate, &mut self.tracestate;
+    11 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
 );
 object!(crate::v1::JoinRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
@@ -1741,6 +1898,16 @@ object!(crate::v1::ListBuriedRequest, self:
 object!(crate::v1::ListBuriedResponse, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListCodeKeysRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { place: Place::Query, ..Field::new("count") }, &self.count, &mut self.count;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListCodeKeysResponse, self:
+    0 Field::new("keys"), &self.keys, &mut self.keys;
+    1 Field::new("total"), &self.total, &mut self.total;
 );
 object!(crate::v1::ListCodesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1888,6 +2055,30 @@ object!(crate::v1::ListTaskFailuresResponse, self:
     2 Field::new("partial"), &self.partial, &mut self.partial;
     3 Field::new("next"), &self.next, &mut self.next;
 );
+object!(crate::v1::ListTaskGroupMembersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    3 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    4 Field { place: Place::Query, words: TaskGroupMemberState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    5 Field { place: Place::Query, ..Field::new("results") }, &self.results, &mut self.results;
+    6 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListTaskGroupMembersResponse, self:
+    0 Field::new("members"), &self.members, &mut self.members;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListTaskGroupsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    2 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    3 Field { place: Place::Query, words: TaskGroupState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    4 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListTaskGroupsResponse, self:
+    0 Field::new("groups"), &self.groups, &mut self.groups;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -1903,6 +2094,7 @@ object!(crate::v1::ListTasksRequest, self:
     11 Field { place: Place::Query, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
     12 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
     13 Field { place: Place::Query, ..Field::new("examine_max") }, &self.examine_max, &mut self.examine_max;
+    14 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
 );
 object!(crate::v1::ListTasksResponse, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
@@ -2025,6 +2217,26 @@ object!(crate::v1::NewTask, self:
     6 Field::new("label"), &self.label, &mut self.label;
     7 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
     8 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
+    9 Field { omit_empty: true, ..Field::new("unique") }, &self.unique, &mut self.unique;
+    10 Field { omit_empty: true, ..Field::new("replace") }, &self.replace, &mut self.replace;
+    11 Field::new("delay_max_ms"), &self.delay_max_ms, &mut self.delay_max_ms;
+    12 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+);
+object!(crate::v1::NewTaskGroupMember, self:
+    0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
+    1 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.task.get_or_insert_default().get_mut(1);
+    2 Field { words: Priority::WORDS, ..Field::new("priority") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.task.get_or_insert_default().get_mut(2);
+    3 Field::new("timeout_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.task.get_or_insert_default().get_mut(3);
+    4 Field::new("delay_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.task.get_or_insert_default().get_mut(4);
+    5 Field::new("pool"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.task.get_or_insert_default().get_mut(5);
+    6 Field::new("label"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.task.get_or_insert_default().get_mut(6);
+    7 Field::new("traceparent"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.task.get_or_insert_default().get_mut(7);
+    8 Field::new("tracestate"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.task.get_or_insert_default().get_mut(8);
+    9 Field { omit_empty: true, ..Field::new("unique") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.task.get_or_insert_default().get_mut(9);
+    10 Field { omit_empty: true, ..Field::new("replace") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.task.get_or_insert_default().get_mut(10);
+    11 Field::new("delay_max_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.task.get_or_insert_default().get_mut(11);
+    12 Field { omit_empty: true, ..Field::new("key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.task.get_or_insert_default().get_mut(12);
+    13 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -2194,12 +2406,17 @@ object!(crate::v1::PutCodeRequest, self:
     19 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
     20 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
     21 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
-    22 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    23 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    24 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    25 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
-    26 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
-    27 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    22 Field { omit_empty: true, ..Field::new("retry_delay_max_ms") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(20)), self.settings.get_or_insert_default().get_mut(20);
+    23 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
+    24 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
+    25 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
+    26 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    27 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    28 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    29 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    30 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    31 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    32 Field::new("limits"), &self.limits, &mut self.limits;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -2456,9 +2673,11 @@ object!(crate::v1::RetryTaskRequest, self:
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    4 Field::new("pool"), &self.pool, &mut self.pool;
 );
 object!(crate::v1::RetryTaskResponse, self:
     0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { omit_empty: true, ..Field::new("existed") }, &self.existed, &mut self.existed;
 );
 object!(crate::v1::Revision, self:
     0 Field::new("revision"), &self.revision, &mut self.revision;
@@ -2482,8 +2701,12 @@ object!(crate::v1::Revision, self:
     18 Field { omit_empty: true, ..Field::new("warm") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.settings.get_or_insert_default().get_mut(17);
     19 Field { omit_empty: true, ..Field::new("handler") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.settings.get_or_insert_default().get_mut(18);
     20 Field { omit_empty: true, ..Field::new("warm_min") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.settings.get_or_insert_default().get_mut(19);
-    21 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    22 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    21 Field { omit_empty: true, ..Field::new("retry_delay_max_ms") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(20)), self.settings.get_or_insert_default().get_mut(20);
+    22 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
+    23 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
+    24 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
+    25 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    26 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2559,6 +2782,8 @@ object!(crate::v1::RunnerInfo, self:
     5 Field::new("drained"), &self.drained, &mut self.drained;
     6 Field::new("program_version"), &self.program_version, &mut self.program_version;
     7 Field::new("last_contact_ms"), &self.last_contact_ms, &mut self.last_contact_ms;
+    8 Field { omit_empty: true, ..Field::new("memory_mib") }, &self.memory_mib, &mut self.memory_mib;
+    9 Field { omit_empty: true, ..Field::new("memory_used_mib") }, &self.memory_used_mib, &mut self.memory_used_mib;
 );
 object!(crate::v1::Schedule, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2590,6 +2815,11 @@ object!(crate::v1::ScheduledBackup, self:
     1 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
     2 Field::new("bytes"), &self.bytes, &mut self.bytes;
 );
+object!(crate::v1::SealTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::Secret, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
@@ -2599,6 +2829,17 @@ object!(crate::v1::SetAddressRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
     1 Field::new("peer_address"), &self.peer_address, &mut self.peer_address;
     2 Field::new("http_address"), &self.http_address, &mut self.http_address;
+);
+object!(crate::v1::SetCodeLimitsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field::new("concurrency_max"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.limits.get_or_insert_default().get_mut(0);
+    3 Field::new("key_concurrency"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.limits.get_or_insert_default().get_mut(1);
+    4 Field::new("rate"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.limits.get_or_insert_default().get_mut(2);
+    5 Field::new("burst"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.limits.get_or_insert_default().get_mut(3);
+    6 Field::new("key_rate"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.limits.get_or_insert_default().get_mut(4);
+    7 Field::new("key_burst"), self.limits.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.limits.get_or_insert_default().get_mut(5);
+    8 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::SetEgressRulesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2659,6 +2900,7 @@ object!(crate::v1::SubmitTasksRequest, self:
 );
 object!(crate::v1::SubmitTasksResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
+    1 Field { omit_empty: true, ..Field::new("existed") }, &self.existed, &mut self.existed;
 );
 object!(crate::v1::Subscriber, self:
     0 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
@@ -2717,6 +2959,15 @@ object!(crate::v1::Task, self:
     23 Field::new("traceparent"), &self.traceparent, &mut self.traceparent;
     24 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
     25 Field::new("batch"), &self.batch, &mut self.batch;
+    26 Field { omit_empty: true, ..Field::new("unique") }, &self.unique, &mut self.unique;
+    27 Field::new("after"), &self.after, &mut self.after;
+    28 Field::new("delayed_until_ms"), &self.delayed_until_ms, &mut self.delayed_until_ms;
+    29 Field { omit_empty: true, ..Field::new("no_retry") }, &self.no_retry, &mut self.no_retry;
+    30 Field::new("retry_after_ms"), &self.retry_after_ms, &mut self.retry_after_ms;
+    31 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
+    32 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+    33 Field::new("group"), &self.group, &mut self.group;
+    34 Field::new("group_index"), &self.group_index, &mut self.group_index;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -2738,6 +2989,33 @@ object!(crate::v1::TaskFailureGroup, self:
     7 Field::new("example_task"), &self.example_task, &mut self.example_task;
     8 Field::new("last_line"), &self.last_line, &mut self.last_line;
 );
+object!(crate::v1::TaskGroup, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field { words: TaskGroupState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    2 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field::new("total"), &self.total, &mut self.total;
+    4 Field::new("pending"), &self.pending, &mut self.pending;
+    5 Field::new("complete"), &self.complete, &mut self.complete;
+    6 Field::new("failed"), &self.failed, &mut self.failed;
+    7 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
+    8 Field::new("results_dropped"), &self.results_dropped, &mut self.results_dropped;
+    9 Field::new("then"), &self.then, &mut self.then;
+    10 Field::new("callback"), &self.callback, &mut self.callback;
+    11 Field::new("codes"), &self.codes, &mut self.codes;
+    12 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    13 Field::new("seal_by_ms"), &self.seal_by_ms, &mut self.seal_by_ms;
+    14 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
+);
+object!(crate::v1::TaskGroupMember, self:
+    0 Field::new("index"), &self.index, &mut self.index;
+    1 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
+    2 Field::new("task"), &self.task, &mut self.task;
+    3 Field::new("code"), &self.code, &mut self.code;
+    4 Field { words: TaskGroupMemberState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    5 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
+    6 Field { base64_key: Some("result_base64"), ..Field::new("result") }, &self.result, &mut self.result;
+    7 Field { omit_empty: true, ..Field::new("result_dropped") }, &self.result_dropped, &mut self.result_dropped;
+);
 object!(crate::v1::TaskPatch, self:
     0 Field::new("code"), &self.code, &mut self.code;
     1 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, &self.payload, &mut self.payload;
@@ -2746,6 +3024,7 @@ object!(crate::v1::TaskPatch, self:
     4 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     5 Field::new("pool"), &self.pool, &mut self.pool;
     6 Field::new("label"), &self.label, &mut self.label;
+    7 Field::new("key"), &self.key, &mut self.key;
 );
 object!(crate::v1::TaskResult, self:
     0 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
@@ -2875,9 +3154,9 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
-impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed"]; }
+impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
 impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
 impl Word for EgressFormat { const WORDS: &[&str] = &["json", "text"]; }
@@ -2899,6 +3178,8 @@ impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "
 impl Word for RunnerState { const WORDS: &[&str] = &["active", "draining", "drained", "unavailable", "stopped", "lost"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
+impl Word for TaskGroupMemberState { const WORDS: &[&str] = &["pending", "complete", "failed", "cancelled"]; }
+impl Word for TaskGroupState { const WORDS: &[&str] = &["open", "sealed", "complete", "failed", "cancelled"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
 impl Word for WebhookId { const WORDS: &[&str] = &["unique", "message_id"]; }
@@ -2942,6 +3223,8 @@ pub const SPECS: &[Spec] = &[
     GetPackageRequest::SPEC,
     PauseCodeRequest::SPEC,
     ResumeCodeRequest::SPEC,
+    SetCodeLimitsRequest::SPEC,
+    ListCodeKeysRequest::SPEC,
     CancelTasksRequest::SPEC,
     CheckNodeRequest::SPEC,
     AssignEgressRequest::SPEC,
@@ -3038,6 +3321,14 @@ pub const SPECS: &[Spec] = &[
     ProduceRequest::SPEC,
     ConsumeRequest::SPEC,
     UploadCodeRequest::SPEC,
+    CreateTaskGroupRequest::SPEC,
+    ListTaskGroupsRequest::SPEC,
+    GetTaskGroupRequest::SPEC,
+    AddTaskGroupMembersRequest::SPEC,
+    ListTaskGroupMembersRequest::SPEC,
+    SealTaskGroupRequest::SPEC,
+    CancelTaskGroupRequest::SPEC,
+    DeleteTaskGroupRequest::SPEC,
 ];
 
 /// Calls a macro with the request types of the unary operations: first those whose route takes and
@@ -3080,6 +3371,8 @@ macro_rules! with_operations {
             RollbackCodeRequest,
             PauseCodeRequest,
             ResumeCodeRequest,
+            SetCodeLimitsRequest,
+            ListCodeKeysRequest,
             CancelTasksRequest,
             CheckNodeRequest,
             AssignEgressRequest,
@@ -3162,6 +3455,14 @@ macro_rules! with_operations {
             GetStatsRequest,
             ListUsageRequest,
             GetCodeStatsRequest,
+            CreateTaskGroupRequest,
+            ListTaskGroupsRequest,
+            GetTaskGroupRequest,
+            AddTaskGroupMembersRequest,
+            ListTaskGroupMembersRequest,
+            SealTaskGroupRequest,
+            CancelTaskGroupRequest,
+            DeleteTaskGroupRequest,
         ] [
             PutCodeRequest,
             GetGroupsRequest,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bessemer_wire::operation::Routed;
 use bessemer_wire::v1::{
-    FollowLogRequest, GetInvocationRequest, GetTaskRequest, GetTaskResultRequest, Invocation,
-    InvokeCodeRequest, Task, TaskResult, TaskState,
+    FollowLogRequest, GetInvocationRequest, GetTaskGroupRequest, GetTaskRequest,
+    GetTaskResultRequest, Invocation, InvokeCodeRequest, Task, TaskGroup, TaskResult, TaskState,
 };
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -40,6 +40,17 @@ impl Session {
             let task = parse::<GetTaskRequest>(&self.poll(&request, "").await?)?;
             if task.ended_at_ms.is_some() {
                 return Ok(task);
+            }
+        }
+    }
+
+    /// Waits until the task group has ended.
+    pub async fn group_ended(&mut self, group: String) -> anyhow::Result<TaskGroup> {
+        let request = GetTaskGroupRequest { group, wait_ms: WAIT_MS, ..Default::default() };
+        loop {
+            let group = parse::<GetTaskGroupRequest>(&self.poll(&request, "").await?)?;
+            if group.ended_at_ms.is_some() {
+                return Ok(group);
             }
         }
     }

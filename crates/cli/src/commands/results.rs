@@ -24,15 +24,19 @@ pub struct InvokeArgs {
     /// Tasks with a higher priority start first. Default: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of the task in seconds. Default: 3600.
+    /// Timeout of the task in seconds. Default: the package's, or 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Runner pool. Default: default.
+    /// Runner pool. Default: the package's, or default.
     #[arg(long)]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
+    /// Tasks with the same key, such as a customer id, share the code package's per-key limits and
+    /// take turns with other keys.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key: Option<String>,
     #[command(flatten)]
     trace: TraceArgs,
 }
@@ -42,13 +46,13 @@ pub struct Destinations {
     /// Hand the result of each task that completes to queue:NAME or code:NAME.
     #[arg(long, value_name = "DESTINATION", value_parser = destination)]
     on_success: Option<TaskDestination>,
-    /// Runner pool for the code package of --on-success. Default: default.
+    /// Runner pool for the code package of --on-success. Default: the package's, or default.
     #[arg(long, value_name = "POOL", requires = "on_success")]
     on_success_pool: Option<String>,
     /// Hand the payload of each task that fails, after its last retry, to queue:NAME or code:NAME.
     #[arg(long, value_name = "DESTINATION", value_parser = destination)]
     on_failure: Option<TaskDestination>,
-    /// Runner pool for the code package of --on-failure. Default: default.
+    /// Runner pool for the code package of --on-failure. Default: the package's, or default.
     #[arg(long, value_name = "POOL", requires = "on_failure")]
     on_failure_pool: Option<String>,
 }
@@ -65,7 +69,7 @@ impl Destinations {
     }
 }
 
-fn destination(text: &str) -> Result<TaskDestination, String> {
+pub(super) fn destination(text: &str) -> Result<TaskDestination, String> {
     match text.split_once(':').filter(|(_, name)| !name.is_empty()) {
         Some(("queue", name)) => Ok(TaskDestination { queue: name.into(), ..Default::default() }),
         Some(("code", name)) => Ok(TaskDestination { code: name.into(), ..Default::default() }),
@@ -82,6 +86,7 @@ pub async fn invoke(args: InvokeArgs, session: &mut Session, json: bool) -> anyh
         timeout_ms: ms(args.timeout_secs),
         pool: args.pool.unwrap_or_default(),
         label: args.label.unwrap_or_default(),
+        key: args.key.unwrap_or_default(),
         ..Default::default()
     };
     let invocation = session.invoke(request).await?;

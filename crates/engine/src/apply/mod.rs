@@ -16,7 +16,7 @@ use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{egress, group, project, push, queue, route, security};
+use crate::{egress, group, project, push, queue, route, security, task_group};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub(crate) fn apply_request(
@@ -37,6 +37,7 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     request.check_version(state.core.cluster.version)?;
     let Request { project, retry, origin, command } = request;
     let Origin { attempt, audit } = origin.map(|origin| *origin).unwrap_or_default();
+    state.attempt = attempt;
     if let Some(attempt) = attempt {
         security::fence::check(state, &project, attempt)?;
     }
@@ -51,6 +52,7 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
         };
     }
     let outcome = apply_command(state, &project, command)?;
+    task_group::callback::create_due(state)?;
     if let Some(retry) = &retry {
         retry::change(state, keeper, &project, retry, retention, &outcome)?;
     }

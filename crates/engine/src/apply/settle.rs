@@ -10,6 +10,7 @@ use bessemer_model::{ClusterVersion, Millis, Position, StoreId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::code::limits;
 use crate::entry::Batch;
 use crate::fault::Fault;
 use crate::queue::{depart, expiry, pause, placement};
@@ -20,7 +21,7 @@ use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::{number_at, read};
 use crate::task::{history, life};
-use crate::{package, pool, push, runner, schedule};
+use crate::{package, pool, push, runner, schedule, task_group};
 
 /// Moves log time towards the stamp, settling what comes due on the way. Returns the log time: the
 /// stamp, or the deadline of the first timer there was no room for, and never less than before.
@@ -75,6 +76,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Forget { key, .. } => crate::queue::deduplication::forget(state, timer, key)?,
         Timer::Task { task, .. } => life::come_due(state, timer, *task)?,
         Timer::Ended { task, .. } => history::expire(state, *task)?,
+        Timer::TaskGroup { group, .. } => return task_group::come_due(state, *group, budget),
         Timer::History { project, .. } => return history::come_due(state, *project, budget),
         Timer::IndexPackages { from, .. } => {
             state.remove_timer(timer);
@@ -96,6 +98,9 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         }
         Timer::Statuses { store, .. } => return push::retention::come_due(state, *store, budget),
         Timer::AdoptStatuses { store, .. } => push::retention::adopt(state, timer, *store)?,
+        Timer::Rate { code, .. } => limits::end_throttle(state, *code)?,
+        Timer::Key { code, key, .. } => limits::wake_key(state, *code, key)?,
+        Timer::Keys { code, .. } => return limits::review_keys(state, timer, *code, budget),
         Timer::Unpause { store, .. } => pause::come_due(state, timer, *store)?,
         Timer::Start { task, .. } => pool::aim::come_due(state, *task)?,
     }

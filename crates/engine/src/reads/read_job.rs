@@ -5,13 +5,14 @@ use bessemer_model::work::Job;
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::read_pools;
 use crate::read_queues::environment;
 use crate::read_warm::warm_job;
 use crate::read_work::{RevisionView, pinned_image, revision};
-use crate::tables::pool::{self, PoolRow};
 use crate::tables::read;
 use crate::tables::task::{self, TaskRow};
 use crate::task::input::{self, Input};
+use crate::task_group::identity::original_id;
 
 /// What the task was given; `None` when it is missing.
 pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
@@ -31,8 +32,15 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         // Those of an ended task may be forgotten.
         return Ok(None);
     };
-    let Input { payload, headers, env, attributes, .. } = input;
+    let Input { payload, headers, mut env, attributes, .. } = input;
     let mut warm = warm_job(view, row.project, (row.code, row.revision), &settings)?;
+    // Only a task with permissions can create anything. A variable of the code package wins.
+    let original = (!settings.allow.is_empty()).then(|| original_id(id, &row).into());
+    let group = row.flow.group.as_ref().map(|link| link.name.clone());
+    for (name, value) in [("TASK_ORIGINAL_ID", original), ("TASK_GROUP", group)] {
+        let value = value.filter(|_| settings.env.iter().all(|(own, _)| **own != *name));
+        env.extend(value.map(|value| (name.into(), value)));
+    }
     let variables = warm.as_mut().map_or(&mut settings.env, |warm| &mut warm.variables);
     variables.extend(env);
     if let Some(source) = row.only_source() {
@@ -41,8 +49,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     if let Some(image) = pinned_image(view, row.code, row.revision)? {
         settings.image = image;
     }
-    let pool = read(view, Table::Row, &pool::key(&row.pool), PoolRow::decode)?;
-    let limits = pool.unwrap_or_default().limits;
+    let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.defaults.memory_mib);
     let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
     Ok(Some(Job {
         project,

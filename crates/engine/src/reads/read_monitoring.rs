@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use bessemer_model::limits::{CODES_MAX, TASKS_MAX};
+use bessemer_model::limits::{
+    CODES_MAX, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX, TASKS_MAX,
+};
 use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -144,7 +146,7 @@ pub struct ProjectLoad {
     pub codes: u64,
     /// Unfinished ones.
     pub tasks: u64,
-    pub quotas: [QuotaUse; 9],
+    pub quotas: [QuotaUse; 12],
 }
 
 pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectLoad, Fault> {
@@ -153,6 +155,7 @@ pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectL
         None => None,
     };
     let (work, usage, quota) = (work.unwrap_or_default(), project.usage, project.quota);
+    let groups = crate::read_task_groups::usage(view, &project.id)?.active;
     let quotas = [
         ("messages", usage.messages, quota.messages_max),
         ("bytes", usage.bytes, quota.bytes_max),
@@ -163,6 +166,9 @@ pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectL
         ("codes", work.codes, CODES_MAX),
         ("tasks", work.tasks, TASKS_MAX),
         ("package_storage_bytes", work.package_bytes, quota.packages_bytes_max()),
+        ("task_groups", groups.groups, TASK_GROUPS_MAX),
+        ("task_group_members", groups.members, TASK_GROUPS_MEMBERS_MAX),
+        ("task_group_bytes", groups.bytes, TASK_GROUPS_BYTES_MAX),
     ];
     Ok(ProjectLoad {
         messages: usage.messages,

@@ -5,6 +5,7 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::OPERATOR_TOKENS_MAX;
+use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::{
     AccessKeyRecord, AttemptId, AuditRecord, CodeName, KeyId, MessageId, Permissions, ProjectId,
     QueueName, TokenId, TokenRecord,
@@ -143,6 +144,7 @@ pub struct RunningAttempt {
     pub allow: Permissions,
     /// The messages that the task was created from.
     pub messages: Option<(QueueName, Vec<MessageId>)>,
+    pub group: Option<Box<GroupLink>>,
 }
 
 /// `None` unless `id` is the current attempt of a task of this live project.
@@ -160,7 +162,8 @@ pub fn running_attempt(
         let ids = row.sources().iter().map(|source| source.message);
         messages = owner.map(|owner| (owner.queue, ids.collect()));
     }
-    Ok(Some(RunningAttempt { id, code: row.code_name, allow: revision.settings.allow, messages }))
+    let (allow, group) = (revision.settings.allow, row.flow.group);
+    Ok(Some(RunningAttempt { id, code: row.code_name, allow, messages, group }))
 }
 
 /// Up to `count` audit records with numbers below `before`, newest first. With a project, only

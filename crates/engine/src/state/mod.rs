@@ -17,9 +17,10 @@ pub(crate) mod window;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::limits::{DEAD_LETTER_MOVES_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX};
+use bessemer_model::work::task_group::TaskGroupId;
 use bessemer_model::{
-    ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Metadata, Millis, NodeId, Position,
-    ProjectId, QueueName, Rejection, StoreId,
+    AttemptId, ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Metadata, Millis, NodeId,
+    Position, ProjectId, QueueName, Rejection, StoreId,
 };
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -53,6 +54,8 @@ pub(crate) struct State {
     pub bodies: Bodies,
     /// The node through which the current request came; `None` for the leader's own commands.
     pub proposer: Option<NodeId>,
+    /// The attempt whose token sent the current request.
+    pub attempt: Option<AttemptId>,
     /// The log time that the current entry's stamp asks for. Ahead of `now` while timers are behind.
     pub target: Millis,
     /// Begins anew with each request.
@@ -62,6 +65,8 @@ pub(crate) struct State {
     pub effects: Effects,
     /// Tasks of schedules that ended in the entry being applied.
     pub ended_runs: Vec<EndedRun>,
+    /// Sealed task groups without a pending member. Empty between entries.
+    pub due_groups: BTreeSet<TaskGroupId>,
     /// Queues whose alerts have not seen their size yet. Empty between requests.
     pub resized: BTreeSet<(ProjectId, QueueName)>,
     desk: Desk,
@@ -134,11 +139,13 @@ impl State {
             lanes,
             bodies: Bodies::Unwanted,
             proposer: None,
+            attempt: None,
             target: core.log_time,
             allowance: Allowance::FULL,
             budget: Budget::default(),
             effects: Effects::default(),
             ended_runs: Vec::new(),
+            due_groups: BTreeSet::new(),
             resized: BTreeSet::new(),
             desk: Desk::default(),
             ready: ReadyWindows::default(),
@@ -451,6 +458,24 @@ impl State {
         let key = timer.key();
         self.due.remove(&Key::new(&key));
         self.rows.delete(Table::Index, key);
+    }
+
+    /// Moves, creates or removes the timer whose deadline a row keeps in `stored`.
+    pub fn move_timer(
+        &mut self,
+        stored: &mut Option<Millis>,
+        due: Option<Millis>,
+        timer: impl Fn(Millis) -> Timer,
+    ) {
+        if *stored == due {
+            return;
+        }
+        if let Some(old) = std::mem::replace(stored, due) {
+            self.remove_timer(&timer(old));
+        }
+        if let Some(due) = due {
+            self.insert_timer(&timer(due), Vec::new());
+        }
     }
 
     /// The timer that is due first.

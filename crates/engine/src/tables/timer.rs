@@ -7,13 +7,14 @@
 //! are late, push deliveries time out or are retried, and paused subscribers and queues resume.
 //! Invariant: no timer is due before the log time.
 
+use bessemer_model::work::task_group::TaskGroupId;
 use bessemer_model::{
-    Millis, PackageId, Position, RunnerId, ScheduleId, StoreId, SubscriberId, TaskId,
+    CodeId, Millis, PackageId, Position, RunnerId, ScheduleId, StoreId, SubscriberId, TaskId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
-use crate::tables::deduplication;
+use crate::tables::{deduplication, task_key};
 
 const VERSION: u8 = 1;
 
@@ -35,6 +36,10 @@ const STATUSES: u8 = 21;
 const ADOPT_STATUSES: u8 = 22;
 const HISTORY: u8 = 23;
 const INDEX_PACKAGES: u8 = 24;
+const RATE: u8 = 30;
+const KEY: u8 = 31;
+const KEYS: u8 = 32;
+const TASK_GROUP: u8 = 33;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,6 +80,14 @@ pub(crate) enum Timer {
     History { due: Millis, project: u64 },
     /// Packages of cluster version 2 are indexed by their digest.
     IndexPackages { due: Millis, from: PackageId },
+    /// A task group is not sealed in time or expires, or its cancellation or deletion continues.
+    TaskGroup { due: Millis, group: TaskGroupId },
+    /// A code's rate limit allows a start again.
+    Rate { due: Millis, code: CodeId },
+    /// A key's rate limit allows a start again, or an idle key is forgotten.
+    Key { due: Millis, code: CodeId, key: Box<str> },
+    /// A code's changed limits, or its deletion, reach more keys. The value is the first of them.
+    Keys { due: Millis, code: CodeId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -105,7 +118,11 @@ impl Timer {
             | Timer::Unpause { due, .. }
             | Timer::Statuses { due, .. }
             | Timer::AdoptStatuses { due, .. }
+            | Timer::TaskGroup { due, .. }
             | Timer::History { due, .. }
+            | Timer::Rate { due, .. }
+            | Timer::Key { due, .. }
+            | Timer::Keys { due, .. }
             | Timer::IndexPackages { due, .. }
             | Timer::Start { due, .. } => *due,
         }
@@ -129,7 +146,11 @@ impl Timer {
             Timer::Unpause { store, .. } => (UNPAUSE, store.0),
             Timer::Statuses { store, .. } => (STATUSES, store.0),
             Timer::AdoptStatuses { store, .. } => (ADOPT_STATUSES, store.0),
+            Timer::TaskGroup { group, .. } => (TASK_GROUP, group.0),
             Timer::History { project, .. } => (HISTORY, *project),
+            Timer::Rate { code, .. } => (RATE, code.0),
+            Timer::Key { code, .. } => (KEY, code.0),
+            Timer::Keys { code, .. } => (KEYS, code.0),
             Timer::IndexPackages { from, .. } => (INDEX_PACKAGES, from.0),
         }
     }
@@ -145,7 +166,7 @@ impl Timer {
             Timer::Lapse { position, .. } | Timer::Delay { position, .. } => {
                 writer.fixed(position.0);
             }
-            Timer::Retry { key, .. } => writer.raw(key.as_bytes()),
+            Timer::Retry { key, .. } | Timer::Key { key, .. } => writer.raw(key.as_bytes()),
             Timer::Expiry { first, .. } => writer.fixed(first.0),
             Timer::Runner { runner, .. } => writer.raw(runner.as_str().as_bytes()),
             Timer::Push { position, lane, .. } => {
@@ -162,7 +183,10 @@ impl Timer {
             | Timer::Unpause { .. }
             | Timer::Statuses { .. }
             | Timer::AdoptStatuses { .. }
+            | Timer::TaskGroup { .. }
             | Timer::History { .. }
+            | Timer::Rate { .. }
+            | Timer::Keys { .. }
             | Timer::IndexPackages { .. } => {}
         }
         writer.finish()
@@ -201,8 +225,15 @@ impl Timer {
             UNPAUSE => Timer::Unpause { due, store },
             STATUSES => Timer::Statuses { due, store },
             ADOPT_STATUSES => Timer::AdoptStatuses { due, store },
+            TASK_GROUP => Timer::TaskGroup { due, group: TaskGroupId(subject) },
             HISTORY => Timer::History { due, project: subject },
             INDEX_PACKAGES => Timer::IndexPackages { due, from: PackageId(subject) },
+            RATE => Timer::Rate { due, code: CodeId(subject) },
+            KEY => {
+                let key = task_key::decode_name(reader.rest())?;
+                Timer::Key { due, code: CodeId(subject), key }
+            }
+            KEYS => Timer::Keys { due, code: CodeId(subject) },
             FORGET => {
                 Timer::Forget { due, key: deduplication::Key { store, digest: reader.array()? } }
             }

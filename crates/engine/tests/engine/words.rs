@@ -107,7 +107,9 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| option_words::look(world, words))
                 .or_else(|| egress_words::look(world, words))
                 .or_else(|| state_words::look(world, words))
+                .or_else(|| crate::group_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
+                .or_else(|| crate::limit_words::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
                 None => Said::Request(Box::new(request(world, words))),
@@ -171,6 +173,12 @@ fn request(world: &World, words: &[&str]) -> Request {
 
 fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = work_words::command(world, words) {
+        return Command::Work(command);
+    }
+    if let Some(command) = crate::limit_words::command(world, words) {
+        return Command::Work(command);
+    }
+    if let Some(command) = crate::group_words::command(words) {
         return Command::Work(command);
     }
     if let Some(command) = push_words::command(world, words) {
@@ -357,7 +365,7 @@ fn patch(world: &World, words: &[&str]) -> QueuePatch {
                 patch.worker = Some(WorkerPatch::Set(QueueWorker {
                     code: CodeName::new(long(code)),
                     pool: PoolName::new(pool.map_or("default".into(), long)),
-                    timeout: timeout.map_or(Millis::from_secs(60), millis),
+                    timeout: timeout.map_or(Millis::from_secs(60), crate::default_words::timeout),
                     batch: batch.map(|batch| number(batch) as u32),
                 }));
             }

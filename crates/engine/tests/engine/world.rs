@@ -167,6 +167,9 @@ impl World {
                 Effect::AlertFired { alert, .. } => {
                     Some(format!("{} fired", self.name_of('a', alert.0)))
                 }
+                Effect::TaskGroupEnded { group } => {
+                    Some(format!("{} ended", self.name_of('g', group.0)))
+                }
                 Effect::MoveStarted => Some("move started".into()),
                 Effect::TasksWaiting => Some("tasks waiting".into()),
                 Effect::RunnerChanged { runner } => Some(format!("for {runner}")),
@@ -428,6 +431,10 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::TaskMissing { .. }
         | Rejection::TaskEnded { .. }
         | Rejection::ScheduleMissing { .. }
+        | Rejection::TaskGroupMissing { .. }
+        | Rejection::TaskGroupExists { .. }
+        | Rejection::TaskGroupClosed { .. }
+        | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }

@@ -145,6 +145,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::MessageMissing { .. }
         | Rejection::CodeMissing { .. }
         | Rejection::TaskMissing { .. }
+        | Rejection::TaskGroupMissing { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
@@ -158,6 +159,9 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         Rejection::ReservationRequired { .. }
         | Rejection::ReservationStale { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::TaskGroupExists { .. }
+        | Rejection::TaskGroupClosed { .. }
+        | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
@@ -321,6 +325,10 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::UpgradeRequired { required, current } => {
             vec![("required", required.to_string()), ("current", current.to_string())]
         }
+        Rejection::TaskGroupMissing { group }
+        | Rejection::TaskGroupExists { group }
+        | Rejection::TaskGroupClosed { group, .. }
+        | Rejection::TaskGroupBusy { group } => vec![("task_group", group.to_string())],
         Rejection::MoveMissing { id } => vec![("move_task", id.to_string())],
         Rejection::RouteUnknown { route } => vec![("route", route.to_string())],
         Rejection::EgressAddressTaken { address, .. }

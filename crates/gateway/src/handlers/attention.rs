@@ -44,6 +44,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::BuriedMessages => v1::AttentionKind::BuriedMessages,
         AttentionKind::QueuePaused => v1::AttentionKind::QueuePaused,
         AttentionKind::MultiplyingLoop => v1::AttentionKind::MultiplyingLoop,
+        AttentionKind::TaskGroupFailed => v1::AttentionKind::TaskGroupFailed,
     };
     let AttentionItem { subject, count, age, detail, .. } = item;
     v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }

@@ -165,6 +165,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.SecretService",
         "bessemer.v1.StatsService",
         "bessemer.v1.StreamService",
+        "bessemer.v1.TaskGroupService",
         "bessemer.v1.TaskService",
         "bessemer.v1.TokenService",
         "grpc.health.v1.Health",

@@ -9,7 +9,8 @@ use bessemer_model::alert::AlertsPatch;
 use bessemer_model::egress::{Action, EgressRules, Protocol};
 use bessemer_model::push::{Destination, PushPatch, SubscribersPatch};
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::task_group::TaskGroupCommand;
+use bessemer_model::work::{CodeSettings, LimitsPatch};
 use bessemer_model::{
     AuditClass, Command, DeadLetterPatch, EgressCommand, QueuePatch, QuotaPatch, RoutingCommand,
     SecurityCommand, TokenRecord, WorkCommand, WorkerPatch,
@@ -129,6 +130,9 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         WorkCommand::PauseCode { code, paused } => {
             Change::new(Resources, either(paused, "pause_code", "resume_code"), code)
         }
+        WorkCommand::SetCodeLimits { code, patch } => {
+            limits(Change::new(Resources, "set_code_limits", code), patch)
+        }
         WorkCommand::DeleteCode { code } => Change::new(Resources, "delete_code", code),
         WorkCommand::SetShare { share } => Change::new(Cluster, "set_share", "")
             .with("weight", Some(share.weight))
@@ -140,6 +144,15 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         WorkCommand::DeleteLogin { registry } => {
             Change::new(Resources, "delete_login", host(registry))
         }
+        WorkCommand::TaskGroup(command) => match &**command {
+            TaskGroupCommand::Cancel { group } => {
+                Change::new(Resources, "cancel_task_group", &group.name)
+            }
+            TaskGroupCommand::Delete { group } => {
+                Change::new(Resources, "delete_task_group", &group.name)
+            }
+            TaskGroupCommand::Create { .. } | TaskGroupCommand::Add { .. } => return Vec::new(),
+        },
         WorkCommand::CreateSchedules { schedules } => {
             let codes = schedules.iter().map(|schedule| &schedule.task.code);
             return codes.map(|code| Change::new(Resources, "create_schedules", code)).collect();
@@ -196,14 +209,30 @@ fn granted(action: &'static str, token: &TokenRecord) -> Change {
     change.with_list("allow", token.allow.iter())
 }
 
-fn code(change: Change, settings: &CodeSettings) -> Change {
+fn limits(change: Change, patch: &LimitsPatch) -> Change {
+    fn or_none(limit: Option<impl Display>) -> String {
+        limit.map_or("none".to_owned(), |limit| limit.to_string())
+    }
     change
+        .with("concurrency_max", patch.concurrency_max.map(or_none))
+        .with("key_concurrency", patch.key_concurrency.map(or_none))
+        .with("rate", patch.rate.map(or_none))
+        .with("burst", patch.rate.flatten().map(|rate| rate.burst))
+        .with("key_rate", patch.key_rate.map(or_none))
+        .with("key_burst", patch.key_rate.flatten().map(|rate| rate.burst))
+}
+
+fn code(change: Change, settings: &CodeSettings) -> Change {
+    limits(change, &settings.limits)
         .with_list("allow", settings.allow.iter())
         .with_list("secrets", &settings.secrets)
         .with("image", Some(&settings.image).filter(|image| !image.is_empty()))
         .with("handler", Some(&settings.handler).filter(|handler| !handler.is_empty()))
         .with("warm", settings.warm.then_some(true))
         .with("warm_min", Some(settings.warm_min).filter(|count| *count > 0))
+        .with("pool", settings.defaults.pool.as_ref())
+        .with("timeout_ms", settings.defaults.timeout.map(|timeout| timeout.0))
+        .with("memory_mib", settings.defaults.memory_mib)
         .with_list("env", settings.env.iter().map(|(name, _)| name))
         .with("on_success", settings.on_success.as_ref().map(destination))
         .with("on_failure", settings.on_failure.as_ref().map(destination))

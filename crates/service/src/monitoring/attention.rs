@@ -12,8 +12,10 @@ use bessemer_engine::Fault;
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
 use bessemer_engine::read_stats::{self, CodeStats};
+use bessemer_engine::read_task_groups;
 use bessemer_engine::read_work::{self, Page, ScheduleView};
 use bessemer_model::limits::CODES_MAX;
+use bessemer_model::work::task_group::GroupState;
 use bessemer_model::{Millis, ProjectId, QueueName};
 use bessemer_seam::kv::KvRead;
 
@@ -21,6 +23,7 @@ use super::QUEUES_EXAMINED_MAX;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, project_missing};
+use crate::work::sees_group;
 
 const QUOTA_PERCENT_MIN: u128 = 80;
 /// A message or task that has waited this long is old.
@@ -30,8 +33,10 @@ const FAILURE_AGE_MAX: Millis = Millis::from_secs(3_600);
 const FAILURES_IN_A_ROW_MIN: u64 = 3;
 const FAILED_PERCENT_MIN: u64 = 10;
 const MISSED_RUN_AGE_MAX: Millis = Millis::from_secs(86_400);
+const FAILED_GROUP_AGE_MAX: Millis = Millis::from_secs(86_400);
 
 const ITEMS_PER_KIND_MAX: usize = 20;
+const GROUPS_EXAMINED_MAX: usize = 1_000;
 const SCHEDULES_EXAMINED_MAX: usize = 1_000;
 /// A schedule's row holds its payload, so they are read in pages.
 const SCHEDULES_PER_PAGE: usize = 50;
@@ -52,6 +57,7 @@ pub enum AttentionKind {
     BuriedMessages,
     QueuePaused,
     MultiplyingLoop,
+    TaskGroupFailed,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,6 +114,7 @@ impl Examination {
             search.code(&code)?;
         }
         search.schedules()?;
+        search.task_groups()?;
         Ok(search.finish())
     }
 }
@@ -306,6 +313,20 @@ impl Search<'_> {
             }
             let id = schedule.id.to_string();
             self.add((AttentionKind::ScheduleMissed, &id), missed.count, Some(age), detail);
+        }
+        Ok(())
+    }
+
+    fn task_groups(&mut self) -> Result<(), Fault> {
+        let (project, failed) = (&self.of.project, Some(GroupState::Failed));
+        let groups = read_task_groups::list(self.view, project, failed, None, GROUPS_EXAMINED_MAX)?;
+        self.found.is_partial |= groups.len() == GROUPS_EXAMINED_MAX;
+        for group in groups {
+            let age = group.ended_at.map(|at| self.age_of(at));
+            if age <= Some(FAILED_GROUP_AGE_MAX) && sees_group(&self.of.caller, &group) {
+                let (count, detail) = (group.counts.total().into(), format!("{}.", group.message));
+                self.add((AttentionKind::TaskGroupFailed, &group.name), count, age, detail);
+            }
         }
         Ok(())
     }

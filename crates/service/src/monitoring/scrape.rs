@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_monitoring::{self as reads, ProjectLoad, QuotaUse};
 use bessemer_engine::read_stats::{self, CodeStats, ProjectStats, QueueStats};
+use bessemer_engine::read_task_groups::{self, GroupUsage};
 use bessemer_engine::read_work::{self, Page};
 use bessemer_engine::{Fault, read};
 use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, ProjectId, QueueName};
@@ -66,6 +67,7 @@ pub struct ProjectSample {
     pub is_counted: bool,
     pub stats: ProjectStats,
     pub quotas: Vec<QuotaUse>,
+    pub task_groups: GroupUsage,
 }
 
 /// Another member, as the leaders report it, in the group where it is worst.
@@ -318,5 +320,12 @@ fn project_sample(
     let found = read::project(group.view, project)?.zip(read_stats::project(group.view, project)?);
     let Some((info, stats)) = found else { return Ok(None) };
     let quotas = reads::project_load(group.view, &info)?.quotas.to_vec();
-    Ok(Some(ProjectSample { project: info.id, is_counted: group.is_counted, stats, quotas }))
+    let task_groups = read_task_groups::usage(group.view, project)?;
+    Ok(Some(ProjectSample {
+        project: info.id,
+        is_counted: group.is_counted,
+        stats,
+        quotas,
+        task_groups,
+    }))
 }

@@ -3,8 +3,10 @@
 //! Not here: running (`runner`), placing (`duties`).
 
 mod cause;
+mod code_limits;
 mod code_settings;
 mod codes;
+pub(crate) mod defaults;
 mod desks;
 mod invocations;
 mod logins;
@@ -15,6 +17,7 @@ mod preview;
 mod revisions;
 mod runners;
 mod schedules;
+mod task_groups;
 mod task_search;
 mod tasks;
 mod watched;
@@ -22,6 +25,7 @@ mod watched;
 pub use bessemer_engine::explain::{Part, Spent};
 pub use bessemer_engine::read_log::LogPiece;
 pub use bessemer_engine::read_pools::{PoolView, Slots};
+pub use bessemer_engine::read_task_groups::{GroupRow, MemberQuery, MemberView};
 pub use bessemer_engine::read_work::{
     AttemptView, CodeView, HandedTo, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };
@@ -35,6 +39,7 @@ pub use packages::PackageSource;
 pub use preview::UpcomingRun;
 pub use revisions::{NewRevision, PackageChange, Revised, RolledBack};
 pub use schedules::parse_cron;
+pub(crate) use task_groups::sees_group;
 pub use task_search::{FailureGroup, Failures, TaskSearch};
 pub(crate) use tasks::submitted;
 pub use tasks::{ListTasks, StateSet};

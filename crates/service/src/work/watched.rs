@@ -1,4 +1,4 @@
-//! Who waits on this node for news of a task.
+//! Who waits on this node for news of a task or a task group.
 //!
 //! Not here: what is new. Who is woken looks at the state, and looks by himself now and then: hints may be
 //! lost.
@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_model::TaskId;
+use bessemer_model::work::task_group::TaskGroupId;
 
 use crate::bell::Bell;
 use crate::race::race;
@@ -18,33 +19,51 @@ use crate::service::Service;
 /// How often who waits looks without a hint. One row each time.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Subject {
+    Task(TaskId),
+    Group(TaskGroupId),
+}
+
+impl From<TaskId> for Subject {
+    fn from(id: TaskId) -> Subject {
+        Subject::Task(id)
+    }
+}
+
+impl From<TaskGroupId> for Subject {
+    fn from(id: TaskGroupId) -> Subject {
+        Subject::Group(id)
+    }
+}
+
 /// All that are watched on one node.
 #[derive(Default)]
 pub(crate) struct Watched {
-    tasks: Mutex<BTreeMap<TaskId, Vec<Arc<Bell<()>>>>>,
+    tasks: Mutex<BTreeMap<Subject, Vec<Arc<Bell<()>>>>>,
 }
 
 /// Hears of one task, until it is dropped.
 pub(crate) struct Watch {
     watched: Arc<Watched>,
-    task: TaskId,
+    subject: Subject,
     bell: Arc<Bell<()>>,
 }
 
 impl Watched {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Vec<Arc<Bell<()>>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Subject, Vec<Arc<Bell<()>>>>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Who watches first, and then looks, misses nothing.
-    pub fn watch(self: &Arc<Self>, task: TaskId) -> Watch {
-        let bell = Arc::<Bell<()>>::default();
-        self.lock().entry(task).or_default().push(bell.clone());
-        Watch { watched: self.clone(), task, bell }
+    pub fn watch(self: &Arc<Self>, subject: impl Into<Subject>) -> Watch {
+        let (subject, bell) = (subject.into(), Arc::<Bell<()>>::default());
+        self.lock().entry(subject).or_default().push(bell.clone());
+        Watch { watched: self.clone(), subject, bell }
     }
 
-    pub fn changed(&self, task: TaskId) {
-        if let Some(bells) = self.lock().get(&task) {
+    pub fn changed(&self, subject: impl Into<Subject>) {
+        if let Some(bells) = self.lock().get(&subject.into()) {
             bells.iter().for_each(|bell| bell.ring(()));
         }
     }
@@ -58,10 +77,10 @@ impl Watched {
 impl Drop for Watch {
     fn drop(&mut self) {
         let mut tasks = self.watched.lock();
-        let Some(bells) = tasks.get_mut(&self.task) else { return };
+        let Some(bells) = tasks.get_mut(&self.subject) else { return };
         bells.retain(|bell| !Arc::ptr_eq(bell, &self.bell));
         if bells.is_empty() {
-            tasks.remove(&self.task);
+            tasks.remove(&self.subject);
         }
     }
 }

@@ -105,7 +105,7 @@ impl Operation {
     /// Who may call it.
     pub fn permission(&self) -> &'static str {
         match self.action.as_str() {
-            "READ" => "the reader role",
+            "READ" | "IDENTIFY" => "the reader role",
             "ADMINISTER" => "the owner role",
             "OPERATE" => "the admin token",
             "RUN" => "a runner token",

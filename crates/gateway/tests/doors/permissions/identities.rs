@@ -54,7 +54,7 @@ impl Identity {
             (_, Kind::OtherOwner) => rule == "cluster",
             ("operator", _) => false,
             ("identify", _) => true,
-            ("read" | "list" | "read-all" | "cluster", Kind::Role(_)) => true,
+            ("read" | "watch" | "list" | "read-all" | "cluster", Kind::Role(_)) => true,
             ("owner" | "delete", Kind::Role(role)) => *role == Role::Owner,
             (_, Kind::Role(role)) => *role != Role::Reader,
             (_, Kind::Scoped(allow)) => scope_allows(allow, rule),
@@ -74,6 +74,7 @@ fn scope_allows(allow: &[String], rule: &str) -> bool {
         "list" => allow.iter().any(|one| one.starts_with("read:")),
         "read-all" | "cluster" => has("read", "*"),
         "manage-all" => has("manage", "*"),
+        "watch" => matches("read") || matches("invoke"),
         "delete" => matches("manage"),
         _ => rule.split('+').all(matches),
     }

@@ -190,6 +190,10 @@ impl Objects {
                 let key = service.create_access_key(admin, project, new, None).await.unwrap();
                 names.push(("access_key", key.id.to_string()));
             }
+            name if name.contains("task_group") => {
+                super::task_groups::create(fixture, &code, name == "delete_task_group").await;
+                names.push(("group", code));
+            }
             "get_invocation" => names.push(("invocation", fixture.invocation(&code).await)),
             "invoke_code" | "delete_route" => names.push(("path", fixture.route(&code).await)),
             _ => {}

@@ -9,4 +9,5 @@ mod lists;
 mod matrix;
 mod revocation;
 mod scopes;
+mod task_groups;
 mod transport;

@@ -1,0 +1,300 @@
+//! `bessemer task group`, and the group options of `task submit`.
+
+use bessemer_model::limits::TASK_GROUP_PAGE_MAX;
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{
+    AddTaskGroupMembersRequest, CancelTaskGroupRequest, CreateTaskGroupRequest,
+    DeleteTaskGroupRequest, GetTaskGroupRequest, ListTaskGroupMembersRequest,
+    ListTaskGroupMembersResponse, ListTaskGroupsRequest, ListTaskGroupsResponse, NewTask,
+    NewTaskGroupMember, SealTaskGroupRequest, SubmitTasksRequest, SubmitTasksResponse,
+    TaskDestination, TaskGroup, TaskGroupMemberState, TaskGroupState,
+};
+use clap::builder::NonEmptyStringValueParser;
+
+use crate::cli::examples;
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
+use crate::commands::output::{dash_if_empty, escaped, hint_more, moment, row, show, table};
+use crate::commands::trace::TraceArgs;
+use crate::commands::{ms, results};
+use crate::exit::{Exit, ended};
+use crate::text::whole_number;
+
+#[derive(Debug, clap::Subcommand)]
+pub enum GroupCommand {
+    /// Create a group. Add members with `task submit --group`, then seal it.
+    #[command(after_help = examples(&["task group create album-7 --then code:publish"]))]
+    Create(Box<CreateArgs>),
+    /// Seal a group, so that its callback is created when its last member has ended.
+    Seal(Named),
+    /// Show a group's state, counts and callback.
+    #[command(after_help = examples(&["task group status album-7 --wait"]))]
+    Status {
+        #[command(flatten)]
+        named: Named,
+        /// Wait until the group has ended. Exit with 1 unless it and all its members are complete.
+        #[arg(long)]
+        wait: bool,
+    },
+    /// List groups, newest first.
+    List {
+        /// Only groups in this state: open, sealed, complete, failed or cancelled.
+        #[arg(long, value_parser = TaskGroupState::from_word)]
+        state: Option<TaskGroupState>,
+        #[command(flatten)]
+        paging: Paging,
+    },
+    /// List a group's members in the order of their submission.
+    #[command(after_help = examples(&["task group members album-7 --state failed"]))]
+    Members {
+        #[command(flatten)]
+        named: Named,
+        /// Only members in this state: pending, complete, failed or cancelled.
+        #[arg(long, value_parser = TaskGroupMemberState::from_word)]
+        state: Option<TaskGroupMemberState>,
+        #[command(flatten)]
+        paging: Paging,
+    },
+    /// Print the members' results in order, each ending with a line break.
+    ///
+    /// A member that is not complete gives an empty line. With --json, each member is one line of
+    /// JSON. Exits with 1 if the group did not keep a result.
+    Results(Named),
+    /// End a group without its callback, and cancel its pending members.
+    Cancel(Named),
+    /// Delete a group whose members and callback have ended, which frees its name.
+    Delete(Named),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Named {
+    /// Name of the group. In a member or a callback, @own is the task's group.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    group: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct CreateArgs {
+    /// Name of the group. Creating it again with the same callback changes nothing.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    name: String,
+    /// Send the callback, a JSON object with the group's counts, to code:NAME or queue:NAME.
+    #[arg(long, value_name = "DESTINATION", value_parser = results::destination)]
+    then: Option<TaskDestination>,
+    /// Runner pool for the code package of --then. Default: the package's, or default.
+    #[arg(long, value_name = "POOL", requires = "then")]
+    then_pool: Option<String>,
+    /// Text for the callback's `payload` field. `-` reads standard input.
+    #[arg(long, value_name = "TEXT", requires = "then")]
+    then_payload: Option<String>,
+    /// Seconds after which the group fails unless it is sealed, at most 7 days. Default: 86400.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    seal_within_secs: Option<u64>,
+    #[command(flatten)]
+    trace: TraceArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Membership {
+    /// Add the task to this group. In a member, @own is the task's group.
+    #[arg(long, value_name = "NAME", conflicts_with = "unique")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
+    /// Name of the member. If the group has a member of this name, use it instead of a new task.
+    #[arg(long, value_name = "NAME", requires = "group")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    member: Option<String>,
+}
+
+impl Membership {
+    /// Submits the task, as a member if a group was given.
+    pub async fn submit(
+        self,
+        session: &mut Session,
+        task: NewTask,
+    ) -> anyhow::Result<SubmitTasksResponse> {
+        let Some(group) = self.group else {
+            return session
+                .call(SubmitTasksRequest { tasks: vec![task], ..Default::default() })
+                .await;
+        };
+        let member = NewTaskGroupMember { task: Some(task), name: self.member.unwrap_or_default() };
+        let request =
+            AddTaskGroupMembersRequest { group, tasks: vec![member], ..Default::default() };
+        Ok(SubmitTasksResponse { ids: session.call(request).await?.ids, ..Default::default() })
+    }
+}
+
+pub async fn run(command: GroupCommand, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    match command {
+        GroupCommand::Create(args) => create(*args, session, json).await?,
+        GroupCommand::Seal(Named { group }) => {
+            let request = SealTaskGroupRequest { group, ..Default::default() };
+            let sealed = session.call(request).await?;
+            show(json, &sealed, "sealed");
+            if sealed.state() == TaskGroupState::Failed {
+                let why = format!("the group failed. {}", escaped(&sealed.message));
+                return Err(ended(Exit::Failure, why));
+            }
+        }
+        GroupCommand::Status { named: Named { group }, wait: false } => {
+            let found = session.call(GetTaskGroupRequest { group, ..Default::default() }).await?;
+            show(json, &found, status(&found));
+        }
+        GroupCommand::Status { named: Named { group }, wait: true } => {
+            let found = session.group_ended(group).await?;
+            show(json, &found, status(&found));
+            check_success(&found)?;
+        }
+        GroupCommand::List { state, paging } => list(state, &paging, session, json).await?,
+        GroupCommand::Members { named, state, paging } => {
+            members(&named.group, state, &paging, session, json).await?;
+        }
+        GroupCommand::Results(Named { group }) => print_results(group, session, json).await?,
+        GroupCommand::Cancel(Named { group }) => {
+            let request = CancelTaskGroupRequest { group, ..Default::default() };
+            show(json, &session.call(request).await?, "cancelled");
+        }
+        GroupCommand::Delete(Named { group }) => {
+            let request = DeleteTaskGroupRequest { group, ..Default::default() };
+            show(json, &session.call(request).await?, "deleted");
+        }
+    }
+    Ok(())
+}
+
+async fn create(args: CreateArgs, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    session.set_trace(args.trace.context()?);
+    let pool = args.then_pool.unwrap_or_default();
+    let request = CreateTaskGroupRequest {
+        name: args.name,
+        then: args.then.map(|given| TaskDestination { pool, ..given }),
+        then_payload: super::payload(&args.then_payload.unwrap_or_default())?,
+        seal_within_ms: ms(args.seal_within_secs),
+        ..Default::default()
+    };
+    let response = session.call(request).await?;
+    let text = match response.group.as_ref().filter(|_| !response.created) {
+        Some(group) => format!("already exists, and is {}", group.state().word()),
+        None => "created".to_owned(),
+    };
+    show(json, &response, text);
+    Ok(())
+}
+
+fn status(group: &TaskGroup) -> String {
+    let TaskGroup { total, pending, complete, failed, cancelled, results_dropped, .. } = group;
+    let counts = format!(
+        "{total} ({pending} pending, {complete} complete, {failed} failed, {cancelled} cancelled)"
+    );
+    let then = group.then.as_ref().map(|to| match to.code.is_empty() {
+        true => format!("queue:{}", to.queue),
+        false => format!("code:{}", to.code),
+    });
+    let callback = group.callback.as_ref().map(|it| match it.task.is_empty() {
+        true => format!("message {}", it.message),
+        false => format!("task {}", it.task),
+    });
+    let lines = [
+        ("state", Some(group.state().word().to_owned())),
+        ("reason", Some(group.message.clone()).filter(|message| !message.is_empty())),
+        ("members", Some(counts)),
+        ("dropped", (*results_dropped > 0).then(|| format!("{results_dropped} results"))),
+        ("seal by", group.seal_by_ms.map(|at| moment(Some(at)))),
+        ("then", then),
+        ("callback", callback),
+    ];
+    let lines = lines.into_iter().filter_map(|(name, value)| Some((name, escaped(&value?))));
+    lines.map(|(name, value)| format!("{name:<10}{value}")).collect::<Vec<_>>().join("\n")
+}
+
+fn check_success(group: &TaskGroup) -> anyhow::Result<()> {
+    let why = match (group.state(), group.failed + group.cancelled) {
+        (TaskGroupState::Complete, 0) => return Ok(()),
+        (TaskGroupState::Complete, count) => format!(
+            "{count} of {} members did not complete; see `bessemer task group members`",
+            group.total
+        ),
+        (state, _) => format!("the group ended in state {}", state.word()),
+    };
+    Err(ended(Exit::Failure, why))
+}
+
+async fn list(
+    state: Option<TaskGroupState>,
+    paging: &Paging,
+    session: &mut Session,
+    json: bool,
+) -> anyhow::Result<()> {
+    let state = state.map_or(0, i32::from);
+    let page = async |previous, per_page| {
+        let request = ListTaskGroupsRequest { previous, per_page, state, ..Default::default() };
+        let found = session.call(request).await?;
+        anyhow::Ok(Page { entries: found.groups, next: found.next })
+    };
+    let Page { entries: groups, next } = paging.fetch(page).await?;
+    let rows = groups.iter().map(|it| {
+        let (state, created) = (it.state().word(), moment(Some(it.created_at_ms)));
+        row![it.name, state, it.pending, it.complete, it.failed, it.cancelled, created]
+    });
+    let text =
+        table(["name", "state", "pending", "complete", "failed", "cancelled", "created"], rows);
+    let found = ListTaskGroupsResponse { groups, next };
+    show(json, &found, text);
+    hint_more("groups", found.next.as_deref());
+    Ok(())
+}
+
+async fn members(
+    group: &str,
+    state: Option<TaskGroupMemberState>,
+    paging: &Paging,
+    session: &mut Session,
+    json: bool,
+) -> anyhow::Result<()> {
+    let page = async |previous, per_page| {
+        let (group, state) = (group.to_owned(), state.map_or(0, i32::from));
+        let request =
+            ListTaskGroupMembersRequest { group, previous, per_page, state, ..Default::default() };
+        let found = session.call(request).await?;
+        anyhow::Ok(Page { entries: found.members, next: found.next })
+    };
+    let Page { entries: members, next } = paging.fetch(page).await?;
+    let rows = members.iter().map(|it| {
+        row![it.index, dash_if_empty(&it.name), it.task, it.code, it.state().word(), it.message]
+    });
+    let text = table(["index", "name", "task", "code", "state", "message"], rows);
+    let found = ListTaskGroupMembersResponse { members, next };
+    show(json, &found, text);
+    hint_more("members", found.next.as_deref());
+    Ok(())
+}
+
+/// Holds one page in memory at a time.
+async fn print_results(group: String, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let per_page = TASK_GROUP_PAGE_MAX;
+    let first =
+        ListTaskGroupMembersRequest { group, per_page, results: true, ..Default::default() };
+    let (mut next, mut dropped) = (Some(String::new()), 0);
+    while let Some(previous) = next {
+        let page = session.call(ListTaskGroupMembersRequest { previous, ..first.clone() }).await?;
+        for member in &page.members {
+            dropped += u32::from(member.result_dropped);
+            if json {
+                show(json, member, "");
+                continue;
+            }
+            let is_complete = member.state() == TaskGroupMemberState::Complete;
+            let body = member.result.as_deref().filter(|_| is_complete).unwrap_or_default();
+            results::write(&[body.strip_suffix(b"\n").unwrap_or(body), b"\n"].concat())?;
+        }
+        next = page.next;
+    }
+    if dropped > 0 {
+        let why = format!(
+            "{dropped} results exceeded the group's size limit; read them with `bessemer task result`"
+        );
+        return Err(ended(Exit::Failure, why));
+    }
+    Ok(())
+}

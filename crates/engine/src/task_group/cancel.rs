@@ -1,0 +1,52 @@
+//! Cancels a group at once, and its pending members in bounded steps.
+//!
+//! One pass is enough: a cancelled group gains no member, and a cancelled task is not retried.
+
+use bessemer_model::work::task_group::{GroupRef, GroupState, MemberState, TaskGroupId};
+
+use super::open::OpenGroup;
+use super::{closed, find, next_step};
+use crate::fault::{Fault, Refusal};
+use crate::read_task_groups::{MemberQuery, members};
+use crate::state::{OpenProject, State};
+use crate::tables::task::key;
+use crate::task;
+
+pub(super) fn apply(
+    state: &mut State,
+    project: &OpenProject,
+    which: &GroupRef,
+) -> Result<TaskGroupId, Refusal> {
+    let mut group = OpenGroup::of(find(state, project, which)?);
+    let id = group.row.id;
+    match group.row.state {
+        GroupState::Complete => return Err(closed(&group.row)),
+        GroupState::Cancelled => {}
+        GroupState::Open | GroupState::Sealed | GroupState::Failed => {
+            group.row.step = Some(next_step(state, 0));
+            group.end(state, GroupState::Cancelled);
+            group.save(state)?;
+        }
+    }
+    Ok(id)
+}
+
+/// Cancels up to `count` pending members, starting at the index `from`. Returns how many.
+pub(super) fn step(
+    state: &mut State,
+    mut group: OpenGroup,
+    from: u32,
+    count: usize,
+) -> Result<usize, Fault> {
+    let query = MemberQuery { from, count, state: Some(MemberState::Pending), with_results: false };
+    let page = members(&state.rows, &group.row, &query)?;
+    let last = page.members.last().filter(|_| page.has_more);
+    group.row.step = last.map(|last| next_step(state, last.index + 1));
+    group.save(state)?;
+    for id in page.members.iter().map(|member| member.row.task) {
+        let missing = || Fault::corrupt("a pending member has no task", key(id));
+        let row = state.find_task(id)?.ok_or_else(missing)?;
+        task::cancel::change(state, id, row)?;
+    }
+    Ok(page.members.len())
+}

@@ -1,0 +1,179 @@
+//! Follows the tasks of a group through their ends and retries.
+//!
+//! Every retry inherits its task's link to the group, but only the try that the member's row names
+//! counts. Results are copied, so that the task history cannot evict them.
+
+use bessemer_model::TaskId;
+use bessemer_model::limits::{TASK_GROUP_BYTES_MAX, TASK_GROUPS_BYTES_MAX};
+use bessemer_model::work::task_group::{GroupLink, MemberState, NewMember, TaskGroupId};
+use bessemer_model::work::{End, TaskResult, TaskState};
+use bessemer_seam::kv::Table;
+use bessemer_seam::mutants::{self, Mutant};
+
+use super::open::OpenGroup;
+use crate::fault::Fault;
+use crate::read_task_groups::{member, usage_in, with_id};
+use crate::state::State;
+use crate::tables::task::{HandedTo, TaskRow};
+use crate::tables::task_group::{self as keys, GroupRow, Identity, MemberRow};
+use crate::task::life::begin;
+use crate::task::submit::fresh;
+
+/// Creates a checked member and its task. The caller saves the group.
+pub(super) fn add(
+    state: &mut State,
+    group: &mut GroupRow,
+    new: NewMember,
+    identity: Option<Identity>,
+) -> Result<TaskId, Fault> {
+    let (id, index) = (group.id, group.counts.total());
+    let mut code = state.named_code(group.project, &new.task.code)?.expect("it was checked");
+    let mut task = fresh(state, &code, new.task)?;
+    task.flow.group =
+        Some(Box::new(GroupLink { id, name: group.name.clone(), member: Some(index) }));
+    let task = begin(state, &mut code, task)?;
+    state.save_code(&code)?;
+    if !group.codes.contains(&code.row.name) {
+        group.codes.push(code.row.name.clone());
+    }
+    group.counts.pending += 1;
+    let row = MemberRow {
+        name: new.name,
+        code: code.row.name,
+        task,
+        state: MemberState::Pending,
+        message: "".into(),
+        result_bytes: None,
+        is_result_dropped: false,
+        identity,
+    };
+    state.rows.insert(Table::Row, keys::member_key(id, index), row.encode());
+    state.rows.insert(Table::Index, keys::member_state_key(id, row.state, index), Vec::new());
+    if let Some(identity) = identity {
+        let index = u64::from(index).to_be_bytes().to_vec();
+        state.rows.insert(Table::Row, keys::identity_key(id, identity), index);
+    }
+    Ok(task)
+}
+
+/// The task's group unless it was deleted, and the task's index unless it is the callback.
+fn group_of(state: &State, task: &TaskRow) -> Result<Option<(OpenGroup, Option<u32>)>, Fault> {
+    let Some(link) = &task.flow.group else { return Ok(None) };
+    Ok(with_id(&state.rows, link.id)?.map(|row| (OpenGroup::of(row), link.member)))
+}
+
+/// Called for every task that has ended, after its automatic retry was created.
+pub(crate) fn ended(
+    state: &mut State,
+    id: TaskId,
+    task: &TaskRow,
+    result: Option<&TaskResult>,
+) -> Result<(), Fault> {
+    let Some((mut group, index)) = group_of(state, task)? else { return Ok(()) };
+    let Some(index) = index else {
+        if group.row.callback == Some(HandedTo::Task(id)) {
+            group.row.callback = Some(HandedTo::Task(task.again.unwrap_or(id)));
+            group.row.is_callback_pending = task.again.is_some();
+        }
+        return group.save(state);
+    };
+    let mut row = member(&state.rows, group.row.id, index)?;
+    if row.task != id {
+        return Ok(());
+    }
+    assert_eq!(row.state, MemberState::Pending, "a task ends once");
+    if let Some(again) = task.again.filter(|_| !mutants::on(Mutant::CallbackBeforeRetry)) {
+        row.task = again;
+        state.rows.put(Table::Row, keys::member_key(group.row.id, index), row.encode());
+        return Ok(());
+    }
+    let end = match task.state {
+        TaskState::Ended(End::Complete) => MemberState::Complete,
+        TaskState::Ended(End::Cancelled) => MemberState::Cancelled,
+        _ => MemberState::Failed,
+    };
+    if end != MemberState::Complete {
+        row.message = task.message.clone();
+    }
+    if let Some(result) = result {
+        keep_result(state, &mut group.row, (index, &mut row), &result.body)?;
+    }
+    set_state(state, group, (index, row), end)
+}
+
+fn keep_result(
+    state: &mut State,
+    group: &mut GroupRow,
+    (index, row): (u32, &mut MemberRow),
+    body: &[u8],
+) -> Result<(), Fault> {
+    let bytes = body.len() as u64;
+    row.is_result_dropped = group.bytes + bytes > TASK_GROUP_BYTES_MAX
+        || usage_in(&state.rows, group.project)?.active.bytes + bytes > TASK_GROUPS_BYTES_MAX;
+    if row.is_result_dropped {
+        group.results_dropped += 1;
+    } else {
+        group.bytes += bytes;
+        row.result_bytes = Some(body.len() as u32);
+        state.rows.insert(Table::Body, keys::result_key(group.id, index), body.to_vec());
+    }
+    Ok(())
+}
+
+/// Called for a manual retry. It takes the place of a callback that has ended, or of a member that
+/// has ended in a group that has not.
+pub(crate) fn retried(state: &mut State, task: &TaskRow, again: TaskId) -> Result<(), Fault> {
+    let Some((mut group, index)) = group_of(state, task)? else { return Ok(()) };
+    let Some(index) = index else {
+        if !std::mem::replace(&mut group.row.is_callback_pending, true) {
+            group.row.callback = Some(HandedTo::Task(again));
+        }
+        return group.save(state);
+    };
+    let mut row = member(&state.rows, group.row.id, index)?;
+    if group.row.state.has_ended() || row.state == MemberState::Pending {
+        return Ok(());
+    }
+    if let Some(bytes) = row.result_bytes.take() {
+        group.row.bytes -= u64::from(bytes);
+        state.rows.delete(Table::Body, keys::result_key(group.row.id, index));
+    }
+    group.row.results_dropped -= u32::from(std::mem::take(&mut row.is_result_dropped));
+    (row.task, row.message) = (again, "".into());
+    set_state(state, group, (index, row), MemberState::Pending)
+}
+
+/// Saves the member and the group.
+fn set_state(
+    state: &mut State,
+    mut group: OpenGroup,
+    (index, mut row): (u32, MemberRow),
+    to: MemberState,
+) -> Result<(), Fault> {
+    let (id, from) = (group.row.id, std::mem::replace(&mut row.state, to));
+    *group.row.counts.of(from) -= 1;
+    *group.row.counts.of(to) += 1;
+    state.rows.delete(Table::Index, keys::member_state_key(id, from, index));
+    state.rows.insert(Table::Index, keys::member_state_key(id, to, index), Vec::new());
+    state.rows.put(Table::Row, keys::member_key(id, index), row.encode());
+    group.save(state)
+}
+
+/// The most rows that `delete` deletes.
+pub(super) const MEMBER_ROWS_MAX: usize = 5;
+
+pub(super) fn delete(state: &mut State, group: TaskGroupId, index: u32) -> Result<(), Fault> {
+    let row = member(&state.rows, group, index)?;
+    state.rows.delete(Table::Row, keys::member_key(group, index));
+    state.rows.delete(Table::Index, keys::member_state_key(group, row.state, index));
+    if row.result_bytes.is_some() {
+        state.rows.delete(Table::Body, keys::result_key(group, index));
+    }
+    if let Some(identity) = row.identity {
+        state.rows.delete(Table::Row, keys::identity_key(group, identity));
+        if row.name.is_empty() && identity.occurrence == 0 {
+            state.rows.delete(Table::Row, keys::occurrences_key(group, &identity.digest));
+        }
+    }
+    Ok(())
+}

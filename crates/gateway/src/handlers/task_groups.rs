@@ -1,0 +1,194 @@
+//! Task groups: create, fill, seal, cancel, delete and read.
+
+use std::str::FromStr;
+
+use bessemer_model::limits::{
+    TASK_GROUP_PAGE_DEFAULT, TASK_GROUP_PAGE_MAX, TASK_GROUP_SEAL_DEFAULT,
+};
+use bessemer_model::work::task_group::{
+    GroupOutcome, GroupRef, GroupState, MemberState, NewGroup, NewMember, TaskGroupCommand,
+    TaskGroupId,
+};
+use bessemer_model::{CodeName, Millis, TaskId};
+use bessemer_service::{GroupRow, MemberQuery, MemberView};
+use bessemer_wire::v1::{self, TaskGroup, TaskGroupMemberState, TaskGroupState};
+
+use super::codes::shown_destination;
+use super::revisions::destination;
+use super::tasks::{handed_to, new_task};
+use super::{Handled, Handler, listed, page};
+use crate::names::number;
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+fn new_members(
+    cx: &Context,
+    given: Vec<v1::NewTaskGroupMember>,
+) -> Result<Vec<NewMember>, Refusal> {
+    let quota = cx.service.quota(&cx.project)?;
+    let member = |given: v1::NewTaskGroupMember| {
+        let task = new_task(given.task.unwrap_or_default(), &quota)?;
+        Ok(NewMember { name: given.name.into(), task })
+    };
+    given.into_iter().map(member).collect()
+}
+
+/// For a command whose response has the group. A repeated request may find it deleted.
+async fn change(
+    cx: &Context,
+    name: &str,
+    command: TaskGroupCommand,
+) -> Result<(GroupOutcome, TaskGroup), Refusal> {
+    let (outcome, row) =
+        cx.service.change_task_group(&cx.caller, &cx.project, command, cx.key()).await?;
+    Ok((outcome, shown(row.ok_or_else(|| GroupRef::named(name).missing())?)))
+}
+
+impl Handler for v1::CreateTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let group = NewGroup {
+            name: self.name.as_str().into(),
+            then: self.then.map(|given| destination("then", given)).transpose()?,
+            payload: self.then_payload.into(),
+            seal_within: self.seal_within_ms.map_or(TASK_GROUP_SEAL_DEFAULT, Millis),
+            trace: None,
+        };
+        let (members, seal) = (new_members(cx, self.tasks)?, self.seal);
+        let command = TaskGroupCommand::Create { group, members, seal };
+        let (outcome, group) = change(cx, &self.name, command).await?;
+        let ids = outcome.tasks.iter().map(TaskId::to_string).collect();
+        Ok(v1::CreateTaskGroupResponse { group: Some(group), created: outcome.created, ids })
+    }
+}
+
+impl Handler for v1::AddTaskGroupMembersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (group, members) = (GroupRef::named(&self.group), new_members(cx, self.tasks)?);
+        let command = TaskGroupCommand::Add { group, members, seal: self.seal };
+        let (outcome, _) =
+            cx.service.change_task_group(&cx.caller, &cx.project, command, cx.key()).await?;
+        let ids = outcome.tasks.iter().map(TaskId::to_string).collect();
+        Ok(v1::AddTaskGroupMembersResponse { ids })
+    }
+}
+
+impl Handler for v1::SealTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let group = GroupRef::named(&self.group);
+        let command = TaskGroupCommand::Add { group, members: Vec::new(), seal: true };
+        Ok(change(cx, &self.group, command).await?.1)
+    }
+}
+
+impl Handler for v1::CancelTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let command = TaskGroupCommand::Cancel { group: GroupRef::named(&self.group) };
+        Ok(change(cx, &self.group, command).await?.1)
+    }
+}
+
+impl Handler for v1::DeleteTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let command = TaskGroupCommand::Delete { group: GroupRef::named(&self.group) };
+        cx.service.change_task_group(&cx.caller, &cx.project, command, cx.key()).await?;
+        Ok(v1::DeleteTaskGroupResponse {})
+    }
+}
+
+impl Handler for v1::GetTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let wait = Millis(self.wait_ms);
+        let found = cx.service.task_group(&cx.caller, &cx.project, &self.group, wait, cx.freshness);
+        Ok(shown(found.await?))
+    }
+}
+
+impl Handler for v1::ListTaskGroupsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let page = page(cursor(&self.previous)?.map(TaskGroupId), self.per_page)?;
+        let wanted = listed::<TaskGroupState>("state", self.state)?;
+        let state = GroupState::ALL.into_iter().find(|state| Some(shown_state(*state)) == wanted);
+        let (rows, next) =
+            cx.service.task_groups(&cx.caller, &cx.project, state, &page, cx.freshness).await?;
+        let groups = rows.into_iter().map(shown).collect();
+        Ok(v1::ListTaskGroupsResponse { groups, next: next.map(|id| id.0.to_string()) })
+    }
+}
+
+impl Handler for v1::ListTaskGroupMembersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let wanted = listed::<TaskGroupMemberState>("state", self.state)?;
+        let count =
+            number("per_page", self.per_page, TASK_GROUP_PAGE_DEFAULT, TASK_GROUP_PAGE_MAX)?;
+        let query = MemberQuery {
+            from: cursor::<u32>(&self.previous)?.map_or(0, |index| index.saturating_add(1)),
+            count: count as usize,
+            state: MemberState::ALL.into_iter().find(|it| Some(shown_member_state(*it)) == wanted),
+            with_results: self.results,
+        };
+        let page = cx
+            .service
+            .task_group_members(&cx.caller, &cx.project, &self.group, &query, cx.freshness)
+            .await?;
+        let next = page.members.last().filter(|_| page.has_more).map(|last| last.index.to_string());
+        let members = page.members.into_iter().map(shown_member).collect();
+        Ok(v1::ListTaskGroupMembersResponse { members, next })
+    }
+}
+
+fn cursor<T: FromStr>(previous: &str) -> Result<Option<T>, Refusal> {
+    let invalid = |_| Refusal::Bad("previous must be the `next` of an earlier response".into());
+    (!previous.is_empty()).then(|| previous.parse().map_err(invalid)).transpose()
+}
+
+fn shown(row: GroupRow) -> TaskGroup {
+    TaskGroup {
+        name: row.name.into(),
+        state: shown_state(row.state).into(),
+        message: row.message.into(),
+        total: row.counts.total(),
+        pending: row.counts.pending,
+        complete: row.counts.complete,
+        failed: row.counts.failed,
+        cancelled: row.counts.cancelled,
+        results_dropped: row.results_dropped,
+        then: row.then.map(shown_destination),
+        callback: row.callback.map(handed_to),
+        codes: row.codes.iter().map(CodeName::to_string).collect(),
+        created_at_ms: row.created_at.0,
+        seal_by_ms: (row.state == GroupState::Open).then_some(row.seal_by.0),
+        ended_at_ms: row.ended_at.map(|at| at.0),
+    }
+}
+
+fn shown_member(MemberView { index, row, result }: MemberView) -> v1::TaskGroupMember {
+    v1::TaskGroupMember {
+        index,
+        name: row.name.into(),
+        task: row.task.to_string(),
+        code: row.code.to_string(),
+        state: shown_member_state(row.state).into(),
+        message: row.message.into(),
+        result: result.map(Into::into),
+        result_dropped: row.is_result_dropped,
+    }
+}
+
+fn shown_state(state: GroupState) -> TaskGroupState {
+    match state {
+        GroupState::Open => TaskGroupState::Open,
+        GroupState::Sealed => TaskGroupState::Sealed,
+        GroupState::Complete => TaskGroupState::Complete,
+        GroupState::Failed => TaskGroupState::Failed,
+        GroupState::Cancelled => TaskGroupState::Cancelled,
+    }
+}
+
+fn shown_member_state(state: MemberState) -> TaskGroupMemberState {
+    match state {
+        MemberState::Pending => TaskGroupMemberState::Pending,
+        MemberState::Complete => TaskGroupMemberState::Complete,
+        MemberState::Failed => TaskGroupMemberState::Failed,
+        MemberState::Cancelled => TaskGroupMemberState::Cancelled,
+    }
+}

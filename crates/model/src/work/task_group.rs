@@ -1,0 +1,182 @@
+//! Task groups: tasks whose last end creates one callback. All of it needs cluster version 3.
+
+use crate::ids::TaskId;
+use crate::message::shortened;
+use crate::push::Destination;
+use crate::rejection::Rejection;
+use crate::trace::TraceContext;
+use crate::units::Millis;
+use crate::work::task::NewTask;
+
+/// Stands for the group of the task that sends a request. No group has this name.
+pub const OWN_GROUP: &str = "@own";
+
+/// Unlike a group's name, it is never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct TaskGroupId(pub u64);
+
+/// Names a group of the request's project.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupRef {
+    pub name: Box<str>,
+    /// If set, a group of this name with another id counts as missing.
+    pub id: Option<TaskGroupId>,
+}
+
+impl GroupRef {
+    pub fn named(name: &str) -> GroupRef {
+        GroupRef { name: name.into(), id: None }
+    }
+
+    pub fn missing(&self) -> Rejection {
+        Rejection::TaskGroupMissing { group: shortened(&self.name).into() }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewGroup {
+    /// Up to `TASK_GROUP_NAME_BYTES_MAX`. If empty, it is generated, and the command must seal.
+    pub name: Box<str>,
+    /// Gets the callback.
+    pub then: Option<Destination>,
+    /// Passed to the callback: 0..=`WORK_TEXT_BYTES_MAX` bytes.
+    pub payload: Box<str>,
+    /// The group fails if it is open for this long: 1 s..=`DELAY_MAX`.
+    pub seal_within: Millis,
+    /// For the callback.
+    pub trace: Option<TraceContext>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewMember {
+    /// Unique in the group, or empty. Up to `TASK_GROUP_NAME_BYTES_MAX`.
+    pub name: Box<str>,
+    pub task: NewTask,
+}
+
+/// Each has the outcome `WorkOutcome::TaskGroup`. The comments name the rejections of groups.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TaskGroupCommand {
+    /// Creates the group unless it exists with the same callback, then acts as `Add`.
+    /// `TaskGroupExists`, `TaskGroupClosed`.
+    Create { group: NewGroup, members: Vec<NewMember>, seal: bool },
+    /// Adds those of 0..=`TASKS_COUNT_MAX` members that the group lacks, all or none.
+    /// `TaskGroupMissing`, `TaskGroupClosed`.
+    Add { group: GroupRef, members: Vec<NewMember>, seal: bool },
+    /// Ends the group without a callback. A timer cancels its members.
+    /// `TaskGroupMissing`, and `TaskGroupClosed` if it is complete.
+    Cancel { group: GroupRef },
+    /// Frees the name. A timer deletes the members. `TaskGroupMissing`, `TaskGroupBusy`.
+    Delete { group: GroupRef },
+}
+
+impl TaskGroupCommand {
+    pub fn members(&self) -> &[NewMember] {
+        match self {
+            Self::Create { members, .. } | Self::Add { members, .. } => members,
+            Self::Cancel { .. } | Self::Delete { .. } => &[],
+        }
+    }
+
+    /// As `Command::grows`.
+    pub fn grows(&self) -> bool {
+        matches!(self, Self::Create { .. }) || !self.members().is_empty()
+    }
+
+    /// The trace contexts of the callback and of the members.
+    pub fn traces(&mut self) -> impl Iterator<Item = &mut Option<TraceContext>> {
+        let (callback, members): (_, &mut [NewMember]) = match self {
+            Self::Create { group, members, .. } => (Some(&mut group.trace), members),
+            Self::Add { members, .. } => (None, members),
+            Self::Cancel { .. } | Self::Delete { .. } => (None, &mut []),
+        };
+        callback.into_iter().chain(members.iter_mut().map(|member| &mut member.task.trace))
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupOutcome {
+    pub id: TaskGroupId,
+    pub created: bool,
+    /// The latest try of each member of the command, in its order.
+    pub tasks: Vec<TaskId>,
+}
+
+/// The numbers are part of the stored format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GroupState {
+    Open = 0,
+    /// Only its running members may add members.
+    Sealed = 1,
+    /// Every member has ended, and the callback was created.
+    Complete = 2,
+    /// It was not sealed in time, or its callback could not be created.
+    Failed = 3,
+    Cancelled = 4,
+}
+
+impl GroupState {
+    pub const ALL: [GroupState; 5] =
+        [Self::Open, Self::Sealed, Self::Complete, Self::Failed, Self::Cancelled];
+
+    pub fn has_ended(self) -> bool {
+        !matches!(self, Self::Open | Self::Sealed)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Sealed => "sealed",
+            Self::Complete => "complete",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// The state of a member's latest try. The numbers are part of the stored format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemberState {
+    Pending = 0,
+    Complete = 1,
+    Failed = 2,
+    Cancelled = 3,
+}
+
+impl MemberState {
+    pub const ALL: [MemberState; 4] =
+        [Self::Pending, Self::Complete, Self::Failed, Self::Cancelled];
+}
+
+/// A group's members by state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemberCounts {
+    pub pending: u32,
+    pub complete: u32,
+    pub failed: u32,
+    pub cancelled: u32,
+}
+
+impl MemberCounts {
+    pub fn total(self) -> u32 {
+        self.pending + self.complete + self.failed + self.cancelled
+    }
+
+    pub fn of(&mut self, state: MemberState) -> &mut u32 {
+        match state {
+            MemberState::Pending => &mut self.pending,
+            MemberState::Complete => &mut self.complete,
+            MemberState::Failed => &mut self.failed,
+            MemberState::Cancelled => &mut self.cancelled,
+        }
+    }
+}
+
+/// A task's place in a group. Every retry inherits it, and it outlives the group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupLink {
+    pub id: TaskGroupId,
+    pub name: Box<str>,
+    /// The member's index; `None` for the callback.
+    pub member: Option<u32>,
+}
