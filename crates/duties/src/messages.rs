@@ -33,14 +33,20 @@ impl Messages {
                 room: queue.room,
                 tasks: Vec::new(),
                 warm_on: Vec::new(),
+                lacks_memory: false,
             });
             let only = images.only(&queue.pool, &queue.requirements);
-            for id in numbers.by_ref().take(queue.ready) {
+            for (index, id) in numbers.by_ref().take(queue.ready).enumerate() {
                 let (priority, pool) = (queue.priority, queue.pool.clone());
                 // One that expires later than its queue says now has waited for who knows how long: long enough not to
                 // wait for ever, and not longer than others.
                 let long = Millis(now.0.saturating_sub(2 * PROMOTED_AFTER.0));
-                let in_line_since = if queue.since > now { long } else { queue.since };
+                let in_line_since = match queue.ahead_of_keys {
+                    // Its age must not put it before the keys whose turn it is.
+                    Some(ahead) if index >= ahead => now,
+                    _ if queue.since > now => long,
+                    _ => queue.since,
+                };
                 line.tasks.push(Waiting {
                     id,
                     priority,
@@ -48,6 +54,7 @@ impl Messages {
                     in_line_since,
                     before: None,
                     only: only.clone(),
+                    memory_mib: queue.memory_mib,
                 });
                 messages.insert(id, (queue.project.clone(), queue.queue.clone()));
             }

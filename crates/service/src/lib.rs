@@ -63,6 +63,7 @@ pub use access_keys::MintedAccessKey;
 pub use audit::AuditCursor;
 pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
 pub use bessemer_duties::sqs::{self, account_number};
+pub use bessemer_engine::read_keys::{KeyLimit, KeyView};
 pub use bessemer_engine::read_messages::{BuriedPage, MessageStatus, Peek, Stage};
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Credential, Denial, Principal};
@@ -109,3 +110,4 @@ pub use work::{
     Slots, Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };
 pub use work::{Cause, FailureGroup, Failures, TaskSearch};
+pub use work::{GroupRow, MemberQuery, MemberView};

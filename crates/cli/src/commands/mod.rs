@@ -6,6 +6,7 @@ pub mod audit;
 pub mod bench;
 pub mod cluster;
 pub mod code;
+mod code_limits;
 pub mod console;
 pub mod context;
 pub mod egress;

@@ -55,7 +55,7 @@ pub enum ScheduleCommand {
         options: Box<Options>,
         /// Settings to remove. Without `repeat`, the next run is the last.
         #[arg(long, value_name = "SETTING", value_delimiter = ',')]
-        #[arg(value_parser = ["end-at", "times", "priority", "repeat"])]
+        #[arg(value_parser = ["end-at", "times", "priority", "pool", "timeout", "repeat"])]
         clear: Vec<String>,
     },
     /// Skip the schedule's runs until it is resumed. Existing tasks continue.
@@ -137,15 +137,18 @@ pub struct Options {
     /// Priority of the tasks. Default for a new schedule: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of each run in seconds. Default for a new schedule: 3600.
+    /// Timeout of each run in seconds. Default for a new schedule: the package's, or 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Runner pool of the tasks. Default for a new schedule: default.
+    /// Runner pool of the tasks. Default for a new schedule: the package's, or default.
     #[arg(long)]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
+    /// Key of the tasks, for the code package's per-key limits. Empty for none.
+    #[arg(long)]
+    key: Option<String>,
 }
 
 pub async fn run(command: ScheduleCommand, access: &Access) -> anyhow::Result<()> {
@@ -249,6 +252,7 @@ impl Options {
             delay_ms: 0,
             pool: self.pool.unwrap_or_default(),
             label: self.label.unwrap_or_default(),
+            key: self.key.unwrap_or_default(),
             ..NewTask::default()
         };
         Ok(NewSchedule {
@@ -277,6 +281,7 @@ impl Options {
             delay_ms: None,
             pool: self.pool,
             label: self.label,
+            key: self.key,
         };
         Ok(PatchScheduleRequest {
             task: Some(task),
@@ -302,6 +307,7 @@ pub(super) fn word<T: Word + Send + Sync + 'static>() -> impl TypedValueParser<V
 fn field_of(setting: &str) -> &str {
     match setting {
         "end-at" => "end_at_ms",
+        "timeout" => "timeout_ms",
         "times" => "runs_max",
         same => same,
     }

@@ -6,6 +6,7 @@ use bessemer_model::{ClusterVersion, CodeId, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
+use crate::code::limits;
 use crate::code::put::index_standby;
 use crate::fault::{Fault, Refusal};
 use crate::package;
@@ -52,6 +53,7 @@ pub(crate) fn forget(state: &mut State, code: &OpenCode) -> Result<usize, Fault>
     for revision in &revisions {
         forget_revision(state, code.id, *revision)?;
     }
+    limits::forget(state, code.id)?;
     state.rows.delete(Table::Row, code::key(code.id));
     if state.is_at_least(ClusterVersion::V2) {
         state.rows.delete(Table::Row, stats::code_key(code.row.project, code.id));

@@ -1,5 +1,7 @@
 //! Verbs of codes, one a file.
 
+pub(crate) mod defaults;
 pub(crate) mod delete;
+pub(crate) mod limits;
 pub(crate) mod pause;
 pub(crate) mod put;

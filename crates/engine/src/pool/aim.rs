@@ -1,6 +1,6 @@
 //! The aim of a pool: its tasks begin soon. Each is looked at once: when it runs, or when its time is over.
 //!
-//! A task that its own project or code, or a pause of the cluster, keeps from beginning when its time is
+//! A task that its own project, code or key, or a pause of the cluster, keeps from beginning when its time is
 //! over counts neither way.
 
 use bessemer_model::{Effect, PoolName, TaskId};
@@ -10,6 +10,7 @@ use crate::state::State;
 use crate::tables::pool::PoolRow;
 use crate::tables::task::TaskRow;
 use crate::tables::timer::Timer;
+use crate::task::keys;
 
 /// A task is in line, for the first time.
 pub(crate) fn watch(state: &mut State, id: TaskId, row: &mut TaskRow) -> Result<(), Fault> {
@@ -49,6 +50,7 @@ pub(crate) fn come_due(state: &mut State, id: TaskId) -> Result<(), Fault> {
     let is_kept = row.attempts.is_empty()
         && (state.core.cluster.tasks_paused
             || !code.row.may_begin()
+            || !keys::may_start(state, &code, &row)?
             || !state.work_usage(row.project)?.has_room());
     if !is_kept {
         count(state, &row.pool, |pool| pool.late += 1)?;

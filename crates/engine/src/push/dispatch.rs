@@ -293,7 +293,7 @@ fn deliver(
     };
     let queue = place.queue.name.as_str();
     let env = vec![("MESSAGE_ID".into(), row.id.to_string().into())];
-    let for_task = ForTask { label: queue.into(), env, parent: None };
+    let for_task = ForTask { label: queue.into(), env, ..ForTask::default() };
     Ok(match forward(state, &mut place.project, to, message, for_task)? {
         Ok(_) => AttemptResult::Response { status: 200, retry_after: None, detail: "".into() },
         Err(rejection) => AttemptResult::NoResponse { detail: explain(&rejection).into() },

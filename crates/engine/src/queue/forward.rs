@@ -6,7 +6,7 @@
 use bessemer_model::limits::TASKS_PAYLOAD_BYTES_MAX;
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::Quotum;
-use bessemer_model::work::{CodeRef, NewTask, Variables};
+use bessemer_model::work::{CodeRef, NewTask, TaskOptions, Variables};
 use bessemer_model::{Millis, NewMessage, QueueName, Rejection, TaskId};
 
 use crate::fault::{Fault, Refusal};
@@ -27,6 +27,7 @@ const OVERDRAFT_QUEUES: u64 = 100;
 #[derive(Default)]
 pub(crate) struct ForTask {
     pub label: Box<str>,
+    pub key: Box<str>,
     pub env: Variables,
     pub parent: Option<TaskId>,
 }
@@ -43,16 +44,17 @@ pub(crate) fn forward(
     let handed = match to {
         Destination::Queue(queue) => to_queue(state, project, queue, message),
         Destination::Code { code, pool } => {
-            let ForTask { label, env, parent } = for_task;
+            let ForTask { label, key, env, parent } = for_task;
             let task = NewTask {
                 code: code.clone(),
                 payload: message.body,
                 priority: None,
-                timeout: state.quota(project).task_timeout_default(),
+                timeout: state.quota(project).inherited_timeout(),
                 delay: Millis::ZERO,
                 pool: pool.clone(),
                 label,
                 trace: message.extras.trace,
+                options: TaskOptions { key, ..Default::default() },
             };
             let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
             to_code(state, project, task, addendum, parent)

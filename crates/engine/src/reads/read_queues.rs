@@ -14,6 +14,7 @@ use crate::fault::Fault;
 use crate::queue::reservation;
 use crate::read_messages::{indexed, ready_front};
 use crate::read_waiting::Competitor;
+use crate::reads::read_turns::unkeyed_ahead;
 use crate::state::core::{self, Core};
 use crate::state::find_message;
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -34,11 +35,15 @@ pub struct ReadyQueue {
     /// Tasks of the code that may begin beside those that run; `None` for any number.
     pub room: Option<u64>,
     pub pool: PoolName,
+    /// What each of its tasks declares; 0 for nothing.
+    pub memory_mib: u32,
     pub priority: Priority,
     /// Of the code's newest revision.
     pub requirements: Requirements,
     /// Messages that can be reserved, as far as they were counted; at least one.
     pub ready: usize,
+    /// How many of them may start before a key of the code has its turn; `None` for all.
+    pub ahead_of_keys: Option<usize>,
     /// When the first of them was posted, about: from when it is to expire. Wrong for one with an expiration of
     /// its own.
     pub since: Millis,
@@ -110,16 +115,20 @@ fn ready_queue(
     let mut requirements = Requirements::of(&revision.settings);
     // A runner that returns no results could not report the messages that failed.
     requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
+    let pool = revision.settings.defaults.pool_for(worker.pool.clone());
+    let ahead_of_keys = unkeyed_ahead(view, id, &of.flow, revision.settings.priority, &pool)?;
     Ok(Some(ReadyQueue {
         project,
         queue: name,
         code: id,
         competitor: Competitor::new(number, &usage),
         room: of.room(),
-        pool: worker.pool.clone(),
+        pool,
+        memory_mib: revision.settings.defaults.memory_mib.unwrap_or(0),
         priority: revision.settings.priority,
         requirements,
         ready,
+        ahead_of_keys,
         since: Millis(since),
     }))
 }

@@ -12,6 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::read_work::{Page, each, number_of};
+use crate::reads::read_turns::Turns;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
@@ -62,6 +63,9 @@ pub struct WaitingTask {
     pub revision: u32,
     pub priority: Priority,
     pub pool: PoolName,
+    /// What it declares; 0 for nothing.
+    pub memory_mib: u32,
+    /// Where keys take turns, the tasks of a priority and pool trade these to express their order.
     pub in_line_since: Millis,
     /// Who had it last, if somebody had.
     pub before: Option<RunnerId>,
@@ -77,8 +81,13 @@ pub fn warm_revision(view: &dyn KvRead, id: CodeId) -> Result<Option<u32>, Fault
     Ok(newest.filter(|newest| newest.settings.warm).map(|_| row.revision))
 }
 
-/// Whether no runner may take tasks of this code, revision and pool.
-pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName) -> Result<bool, Fault>;
+/// The number of the code package's tasks that runners hold.
+pub fn running(view: &dyn KvRead, id: CodeId) -> Result<u64, Fault> {
+    Ok(read(view, Table::Row, &code::key(id), CodeRow::decode)?.map_or(0, |row| row.running))
+}
+
+/// Whether no runner may take tasks of this code, revision, pool and declared memory.
+pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName, u32) -> Result<bool, Fault>;
 
 /// Blocked tasks that are passed over per code, priority and pool.
 const BLOCKED_TASKS_MAX: usize = 10_000;
@@ -119,14 +128,28 @@ fn startable_code(
     let project = Competitor::new(row.project, &usage.unwrap_or_default());
     let waiting = |task: TaskId| {
         let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?.ok_or_else(missing)?;
-        let TaskRow { revision, priority, pool, in_line_since, mut attempts, .. } = row;
+        let TaskRow { revision, priority, pool, in_line_since, mut attempts, memory_mib, .. } = row;
         let before = attempts.pop().map(|attempt| attempt.holder.runner);
-        Ok::<_, Fault>(WaitingTask { id: task, revision, priority, pool, in_line_since, before })
+        Ok::<_, Fault>(WaitingTask {
+            id: task,
+            revision,
+            priority,
+            pool,
+            in_line_since,
+            before,
+            memory_mib,
+        })
     };
     let mut tasks = Vec::new();
     for priority in Priority::ALL.into_iter().rev().filter(|_| project.room != Some(0)) {
         for pool in pools {
-            let line = task::waiting(id, priority, pool);
+            let load = &|task| {
+                let task = waiting(task)?;
+                let is_passed = task.revision < row.revision
+                    && is_blocked(id, task.revision, pool, task.memory_mib)?;
+                Ok::<_, Fault>((!is_passed).then_some(task))
+            };
+            let (line, start) = (task::waiting(id, priority, pool), tasks.len());
             let (mut page, mut passed) = (Page::first(tasks_max), 0);
             // Each further page replaces the tasks that were passed over in the one before.
             while page.count > 0 && passed < BLOCKED_TASKS_MAX {
@@ -135,14 +158,17 @@ fn startable_code(
                 page.after = keys.last().map(|key| key[line.len()..].to_vec());
                 page.count = 0;
                 for key in keys {
-                    let task = waiting(TaskId(number_at(&key, line.len())?))?;
-                    if task.revision < row.revision && is_blocked(id, task.revision, pool)? {
-                        page.count += 1;
-                    } else {
-                        tasks.push(task);
+                    match load(TaskId(number_at(&key, line.len())?))? {
+                        Some(task) => tasks.push(task),
+                        None => page.count += 1,
                     }
                 }
                 passed += page.count;
+            }
+            if row.flow.waiting > 0 {
+                let turns = Turns { view, code: id, flow: &row.flow, priority, pool, load };
+                let unkeyed = tasks.split_off(start);
+                tasks.extend(turns.merge(unkeyed, tasks_max, BLOCKED_TASKS_MAX)?);
             }
         }
     }

@@ -14,10 +14,11 @@ use bessemer_model::{Rejection, WorkOutcome};
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
-use crate::runner::{egress, image};
+use crate::runner::{egress, image, memory};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
+use crate::task::keys;
 use crate::task::life::hand_out;
 
 pub(crate) fn apply(state: &mut State, assignments: &[Assignment]) -> Result<WorkOutcome, Refusal> {
@@ -42,7 +43,7 @@ fn change(state: &mut State, assignments: &[Assignment]) -> Result<Vec<Option<u3
                 let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
                 hand_out(state, &mut code, one.task, &mut row, holder, address)?;
                 pools.take(&runner, row.project);
-                runner.take(row.project);
+                runner.take(&row);
                 state.save_runner(&one.runner, &runner);
                 state.save_code(&code)?;
                 Some(row.attempt())
@@ -70,6 +71,7 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     };
     let fits = runner.incarnation == one.incarnation
         && runner.has_room()
+        && memory::admit(state, &runner, &row.pool, row.memory_mib)?
         && runner.pools.contains(&row.pool);
     let is_open = state.work_usage(row.project)?.has_room() && !state.has_ended(row.project)?;
     if row.state != TaskState::Waiting || !fits || !is_open || state.core.cluster.tasks_paused {
@@ -79,7 +81,9 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     let Ok(address) = egress::admit(state, &runner, row.project)? else { return Ok(None) };
     row.without_image = fit == ImageFit::OnHost;
     let code = state.code_of(&row)?;
-    let may_begin = code.row.may_begin() && pools.admit(state, &runner, row.project)?;
+    let may_begin = code.row.may_begin()
+        && keys::may_start(state, &code, &row)?
+        && pools.admit(state, &runner, row.project)?;
     Ok(may_begin.then_some(Open { code, row, runner, address }))
 }
 

@@ -15,11 +15,14 @@ use crate::codec::work::{put_settings, take_settings};
 use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::closed::Closed;
+use crate::tables::code_flow::CodeFlow;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added. Those of the settings come first, and are below 64.
 const PROJECT: u8 = 64;
+/// Tag of the field that format 3 added to a code's row.
+const FLOW: u8 = 1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CodeRow {
@@ -41,6 +44,7 @@ pub(crate) struct CodeRow {
     pub running: u64,
     /// While it is paused, or at its limit.
     pub closed: Closed,
+    pub flow: CodeFlow,
 }
 
 /// What a revision says, and since when.
@@ -48,7 +52,7 @@ pub(crate) struct CodeRow {
 pub(crate) struct RevisionRow {
     pub created_at: Millis,
     pub settings: CodeSettings,
-    /// Set if the settings name a destination: tasks know only their project's number.
+    /// Set if the settings name a destination or a timeout: tasks know only their project's number.
     pub project: Option<ProjectId>,
 }
 
@@ -106,9 +110,11 @@ impl CodeRow {
     }
 
     /// Tasks that may begin beside those that run; `None` for any number.
+    /// With a rate limit it is a lower bound, which is 0 only if none may.
     pub fn room(&self) -> Option<u64> {
         let more = u64::from(mutants::on(Mutant::LimitOffByOne));
-        Some((u64::from(self.concurrency_max?) + more).saturating_sub(self.running))
+        let free = |max| (u64::from(max) + more).saturating_sub(self.running);
+        self.concurrency_max.map(free).into_iter().chain(self.flow.starts_min()).min()
     }
 
     /// The same row, as it is saved at `now`.
@@ -137,6 +143,7 @@ impl CodeRow {
             writer.var(count);
         }
         self.closed.put(&mut writer);
+        self.flow.put_field(&mut writer, FLOW);
         writer.finish()
     }
 
@@ -157,6 +164,7 @@ impl CodeRow {
             waiting: reader.var()?,
             running: reader.var()?,
             closed: Closed::take(&mut reader)?,
+            flow: CodeFlow::take_field(&mut reader, FLOW)?,
         };
         reader.end()?;
         Ok(row)

@@ -17,7 +17,7 @@ use super::pages::cut;
 use super::tasks::{asked_task, new_task};
 use super::{Handled, Handler};
 use super::{last_of_full, listed, page, priority};
-use crate::names::{DEFAULT_POOL, moment, number, schedule_id};
+use crate::names::{moment, number, pool, schedule_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -103,6 +103,7 @@ fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Re
 fn schedule_patch(
     given: PatchScheduleRequest,
     old: &ScheduleView,
+    quota: &Quota,
 ) -> Result<SchedulePatch, Refusal> {
     let (task, every) = (given.task.unwrap_or_default(), given.every_ms.map(Millis));
     let (cron, time_zone) = (given.cron.as_deref(), given.time_zone.as_deref());
@@ -110,12 +111,11 @@ fn schedule_patch(
         code: task.code.map(CodeName::new),
         payload: task.payload.map(Into::into),
         priority: priority(task.priority)?.map(Some),
-        timeout: task.timeout_ms.map(Millis),
+        timeout: task.timeout_ms.map(|given| quota.trigger_timeout(Some(Millis(given)))),
         delay: task.delay_ms.map(Millis),
-        pool: task
-            .pool
-            .map(|pool| PoolName::new(if pool.is_empty() { DEFAULT_POOL } else { &pool })),
+        pool: task.pool.as_deref().map(pool),
         label: task.label.map(Into::into),
+        key: task.key.map(Into::into),
         start: moment("start_at_ms", given.start_at_ms)?,
         timetable: changed_timetable(&old.asked.timetable, every, cron, time_zone)?,
         end: moment("end_at_ms", given.end_at_ms)?.map(Some),
@@ -128,14 +128,16 @@ fn schedule_patch(
             "end_at_ms" => patch.end.replace(None).is_some(),
             "runs_max" => patch.runs_max.replace(None).is_some(),
             "priority" => patch.priority.replace(None).is_some(),
+            "pool" => patch.pool.replace(PoolName::inherited()).is_some(),
+            "timeout_ms" => patch.timeout.replace(quota.inherited_timeout()).is_some(),
             "repeat" => {
                 patch.start = patch.start.or(old.next);
                 patch.timetable.replace(Timetable::Once).is_some()
             }
             _ => {
                 let why = format!(
-                    "clear contains {name:.32}; allowed values are end_at_ms, runs_max, priority \
-                     and repeat"
+                    "clear contains {name:.32}; allowed values are end_at_ms, runs_max, priority, \
+                     pool, timeout_ms and repeat"
                 );
                 return Err(Refusal::Bad(why));
             }
@@ -180,7 +182,9 @@ fn asked(schedule: NewSchedule) -> v1::NewSchedule {
     }
 }
 
-fn schedule(view: ScheduleView) -> Schedule {
+fn schedule(cx: &Context, mut view: ScheduleView) -> Schedule {
+    let task = &mut view.asked.task;
+    cx.show_trigger(&task.code, &mut task.pool, Some(&mut task.timeout));
     let state = match (view.cancelled, view.over) {
         (true, _) => ScheduleState::Cancelled,
         (false, true) => ScheduleState::Ended,
@@ -219,7 +223,7 @@ impl Handler for ListSchedulesRequest {
         let page = page(previous, self.per_page)?;
         let found = cx.service.schedules(&cx.caller, &cx.project, &page, cx.freshness).await?;
         let next = last_of_full(&page, &found).map(|last| last.id.to_string());
-        let mut schedules = found.into_iter().map(schedule).collect();
+        let mut schedules = found.into_iter().map(|view| schedule(cx, view)).collect();
         let next = cut(cx.response_bytes_max, &mut schedules).map(|last| last.id.clone()).or(next);
         Ok(ListSchedulesResponse { schedules, next })
     }
@@ -228,7 +232,7 @@ impl Handler for ListSchedulesRequest {
 impl Handler for GetScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let id = schedule_id(&self.schedule);
-        Ok(schedule(cx.service.schedule(&cx.caller, &cx.project, id, cx.freshness).await?))
+        Ok(schedule(cx, cx.service.schedule(&cx.caller, &cx.project, id, cx.freshness).await?))
     }
 }
 
@@ -251,7 +255,7 @@ impl Handler for PatchScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let id = schedule_id(&self.schedule);
         let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?;
-        let patch = schedule_patch(self, &old)?;
+        let patch = schedule_patch(self, &old, &cx.service.quota(&cx.project)?)?;
         let asked = patch.apply_to(old.asked);
         cx.service.update_schedule(&cx.caller, &cx.project, id, asked, cx.key()).await?;
         Ok(UpdateScheduleResponse {})

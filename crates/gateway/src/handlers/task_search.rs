@@ -39,6 +39,7 @@ fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
         },
         cause: cause.transpose()?,
         schedule: given(request.schedule).map(|id| schedule_id(&id)),
+        key: given(request.key),
         not_retried: request.not_retried,
         examine_max: number("examine_max", request.examine_max, most, most)? as usize,
     })

@@ -51,6 +51,8 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         delay_ms: call.query.whole("delay_ms")?.unwrap_or(0),
         pool: text("pool"),
         label: text("label"),
+        // Senders use `key` for credentials of their own.
+        key: text("task_key"),
         ..NewTask::default()
     };
     let (project, headers) = (&call.project, webhook::headers(&call));

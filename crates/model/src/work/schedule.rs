@@ -2,7 +2,7 @@
 
 use crate::ids::{CodeName, PoolName, ScheduleId};
 use crate::units::Millis;
-use crate::work::task::{NewTask, Priority};
+use crate::work::task::{NewTask, Priority, TaskOptions};
 
 /// A schedule to be kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +34,7 @@ pub struct SchedulePatch {
     pub delay: Option<Millis>,
     pub pool: Option<PoolName>,
     pub label: Option<Box<str>>,
+    pub key: Option<Box<str>>,
     pub start: Option<Millis>,
     pub timetable: Option<Timetable>,
     pub end: Option<Option<Millis>>,
@@ -58,6 +59,10 @@ impl SchedulePatch {
                 pool: self.pool.unwrap_or(old.task.pool),
                 label: self.label.unwrap_or(old.task.label),
                 trace: None,
+                options: TaskOptions {
+                    key: self.key.unwrap_or(old.task.options.key),
+                    ..old.task.options
+                },
             },
             start: self.start.or(old.requested_start).unwrap_or(old.start),
             requested_start: None,

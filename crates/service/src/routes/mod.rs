@@ -15,7 +15,7 @@ use bessemer_model::route::{
     CLIENT_VARIABLE, METHOD_VARIABLE, PATH_VARIABLE, QUERY_VARIABLE, Route, RouteAuth, RouteKey,
     RouteTarget,
 };
-use bessemer_model::work::{Headers, NewTask};
+use bessemer_model::work::{Headers, NewTask, TaskOptions};
 use bessemer_model::{
     Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
     RoutingCommand, ScopedAction, TraceContext, WorkCommand,
@@ -34,6 +34,8 @@ use crate::service::{Freshness, Service, mismatched};
 use crate::work::{PendingInvocation, submitted};
 
 const DEDUPE_PURPOSE: &str = "bessemer 2026-12-29 route delivery id";
+/// Sets the key of the task that a request creates.
+const TASK_KEY_HEADER: &str = "bessemer-task-key";
 /// Holds the request's headers in a message, as a JSON object.
 const HEADERS_ATTRIBUTE: &str = "http.headers";
 /// The methods with which senders deliver events.
@@ -261,16 +263,23 @@ impl Service {
                 }
             }
             RouteTarget::Code { code, pool, timeout, wait, .. } => {
+                // No signature covers the header, so only a caller with a token chooses a key.
+                let key = grant.caller().and(headers.iter().find(|it| *it.0 == *TASK_KEY_HEADER));
+                let key = key.map(|(_, key)| key.clone()).unwrap_or_default();
                 let task = Box::new(NewTask {
                     code: code.clone(),
                     payload: body,
                     priority: None,
                     // The quota may have been lowered since the route was added.
-                    timeout: timeout.min(Millis(self.quota(project)?.run_time_ms_max)),
+                    timeout: match timeout.is_inherited() {
+                        true => self.quota(project)?.inherited_timeout(),
+                        false => timeout.min(Millis(self.quota(project)?.run_time_ms_max)),
+                    },
                     delay: Millis::ZERO,
                     pool,
                     label: "".into(),
                     trace,
+                    options: TaskOptions { key, ..Default::default() },
                 });
                 let env = [
                     (CLIENT_VARIABLE, request.client_ip),

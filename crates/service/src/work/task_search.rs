@@ -30,6 +30,7 @@ pub struct TaskSearch {
     pub list: ListTasks,
     pub cause: Option<Cause>,
     pub schedule: Option<ScheduleId>,
+    pub key: Option<String>,
     /// Omits tasks that another task retries, and those of a queue's worker, which its queue does.
     pub not_retried: bool,
     /// Tasks that one request examines, 1 to `TaskSearch::EXAMINE_MAX`.
@@ -87,6 +88,7 @@ impl TaskSearch {
 
     fn matches(&self, task: &TaskView) -> bool {
         self.list.takes(task)
+            && self.key.as_ref().is_none_or(|key| **key == *task.key)
             && self.schedule.is_none_or(|schedule| task.schedule == Some(schedule))
             && !(self.not_retried && (task.again.is_some() || task.message_id.is_some()))
             && self.cause.is_none_or(|cause| Cause::of(task) == Some(cause))

@@ -223,6 +223,7 @@ fn webhook() -> Value {
         query("delay_ms", whole_number()),
         query("pool", text.clone()),
         query("label", text.clone()),
+        query("task_key", text.clone()),
         idempotency_key(),
     ];
     let id = json!({"type": "object", "properties": {"id": text}, "required": ["id"]});

@@ -1,0 +1,200 @@
+//! The keys of a code's tasks, which format 3 added.
+//!
+//! Table `Row`: `K` code, key → row · `R` code, size class, place → key. Table `Index`: `B` code,
+//! key, priority, pool, task: waits · `N` code, priority, pool, turn → a key that may start a task.
+//! Invariants: a key has a row while it has waiting or held tasks, or its bucket is not full; the
+//! places of a size class are 0..size, so that they are read without a scan over deleted rows.
+
+use bessemer_model::work::{CodeLimits, Priority};
+use bessemer_model::{CodeId, Millis, PoolName, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+use bessemer_seam::mutants::{self, Mutant};
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::work::{put_priority, take_priority};
+use crate::fault::{DecodeError, Fault};
+use crate::tables::bucket::Bucket;
+use crate::tables::closed::Closed;
+use crate::tables::{bytes_key, number_key, read};
+
+const VERSION: u8 = 1;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct KeyRow {
+    pub waiting: u64,
+    /// Tasks that runners hold: the permits in use.
+    pub running: u64,
+    /// Of the code's `key_rate`.
+    pub bucket: Bucket,
+    /// Its `Timer::Key`: the next token if tasks wait for one, or the row's expiry if it is idle.
+    pub wake_at: Option<Millis>,
+    /// While tasks wait and it is at a limit.
+    pub closed: Closed,
+    /// Within its size class, if it has one.
+    pub place: u32,
+    /// All queues with waiting tasks, or `TASK_KEY_QUEUES_MAX` of them.
+    pub queues: Vec<KeyQueue>,
+}
+
+/// The waiting tasks of one key, priority and pool.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct KeyQueue {
+    pub priority: Priority,
+    pub pool: PoolName,
+    /// The oldest. Scans start here, behind the rows that were deleted.
+    pub first: TaskId,
+    /// Its position in `N`; `None` exactly while the key is closed.
+    pub turn: Option<u64>,
+}
+
+/// The limit that keeps a key from starting a task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyLimit {
+    Concurrency,
+    Rate { until: Millis },
+}
+
+pub(crate) fn key(code: CodeId, name: &str) -> Vec<u8> {
+    bytes_key(b'K', code.0, name.as_bytes())
+}
+
+pub(crate) fn place_key(code: CodeId, class: usize, place: u32) -> Vec<u8> {
+    [&bytes_key(b'R', code.0, &[class as u8])[..], &place.to_be_bytes()].concat()
+}
+
+/// Begins the index keys of all waiting tasks of a key.
+pub(crate) fn backlog(code: CodeId, name: &str) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(16 + name.len());
+    writer.raw(&number_key(b'B', code.0));
+    writer.text(name);
+    writer.finish()
+}
+
+/// Begins those of one queue.
+pub(crate) fn queue(code: CodeId, name: &str, priority: Priority, pool: &PoolName) -> Vec<u8> {
+    with_queue(&backlog(code, name), priority, pool)
+}
+
+/// Begins the index keys of the turns within a priority and pool.
+pub(crate) fn turns(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<u8> {
+    with_queue(&number_key(b'N', code.0), priority, pool)
+}
+
+fn with_queue(prefix: &[u8], priority: Priority, pool: &PoolName) -> Vec<u8> {
+    let mut writer = Writer::with_capacity(prefix.len() + 32);
+    writer.raw(prefix);
+    put_priority(&mut writer, priority);
+    writer.text(pool.as_str());
+    writer.finish()
+}
+
+/// The index key of a task in a `queue`, or of a turn in `turns`.
+pub(crate) fn entry(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, &number.to_be_bytes()].concat()
+}
+
+/// A key as it is stored in other rows.
+pub(crate) fn decode_name(bytes: &[u8]) -> Result<Box<str>, DecodeError> {
+    str::from_utf8(bytes).map(Into::into).map_err(|_| DecodeError::Malformed { what: "task key" })
+}
+
+pub(crate) fn find(rows: &dyn KvRead, code: CodeId, name: &str) -> Result<Option<KeyRow>, Fault> {
+    read(rows, Table::Row, &key(code, name), KeyRow::decode)
+}
+
+/// `find` for a key that another row names.
+pub(crate) fn get(rows: &dyn KvRead, code: CodeId, name: &str) -> Result<KeyRow, Fault> {
+    find(rows, code, name)?.ok_or_else(|| Fault::corrupt("a task key is missing", key(code, name)))
+}
+
+/// The key that `place_key` names.
+pub(crate) fn name_at(rows: &dyn KvRead, place_key: &[u8]) -> Result<Box<str>, Fault> {
+    let name = read(rows, Table::Row, place_key, decode_name)?;
+    name.ok_or_else(|| Fault::corrupt("a size class has a gap", place_key))
+}
+
+impl KeyQueue {
+    pub fn is(&self, priority: Priority, pool: &PoolName) -> bool {
+        self.priority == priority && self.pool == *pool
+    }
+
+    /// Also reads what follows `backlog` in an index key.
+    pub fn take_closed(reader: &mut Reader<'_>) -> Result<KeyQueue, DecodeError> {
+        Ok(KeyQueue {
+            priority: take_priority(reader)?,
+            pool: PoolName::new(reader.text()?),
+            first: TaskId(reader.fixed()?),
+            turn: None,
+        })
+    }
+}
+
+impl KeyRow {
+    /// The logarithm to base 4 of its waiting and running tasks; `None` if it is idle.
+    pub fn size_class(&self) -> Option<usize> {
+        (self.waiting + self.running).checked_ilog(4).map(|class| class as usize)
+    }
+
+    /// Waiting tasks that a limit holds back.
+    pub fn limited(&self) -> u64 {
+        if self.closed.is_now() { self.waiting } else { 0 }
+    }
+
+    fn free_permits(&self, limits: &CodeLimits) -> u64 {
+        limits.key_concurrency.map_or(u64::MAX, |max| {
+            let more = u64::from(mutants::on(Mutant::KeyLimitOffByOne));
+            (u64::from(max) + more).saturating_sub(self.running)
+        })
+    }
+
+    /// `None` if it may start a task.
+    pub fn limit(&self, limits: &CodeLimits, now: Millis) -> Option<KeyLimit> {
+        if self.free_permits(limits) == 0 {
+            return Some(KeyLimit::Concurrency);
+        }
+        self.bucket.empty_until(limits.key_rate?, now).map(|until| KeyLimit::Rate { until })
+    }
+
+    /// A lower bound of the tasks that it may start, if it has a turn.
+    pub fn starts_min(&self, limits: &CodeLimits) -> u64 {
+        let tokens = limits.key_rate.map_or(u64::MAX, |rate| self.bucket.starts_min(rate));
+        self.free_permits(limits).min(tokens).min(self.waiting)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut writer = Writer::with_capacity(64);
+        writer.u8(VERSION);
+        writer.var(self.waiting);
+        writer.var(self.running);
+        self.bucket.put(&mut writer);
+        writer.option_var(self.wake_at.map(|at| at.0));
+        self.closed.put(&mut writer);
+        writer.var(self.place.into());
+        writer.list(&self.queues, |writer, queue| {
+            writer.option_var(queue.turn);
+            put_priority(writer, queue.priority);
+            writer.text(queue.pool.as_str());
+            writer.fixed(queue.first.0);
+        });
+        writer.finish()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<KeyRow, DecodeError> {
+        let mut reader = Reader::new("task key row", bytes);
+        reader.version(VERSION)?;
+        let row = KeyRow {
+            waiting: reader.var()?,
+            running: reader.var()?,
+            bucket: Bucket::take(&mut reader)?,
+            wake_at: reader.option_var()?.map(Millis),
+            closed: Closed::take(&mut reader)?,
+            place: reader.var32()?,
+            queues: reader.list(|reader| {
+                let turn = reader.option_var()?;
+                Ok(KeyQueue { turn, ..KeyQueue::take_closed(reader)? })
+            })?,
+        };
+        reader.end()?;
+        Ok(row)
+    }
+}
