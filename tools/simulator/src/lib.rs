@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod doors;
 pub mod egress;
 pub mod faults;
+pub mod flow;
 pub mod log_lines;
 pub mod maintenance;
 pub mod membership;

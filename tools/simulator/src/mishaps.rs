@@ -27,6 +27,8 @@ pub enum Kind {
     Push,
     /// A FIFO group, a priority, deduplication, a wait or a move task broke its rule.
     Ordering,
+    /// A task limit, a unique task, a retry or a task group broke its rule.
+    Flow,
     /// A project had a wrong source address, or an address had two holders or none.
     Egress,
     /// A warm instance outlived its revision or its code package.
@@ -50,6 +52,7 @@ impl Kind {
             Kind::Security => "security",
             Kind::Push => "push",
             Kind::Ordering => "ordering",
+            Kind::Flow => "flow control",
             Kind::Egress => "egress",
             Kind::Instances => "no instance left",
             Kind::Statistics => "statistics",

@@ -21,7 +21,7 @@ impl Plan {
         self.mutant = Some(mutant);
         // Only `More::Ordering` needs one of these, and `first_seed` names runs without them.
         (self.push, self.egress, self.ordering) = (false, false, false);
-        self.upgrade_released = false;
+        (self.upgrade_released, self.flow) = (false, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();
@@ -32,6 +32,7 @@ impl Plan {
             More::Clients => self.with_many_clients(),
             More::Tasks => self.with_tasks(),
             More::Ordering => Plan { ordering: true, upgrade: false, ..self },
+            More::Flow => self.with_flow(),
             More::Both => self.with_many_snapshots().with_many_clients(),
             More::ThreeNodes => {
                 self.settings.nodes = 3;
@@ -79,6 +80,8 @@ enum More {
     Tasks,
     /// The workload with FIFO groups and priorities.
     Ordering,
+    /// The workload with task limits and task groups.
+    Flow,
     Both,
     /// Both, and three nodes: a scene's sides.
     ThreeNodes,
@@ -137,6 +140,13 @@ fn hint(mutant: Mutant) -> Hint {
         | M::DuplicateStored
         | M::SupersededHandleDeletes
         | M::WaitsOnFirstQueue => (&[], More::Ordering),
+        M::KeyLimitOffByOne
+        | M::QueueWorkerSkipsRate
+        | M::RetrySkipsKeyRate
+        | M::LostAttemptKeepsPermit
+        | M::MemoryNotCounted
+        | M::SealRepeatsCallback
+        | M::CallbackBeforeRetry => (&[KillOne, Transfer], More::Flow),
         M::SnapshotWithoutKeyedOutcomes | M::PurgePastFlush => (&[], More::Snapshots),
         _ => (&[], More::Nothing),
     };

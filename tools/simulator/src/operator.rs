@@ -115,6 +115,7 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
         pool: crate::tasks::pool(),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     let group = group_of(&project(), workload.groups());
     let Some(now) = workload.doors.log_time(workload.doors.any(rng), group) else { return };

@@ -104,6 +104,22 @@ pub const OF_ORDERING: [&str; 10] = [
     "waits on several queues woken",
 ];
 
+/// What a hundred runs show of task limits, unique tasks, retries and task groups.
+pub const OF_FLOW: [&str; 12] = [
+    "backoffs doubled",
+    "callbacks after a retry",
+    "groups without a callback",
+    "key limits reached",
+    "key rates reached",
+    "members added after sealing",
+    "permits of lost runners",
+    "rates reached",
+    "runners' memory filled",
+    "successors of unique tasks",
+    "unique tasks replaced",
+    "unique tasks returned",
+];
+
 /// What a thousand runs show of egress.
 pub const OF_EGRESS: [&str; 7] = [
     "addresses moved after a failure",
@@ -127,6 +143,7 @@ pub const OF_INSTANCES: [&str; 4] = [
 pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
     let rare =
         CERTAIN_IN_MANY.iter().chain(&OF_ORDERING).chain(&OF_INSTANCES).filter(|_| runs >= 100);
+    let rare = rare.chain(OF_FLOW.iter().filter(|_| runs >= 100));
     let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
     let rare = rare.chain(OF_EGRESS.iter().filter(|_| runs >= 1_000));
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);

@@ -32,18 +32,25 @@ pub fn bodies_left(state: MemoryKv, group: usize) -> usize {
     };
     let others = count(false);
     if count(true) > 0 {
-        let engine = Engine::open(state.clone(), GroupId(group as u16), NodeId(0), BootCount(0));
-        let mut engine = engine.expect("a node has written this state");
-        let (project, command) = (ProjectId::new(""), Command::Tick);
-        let tick = encode_part(None, &[Request { project, retry: None, origin: None, command }]);
-        let batch = encode_batch(engine.applied().log_time.after(PACKAGE_WAIT), &[tick]);
-        for _ in 0..TICKS_MAX {
-            let index = LogIndex(engine.applied().index.0 + 1);
-            engine.apply(index, &batch).expect("a tick is always applied");
-        }
-        engine.commit(&[]).expect("memory can be written");
+        pass_time(&state, group, PACKAGE_WAIT);
     }
     others + count(true)
+}
+
+/// Fires the timers that are due within `time`, in a copy of a group's state.
+pub fn pass_time(state: &MemoryKv, group: usize, time: Millis) {
+    let engine = Engine::open(state.clone(), GroupId(group as u16), NodeId(0), BootCount(0));
+    let mut engine = engine.expect("a node has written this state");
+    let (project, command) = (ProjectId::new(""), Command::Tick);
+    let tick = encode_part(None, &[Request { project, retry: None, origin: None, command }]);
+    let (until, parts) = (engine.applied().log_time.after(time), [tick]);
+    // Time goes on a little, for timers that work in steps.
+    for step in 0..TICKS_MAX as u64 {
+        let batch = encode_batch(until.after(Millis(10 * step)), &parts);
+        let index = LogIndex(engine.applied().index.0 + 1);
+        engine.apply(index, &batch).expect("a tick is always applied");
+    }
+    engine.commit(&[]).expect("memory can be written");
 }
 
 /// Uploads one of two zips, ends some tasks, and changes the history quotas. Stops at the first
@@ -75,6 +82,7 @@ pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
         pool: crate::tasks::pool(),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     let submitted = work(rng, WorkCommand::SubmitTasks { tasks: vec![task; 4] }).await?;
     let Outcome::Work(WorkOutcome::Submitted { ids }) = submitted else { return None };

@@ -24,6 +24,7 @@ use crate::client;
 use crate::cluster::{Cluster, Settings};
 use crate::egress;
 use crate::faults::{self, Fault, Happened};
+use crate::flow;
 use crate::membership;
 use crate::mishaps::{Kind, Mishaps};
 use crate::node::PATIENCE;
@@ -99,6 +100,9 @@ pub struct Plan {
     pub ordering: bool,
     /// Whether the code packages of task clients are warm. `upgrade` leaves this out.
     pub warm: bool,
+    /// Whether task limits, unique tasks, retries and task groups are used. They need cluster
+    /// version 3, so either upgrade leaves them out.
+    pub flow: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -161,6 +165,7 @@ impl Plan {
             egress: works && Rng::new(seed ^ 0x6567_7265_7373).chance(500_000),
             ordering: Rng::new(seed ^ 0x006f_7264_6572).chance(300_000),
             warm: Rng::new(seed ^ 0x7761_726d).chance(500_000),
+            flow: Rng::new(seed ^ 0x666c_6f77).chance(200_000),
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -168,6 +173,16 @@ impl Plan {
             mutant: None,
         };
         plan.with_task_clients(if works { 2 } else { 0 })
+    }
+
+    /// The same with the flow workload, and so without an upgrade.
+    pub fn with_flow(self) -> Plan {
+        Plan { flow: true, upgrade: false, upgrade_released: false, ..self }
+    }
+
+    /// Whether the flow workload runs.
+    pub fn has_flow(&self) -> bool {
+        self.flow && !self.upgrade && !self.upgrade_released
     }
 
     /// The same with so many clients that have tasks run. Without any, no node runs tasks.
@@ -278,6 +293,12 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let (counts, violations) = cluster.record.ordering.findings(&histories);
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Ordering, text));
+    let group = flow::raft_group(plan.settings.groups);
+    if let Some(Some(rows)) = states.get(group).filter(|_| plan.has_flow()) {
+        let found = flow::findings(&histories[group].applied, rows, group);
+        proofs.extend(found.proofs);
+        found.violations.into_iter().for_each(|text| mishaps.blame(Kind::Flow, text));
+    }
     proofs.extend(cluster.record.warm.proofs());
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
     let judged = histories.iter().map(judge).reduce(Judgement::with).expect("there is a group");
@@ -387,6 +408,19 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             ordered.set();
         });
     }
+    let flowed = Signal::default();
+    if plan.has_flow() {
+        let mut client = flow::Client::new(workload.clone(), Rng::new(plan.seed ^ 0x6b65_7973));
+        if SimRuntime::timeout(READY_WITHIN, Box::pin(client.set_up())).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no task limits after {READY_WITHIN:?}"));
+            return;
+        }
+        let (flowed, until) = (flowed.clone(), sim.now() + plan.work);
+        sim.spawn(Life::HARNESS, async move {
+            client.run(until).await;
+            flowed.set();
+        });
+    }
     for number in 0..plan.clients {
         let client = client::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
@@ -465,6 +499,11 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     if orders {
         let _late = SimRuntime::timeout(DRAINED_WITHIN, Box::pin(ordered.wait())).await;
     }
+    if plan.has_flow()
+        && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(flowed.wait())).await.is_err()
+    {
+        end.mishaps.blame(Kind::Flow, format!("work is left after {DRAINED_WITHIN:?}"));
+    }
     if is_warm {
         end.mishaps.looked(Kind::Instances, 1);
         match SimRuntime::timeout(DRAINED_WITHIN, Box::pin(warm::retire(&workload, &mut rng))).await
@@ -475,7 +514,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         }
     }
     for group in 0..plan.settings.groups {
-        let drained = end.drained_ns.is_some();
+        // The tasks of the flow workload keep their payloads.
+        let drained = end.drained_ns.is_some() && !plan.has_flow();
         end.states.push(same_everywhere(&end.cluster, group, drained, &mut end.mishaps).await);
     }
 }

@@ -152,6 +152,7 @@ impl Errand {
             pool: if on_machine { machine_pool() } else { pool() },
             label: "".into(),
             trace: trace_of(self.uid),
+            options: Default::default(),
         }
     }
 }

@@ -100,6 +100,10 @@ struct Arguments {
     /// rolling upgrade.
     #[arg(long)]
     ordering: Option<bool>,
+    /// Whether task limits, unique tasks, retries and task groups are used. `true` leaves out a
+    /// rolling upgrade.
+    #[arg(long)]
+    flow: Option<bool>,
     /// Nodes at the start: 3 to 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -148,6 +152,11 @@ impl Arguments {
         plan.egress = self.egress.unwrap_or(plan.egress);
         plan.ordering = self.ordering.unwrap_or(plan.ordering);
         plan.upgrade &= ![self.push, self.egress, self.ordering].contains(&Some(true));
+        match self.flow {
+            Some(true) => plan = plan.with_flow(),
+            Some(false) => plan.flow = false,
+            None => {}
+        }
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
         plan.work = self.work.map_or(plan.work, Duration::from_secs);
@@ -194,6 +203,9 @@ fn command(plan: &Plan) -> String {
     }
     if (plan.push, plan.upgrade) != (usual.push, usual.upgrade) {
         option("push", plan.push.to_string());
+    }
+    if plan.has_flow() != usual.has_flow() {
+        option("flow", plan.flow.to_string());
     }
     if (plan.egress, plan.upgrade) != (usual.egress, usual.upgrade) {
         option("egress", plan.egress.to_string());

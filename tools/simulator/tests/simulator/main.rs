@@ -1,6 +1,7 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
 mod egress_addresses;
+mod flow_control;
 mod groups;
 mod net;
 mod operations;

@@ -53,6 +53,7 @@ fn schedule(number: u64, start: Millis) -> NewSchedule {
             pool: PoolName::new("default"),
             label: "".into(),
             trace: None,
+            options: Default::default(),
         },
         // Not on a second, and not together.
         start: start.after(Millis(number * 617)),

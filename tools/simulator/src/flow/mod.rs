@@ -1,0 +1,246 @@
+//! Flow control under faults: limits per key, rates, memory, unique tasks, retries and task groups.
+//!
+//! The workload has its own project and pool. The engine and the placer are the production code;
+//! the runners are scripted, so that attempts fail and are lost far more often than faults alone
+//! would cause. `history` extracts events from the log, and `check` checks them.
+
+pub mod check;
+mod clients;
+mod groups;
+pub mod history;
+mod runners;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_engine::{Fault, read, read_work};
+use bessemer_history::event::Applied;
+use bessemer_model::work::{CodeSettings, NewTask, TaskOptions};
+use bessemer_model::{
+    AttemptId, CodeName, Command, Failure, Millis, Origin, Outcome, PoolName, ProjectId, QueueName,
+    QueuePatch, QueueWorker, Quota, Request, RetryKey, WorkCommand, WorkerPatch,
+};
+use bessemer_seam::consensus::Consensus;
+use bessemer_seam::kv::{KvRead, Table};
+use bessemer_seam::kv_memory::MemoryKv;
+use bessemer_service::group_of;
+use futures_util::future::{join_all, select};
+use serde_json::Value;
+
+use self::check::Findings;
+use self::history::History;
+use crate::node::PATIENCE;
+use crate::retention::pass_time;
+use crate::seed::Rng;
+use crate::workload::Workload;
+
+/// The code package with a concurrency limit per key.
+pub const KEYED: &str = "keyed";
+/// Has a rate and a rate per key as well.
+pub const RATED: &str = "rated";
+/// The worker of the queue of the same name. It has a rate, and no retries.
+pub const QUEUED: &str = "queued";
+/// Needs most of a runner's memory.
+pub const LARGE: &str = "large";
+/// The callback of every group.
+pub const CALLBACK: &str = "callback";
+
+const RUNNERS: u64 = 3;
+const RUNNER_MEMORY_MIB: u32 = 512;
+const CLIENTS: u64 = 2;
+const RETRIES: u32 = 3;
+const RETRY_DELAY: Millis = Millis(100);
+const RETRY_DELAY_MAX: Millis = Millis(600);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+/// Every token bucket is full again after this.
+const REFILLED_AFTER: Millis = Millis::from_secs(60);
+/// Longer than the retention of a group.
+const EXPIRED_AFTER: Millis = Millis::from_secs(30 * 86_400);
+
+fn project() -> ProjectId {
+    ProjectId::new("flow")
+}
+
+fn pool() -> PoolName {
+    PoolName::new("flow")
+}
+
+fn memory_mib(code: &str) -> Option<u32> {
+    match code {
+        KEYED => Some(128),
+        QUEUED => Some(192),
+        LARGE => Some(384),
+        _ => None,
+    }
+}
+
+/// A text field of a payload; empty if it is absent.
+fn text<'a>(payload: &'a Value, field: &str) -> &'a str {
+    payload[field].as_str().unwrap_or_default()
+}
+
+/// A payload has an `id`, and repeats the task's `key`, `unique` and `group` for the checker.
+fn new_task(code: &str, payload: &Value) -> NewTask {
+    NewTask {
+        code: CodeName::new(code),
+        payload: payload.to_string().into_bytes(),
+        priority: None,
+        timeout: Millis::from_secs(60),
+        delay: Millis::ZERO,
+        pool: PoolName::inherited(),
+        label: "".into(),
+        trace: None,
+        options: TaskOptions { key: text(payload, "key").into(), ..TaskOptions::default() },
+    }
+}
+
+/// A client of the project's Raft group, which tries any node until it has a definite response.
+pub(crate) struct Client {
+    workload: Arc<Workload>,
+    rng: Rng,
+}
+
+impl Client {
+    pub(crate) fn new(workload: Arc<Workload>, rng: Rng) -> Client {
+        Client { workload, rng }
+    }
+
+    /// Creates the project, its code packages with their first limits, and the queue.
+    pub(crate) async fn set_up(&mut self) {
+        let create = Command::CreateProject { name: "flow".into(), quota: Quota::default() };
+        self.send(create, None).await;
+        for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK] {
+            let mut settings =
+                Box::new(CodeSettings { command: code.into(), ..CodeSettings::default() });
+            settings.defaults.pool = Some(pool());
+            settings.defaults.memory_mib = memory_mib(code);
+            if code != QUEUED {
+                settings.retries = RETRIES;
+                (settings.retry_delay, settings.retry_delay_max) = (RETRY_DELAY, RETRY_DELAY_MAX);
+            }
+            let name = CodeName::new(code);
+            self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+        }
+        for code in [KEYED, RATED, QUEUED] {
+            self.change_limits(code).await;
+        }
+        let (code, timeout) = (CodeName::new(QUEUED), Millis::from_secs(60));
+        let worker = WorkerPatch::Set(QueueWorker { code, pool: pool(), timeout, batch: None });
+        let patch = QueuePatch { worker: Some(worker), ..QueuePatch::default() };
+        self.send(Command::PutQueue { queue: QueueName::new(QUEUED), patch }, None).await;
+    }
+
+    /// Adds work until virtual time `until`, and returns when all of it has ended.
+    pub(crate) async fn run(mut self, until: Duration) {
+        let runners = join_all((0..RUNNERS).map(|number| self.fork().serve(number, until)));
+        let clients = join_all((0..CLIENTS).map(|_| self.fork().add_work(until)));
+        let finished = async {
+            clients.await;
+            while self.read(true, is_idle).await != Some(true) {
+                self.sleep(1_000).await;
+            }
+        };
+        select(Box::pin(finished), runners).await;
+    }
+
+    fn fork(&mut self) -> Client {
+        Client::new(self.workload.clone(), self.rng.fork())
+    }
+
+    async fn sleep(&mut self, ms_max: u64) {
+        self.workload.sim.sleep(Duration::from_millis(self.rng.below(ms_max))).await;
+    }
+
+    async fn work(&mut self, command: WorkCommand) -> Option<Outcome> {
+        self.send(Command::Work(command), None).await
+    }
+
+    /// Applies a command of the project once, as `attempt` if that is given.
+    async fn send(&mut self, command: Command, attempt: Option<AttemptId>) -> Option<Outcome> {
+        let key = format!("flow-{}", self.workload.uid()).into();
+        let retry = Some(RetryKey { key, request_hash: [0; 16] });
+        let origin = attempt.map(|_| Box::new(Origin { attempt, audit: Vec::new() }));
+        self.propose(Request { project: project(), retry, origin, command }).await
+    }
+
+    /// `None` if it was rejected.
+    async fn propose(&mut self, request: Request) -> Option<Outcome> {
+        let Workload { doors, sim, .. } = &*self.workload;
+        let group = raft_group(self.workload.groups());
+        loop {
+            if let Some(door) = doors.door(doors.any(&mut self.rng)) {
+                let proposed = doors.call(door, PATIENCE, |node| {
+                    let (replica, request) = (node.replicas()[group].clone(), request.clone());
+                    Box::pin(async move { replica.propose(request, PATIENCE).await })
+                });
+                match proposed.await {
+                    Some(Ok(outcome)) => return Some(outcome),
+                    Some(Err(Failure::Rejected(_))) => return None,
+                    Some(Err(_)) | None => {}
+                }
+            }
+            sim.sleep(POLL_PERIOD).await;
+        }
+    }
+
+    /// Tries one node. Unless `is_current`, the rows may be stale.
+    async fn read<T: Send + 'static>(
+        &mut self,
+        is_current: bool,
+        read: impl FnOnce(&dyn KvRead) -> Result<T, Fault> + Send + 'static,
+    ) -> Option<T> {
+        let (doors, group) = (&self.workload.doors, raft_group(self.workload.groups()));
+        let found = doors.call(doors.door(doors.any(&mut self.rng))?, PATIENCE, |node| {
+            let replica: Arc<dyn Consensus> = node.replicas()[group].clone();
+            Box::pin(async move {
+                if is_current {
+                    replica.barrier(PATIENCE).await.ok()?;
+                }
+                replica.find(read).ok()
+            })
+        });
+        found.await?
+    }
+}
+
+fn is_idle(rows: &dyn KvRead) -> Result<bool, Fault> {
+    let codes = read_work::list_codes(rows, &project(), &read_work::Page::first(usize::MAX))?;
+    let is_empty = read::project(rows, &project())?.is_some_and(|it| it.usage.messages == 0);
+    Ok(is_empty && codes.iter().all(|code| code.waiting + code.running == 0))
+}
+
+/// Which of so many Raft groups has the project.
+pub(crate) fn raft_group(groups: usize) -> usize {
+    group_of(&project(), groups)
+}
+
+/// Checks the log of Raft group `group` and its final `rows`.
+pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findings {
+    let history = History::of(log, rows).and_then(|history| {
+        Ok(History { leftovers: leftovers(MemoryKv::load(rows.dump()), group)?, ..history })
+    });
+    match history {
+        Ok(history) => check::check(&history),
+        Err(fault) => Findings { violations: vec![fault.to_string()], ..Findings::default() },
+    }
+}
+
+/// What an idle project still holds once its timers have fired.
+fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
+    let runners = read_work::runners(&rows)?.into_iter().filter(|it| it.memory_used_mib > 0);
+    let mut left: Vec<String> = runners.map(|it| format!("memory of {}", it.id)).collect();
+    for (time, has_expired) in [(REFILLED_AFTER, false), (EXPIRED_AFTER, true)] {
+        pass_time(&rows, group, time);
+        for (table, key, _) in rows.dump() {
+            // The prefixes are those of `crates/engine/src/tables/mod.rs`.
+            let is_left = match (table, &key[..]) {
+                (Table::Row, [b'K' | b'R' | b'=', ..]) | (Table::Index, [b'B' | b'N', ..]) => true,
+                (Table::Row, [b'O', b'u', ..]) => false,
+                (Table::Row, [b'O', ..]) | (Table::Index, [b'g', ..]) => has_expired,
+                _ => false,
+            };
+            left.extend(is_left.then(|| format!("{table:?} {}", key.escape_ascii())));
+        }
+    }
+    Ok(left)
+}

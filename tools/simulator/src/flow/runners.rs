@@ -1,0 +1,129 @@
+//! Scripted runners that restart and fall silent, and their workers, which fail, return their
+//! attempts, and create groups and members. A worker goes on reporting after its runner is lost.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bessemer_engine::{Fault, read_work};
+use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
+use bessemer_model::work::{
+    Capabilities, End, Event, HeldTask, Ran, Report, RetryHint, RunnerMemory, TaskResult, Took,
+};
+use bessemer_model::{AttemptId, Command, Millis, ProjectId, Request, RunnerId, WorkCommand};
+use bessemer_seam::kv::KvRead;
+use serde_json::Value;
+
+use super::clients::{new_group, new_member};
+use super::{Client, RUNNER_MEMORY_MIB, pool, text};
+use crate::runtime::Life;
+use crate::seed::Rng;
+
+const SLOTS: u32 = 4;
+const JOIN_PERIOD: Duration = Duration::from_secs(2);
+/// Longer than the default lease.
+const SILENCE: Duration = Duration::from_secs(13);
+
+impl Client {
+    /// Acts as a runner forever, with failures of its own until virtual time `until`.
+    pub(super) async fn serve(mut self, number: u64, until: Duration) {
+        let (runner, sim) = (RunnerId::new(format!("flow-{number}")), self.workload.sim.clone());
+        let (mut boot, mut started) = (1, BTreeSet::new());
+        loop {
+            self.join(&runner, boot).await;
+            let next_join = sim.now() + JOIN_PERIOD;
+            while sim.now() < next_join {
+                let own = runner.clone();
+                let found = self.read(false, move |rows| jobs(rows, &own)).await;
+                for (held, payload) in found.unwrap_or_default() {
+                    if started.insert((held.task, held.attempt)) {
+                        let attempt = self.fork().attempt(runner.clone(), held, payload);
+                        sim.spawn(Life::HARNESS, attempt);
+                    }
+                }
+                self.sleep(200).await;
+            }
+            match self.rng.below(8) {
+                _ if sim.now() >= until => {}
+                0 => boot += 1,
+                1 if number == 0 => sim.sleep(SILENCE).await,
+                _ => {}
+            }
+        }
+    }
+
+    async fn join(&mut self, runner: &RunnerId, boot: u64) {
+        let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
+        let join = WorkCommand::JoinRunner {
+            runner: runner.clone(),
+            boot,
+            seen: boot - 1,
+            slots: SLOTS,
+            pools: vec![pool()],
+            capabilities: Some(Capabilities { memory, handlers: true, ..Capabilities::default() }),
+        };
+        self.send_as_runner(join).await;
+    }
+
+    async fn send_as_runner(&mut self, command: WorkCommand) {
+        let (project, command) = (ProjectId::new(""), Command::Work(command));
+        self.propose(Request { project, retry: None, origin: None, command }).await;
+    }
+
+    /// A worker that completes returns its payload as its result.
+    async fn attempt(mut self, runner: RunnerId, held: HeldTask, body: Vec<u8>) {
+        let HeldTask { task, attempt, incarnation, .. } = held;
+        let payload: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if let Some(command) = spawned(&payload) {
+            let command = Command::Work(WorkCommand::TaskGroup(Box::new(command)));
+            self.send(command, Some(AttemptId { task, number: attempt })).await;
+        }
+        self.sleep(300).await;
+        let ended = |end, retry, result| {
+            Event::Ended(Ran { end, message: "".into(), took: Took::default(), result, retry })
+        };
+        // The oracle has no retry hints for messages, which have no id.
+        let hint = |hint| payload.get("id").map(|_| hint);
+        let end = match self.rng.below(20) {
+            0..2 => Event::Lost,
+            2..6 => ended(End::Error, None, None),
+            6 => ended(End::Error, hint(RetryHint::Never), None),
+            7 => ended(End::Error, hint(RetryHint::After(Millis(1_000))), None),
+            _ => {
+                let result = TaskResult { body, ..TaskResult::default() };
+                ended(End::Complete, None, Some(Box::new(result)))
+            }
+        };
+        let report = |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
+        let reports = vec![report(Event::Running(Took::default())), report(end)];
+        self.send_as_runner(WorkCommand::ReportAttempts { reports }).await;
+    }
+}
+
+fn jobs(rows: &dyn KvRead, runner: &RunnerId) -> Result<Vec<(HeldTask, Vec<u8>)>, Fault> {
+    let with_payload = |held: HeldTask| {
+        read_work::payload(rows, held.task).map(|payload| (held, payload.unwrap_or_default()))
+    };
+    read_work::held(rows, runner)?.into_iter().map(with_payload).collect()
+}
+
+/// What every attempt of every try with this payload requests: a member adds a member, and a
+/// callback or another task creates a group.
+fn spawned(payload: &Value) -> Option<TaskGroupCommand> {
+    let (id, group) = (text(payload, "id"), text(payload, "group"));
+    let mut rng = Rng::new(crc32c::crc32c(payload.to_string().as_bytes()).into());
+    let mut create = |name: String| {
+        let members = (0..2).map(|number| new_member(&name, &format!("{name}.{number}"), &mut rng));
+        let (group, members) = (new_group(&name, false), members.collect());
+        Some(TaskGroupCommand::Create { group, members, seal: true })
+    };
+    if payload["payload"] == "next" {
+        create(format!("{group}-next"))
+    } else if payload["spawns"] != true {
+        None
+    } else if group.is_empty() {
+        create(id.into())
+    } else {
+        let members = vec![new_member(group, &format!("{id}.0"), &mut rng)];
+        Some(TaskGroupCommand::Add { group: GroupRef::named(group), members, seal: false })
+    }
+}
