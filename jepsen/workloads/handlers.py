@@ -60,12 +60,6 @@ class Handlers(Machines):
         self.request("PUT", f"queues/{QUEUE}", {"worker": {"code": CODE, "batch": BATCH}})
         self.ids, self.posted = [], 0
 
-    def request(self, method, path, body=None):
-        response = self.sure(method, f"{self.project}/{path}", body)
-        if response.status >= 300:
-            raise testkit.Failed(f"{method} {path}: {response}")
-        return response.body
-
     def clients(self):
         return [self.submit, self.post, self.replace, self.lose]
 

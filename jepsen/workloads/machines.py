@@ -33,6 +33,12 @@ class Machines(Workload):
             return self.parent.submit(subprocess.Popen, command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                       env=clusters.own_environment(), preexec_fn=clusters.die_with_parent).result()
 
+    def request(self, method, path, body=None):
+        response = self.sure(method, f"{self.project}/{path}", body)
+        if response.status >= 300:
+            raise clusters.Failed(f"{method} {path}: {response}")
+        return response.body
+
     def restart(self, number):
         """The next one speaks to the nodes that there are by then."""
         self.machines[number].kill()
