@@ -14,6 +14,7 @@ mod given;
 mod handlers;
 pub mod help;
 mod keys;
+pub mod memory;
 mod metrics;
 mod names;
 mod otlp;

@@ -10,6 +10,7 @@ mod events;
 mod images;
 mod job_secrets;
 mod keyring;
+mod memory;
 mod messages;
 mod mover;
 mod package_reader;

@@ -30,6 +30,7 @@ use crate::PATIENCE;
 use crate::affinity::Affinity;
 use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
+use crate::memory::{self, Claims};
 use crate::messages::Messages;
 
 /// How often it looks when it hears nothing: hints may be lost.
@@ -44,8 +45,8 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
     let hint = |effect: &Effect| matches!(effect, Effect::TasksWaiting | Effect::StartLate { .. });
     let mut effects = group.effects(hint);
     let (heard, first, first_queue) = (BTreeMap::new(), CodeId(0), Vec::new());
-    let affinity = Affinity::default();
-    let mut placer = Placer { group, runtime, heard, affinity, first, first_queue };
+    let (affinity, claims) = (Affinity::default(), Claims::default());
+    let mut placer = Placer { group, runtime, heard, affinity, claims, first, first_queue };
     let mut period = placer.runtime.sleep(PERIOD);
     loop {
         let is_over = match select(&mut period, effects.next()).await {
@@ -105,6 +106,7 @@ struct Placer {
     runtime: SharedRuntime,
     heard: BTreeMap<RunnerId, Heard>,
     affinity: Affinity,
+    claims: Claims,
     /// Where to look for codes next.
     first: CodeId,
     /// The same of queues with a worker.
@@ -174,7 +176,10 @@ impl Placer {
             }
             // Without slots nobody looks; else each code and queue is looked at once.
             let is_last = view.runners.is_empty() || rounds.iter().all(|round| round.over);
-            let placed = bessemer_placement::place(&view, PLACES_COUNT_MAX);
+            let (placed, claims) = bessemer_placement::place(&view, PLACES_COUNT_MAX);
+            if [begin, self.are_first()] != [[true; 2]; 2] {
+                self.claims.keep(&view, &codes, claims, now);
+            }
             self.note_affinity(&view, &codes, &placed)?;
             let (assignments, slots) = messages.part(placed);
             let begun = join(self.assign(assignments), self.assign_messages(slots)).await;
@@ -272,6 +277,7 @@ impl Placer {
             .filter(|runner| !runner.lost)
             .map(|runner| Runner {
                 free: if full { runner.slots } else { runner.slots.saturating_sub(runner.used) },
+                memory_free_mib: memory::free_mib(runner),
                 id: runner.id.clone(),
                 incarnation: runner.incarnation,
                 pools: runner.pools.clone(),
@@ -287,7 +293,10 @@ impl Placer {
         let (first, tasks_max) = (self.first, wanted.min(PLACES_COUNT_MAX));
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
         let codes = self.group.find(|rows| {
-            let is_blocked = |code, revision, pool: &_| {
+            let is_blocked = |code, revision, pool: &_, mib| {
+                if mib > 0 && memory::fitting(rows, views, pool, mib)?.is_empty() {
+                    return Ok(true);
+                }
                 let needs = || read_work::requirements(rows, code, revision);
                 Ok(images.restricts() && images.eligible(pool, &needs()?).is_empty())
             };
@@ -310,6 +319,7 @@ impl Placer {
         self.first_queue = next;
         projects.extend(queues.iter().map(|queue| project(queue.competitor)));
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
+        self.group.find(|rows| memory::restrict(rows, views, &mut codes))?;
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
             false if codes.is_empty() => BTreeMap::new(),
@@ -325,7 +335,8 @@ impl Placer {
                 task.only = both(&task.only, &holders);
             }
         }
-        Ok((View { now, projects, codes, runners, pools }, ids, messages))
+        let claims = self.claims.of_others(&ids, self.runtime.elapsed());
+        Ok((View { now, projects, codes, runners, pools, claims }, ids, messages))
     }
 
     async fn propose(&self, command: WorkCommand) -> Option<Outcome> {
@@ -353,7 +364,7 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
     let Startable { code, project, room, tasks } = startable;
     let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
     let restricts = images.restricts();
-    for WaitingTask { id, revision, priority, pool, in_line_since, before } in tasks {
+    for WaitingTask { id, revision, priority, pool, in_line_since, before, memory_mib } in tasks {
         let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
             None => None,
             Some(Entry::Occupied(known)) => Option::clone(known.get()),
@@ -361,7 +372,13 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
                 .insert(images.only(&pool, &read_work::requirements(rows, code, revision)?))
                 .clone(),
         };
-        waiting.push(Waiting { id, priority, pool, in_line_since, before, only });
+        waiting.push(Waiting { id, priority, pool, in_line_since, before, only, memory_mib });
     }
-    Ok(Code { project: project.number, room, tasks: waiting, warm_on: Vec::new() })
+    Ok(Code {
+        project: project.number,
+        room,
+        tasks: waiting,
+        warm_on: Vec::new(),
+        lacks_memory: false,
+    })
 }

@@ -12,14 +12,13 @@ use bessemer_model::work::CodeRef;
 use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::apply::work::check_pool;
+use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
 use crate::fault::{Fault, Refusal};
 use crate::queue::{check_length, check_time};
 use crate::read_work::{Page, each};
 use crate::security::secrets;
 use crate::state::State;
 use crate::tables::route;
-use crate::task::submit::check_timeout;
 
 pub(crate) fn put(state: &mut State, project: &ProjectId, new: &Route) -> Result<Outcome, Refusal> {
     let key = check(state, project, new)?;
@@ -38,8 +37,8 @@ fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Ref
         }
         RouteTarget::Code { code, pool, timeout, wait, reply } => {
             reply.iter().try_for_each(FixedReply::check)?;
-            check_pool(pool)?;
-            check_timeout(*timeout, &state.quota(&project))?;
+            check_trigger_pool(pool)?;
+            check_trigger_timeout(*timeout, &state.quota(&project))?;
             check_time(Timed::Wait, *wait, Millis::ZERO, INVOKE_WAIT_MAX)?;
             state.code_meant(&project, &CodeRef::Name(code.clone()))?;
         }

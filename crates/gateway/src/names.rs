@@ -35,9 +35,9 @@ pub(crate) fn schedule_id(text: &str) -> ScheduleId {
     text.parse().unwrap_or(ScheduleId(0))
 }
 
-/// The pool of this name; the default one for the empty name.
+/// The pool of this name; the inherited one for the empty name.
 pub(crate) fn pool(name: &str) -> PoolName {
-    PoolName::new(if name.is_empty() { DEFAULT_POOL } else { name })
+    if name.is_empty() { PoolName::inherited() } else { PoolName::new(name) }
 }
 
 /// A name as one segment of a path.
@@ -54,11 +54,10 @@ pub(crate) fn queue_worker(
     batch: Option<u32>,
     quota: &Quota,
 ) -> WorkerPatch {
-    let pool = pool.filter(|pool| !pool.is_empty());
     WorkerPatch::Set(QueueWorker {
         code: CodeName::new(code),
-        pool: PoolName::new(pool.unwrap_or_else(|| DEFAULT_POOL.to_owned())),
-        timeout: timeout_ms.map_or(quota.task_timeout_default(), Millis),
+        pool: self::pool(&pool.unwrap_or_default()),
+        timeout: quota.trigger_timeout(timeout_ms.map(Millis)),
         batch,
     })
 }

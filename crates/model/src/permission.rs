@@ -75,7 +75,7 @@ impl Permission {
 
 /// The name that an `invoke` pattern must match for tasks in `pool`; `None` for the default pool.
 pub fn pool_resource(pool: &str) -> Option<String> {
-    (pool != DEFAULT_POOL).then(|| format!("pool:{pool}"))
+    (!pool.is_empty() && pool != DEFAULT_POOL).then(|| format!("pool:{pool}"))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -174,7 +174,7 @@ pub fn check_header(name: &str, value: &str) -> Result<(), String> {
 pub enum Destination {
     /// Created as a pull queue if it is missing.
     Queue(QueueName),
-    /// The task gets the project's default timeout.
+    /// The task inherits its timeout. `pool` may be `PoolName::inherited`.
     Code { code: CodeName, pool: PoolName },
 }
 

@@ -76,7 +76,7 @@ pub struct QueueWorker {
     pub code: CodeName,
     /// Whose slots the tasks take.
     pub pool: PoolName,
-    /// How long each may run: 1 s..=`Quota::run_time_ms_max`.
+    /// How long each may run: 1 s..=`Quota::run_time_ms_max`, or `Quota::inherited_timeout`.
     pub timeout: Millis,
     /// A task takes up to so many messages, 1..=`WORKER_BATCH_MAX`, and gets them as an SQS event.
     /// Needs cluster version 3.

@@ -10,12 +10,17 @@
 //! others do not take its processors. A runner that probably has a warm instance for the task is preferred
 //! to an emptier one.
 
+mod memory;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bessemer_model::work::{Assignment, Priority, Standing};
 use bessemer_model::{Millis, PoolName, RunnerId, TaskId};
+
+pub use memory::Claim;
+use memory::Memory;
 
 /// How long a task waits before it counts as one of the next higher priority.
 pub const PROMOTED_AFTER: Millis = Millis::from_secs(300);
@@ -31,6 +36,8 @@ pub struct View {
     pub runners: Vec<Runner>,
     /// Pools of which projects have reserved slots.
     pub pools: BTreeMap<PoolName, Standing>,
+    /// From earlier views, of tasks that this one does not show.
+    pub claims: Vec<Claim>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,6 +61,8 @@ pub struct Code {
     pub tasks: Vec<Waiting>,
     /// Runners that probably have a warm instance of it, in ascending order.
     pub warm_on: Vec<RunnerId>,
+    /// Its waiting tasks declare memory, and none of its tasks runs.
+    pub lacks_memory: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +75,8 @@ pub struct Waiting {
     pub before: Option<RunnerId>,
     /// The only runners that may take it; `None` for all that serve its pool.
     pub only: Option<Arc<[RunnerId]>>,
+    /// What it declares; 0 for nothing. `only` must exclude the runners that it can never fit.
+    pub memory_mib: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +85,7 @@ pub struct Runner {
     pub incarnation: u64,
     /// Free slots.
     pub free: u32,
+    pub memory_free_mib: u32,
     /// Whose tasks it takes.
     pub pools: Vec<PoolName>,
 }
@@ -85,6 +97,19 @@ impl Project {
     }
 }
 
+/// The lowest goes first: by priority, the load of the task's project, and age.
+type Rank = (Reverse<Priority>, u64, Millis, TaskId);
+
+/// The highest is best: a runner that has not had the task, is warm, has the most slots to spare,
+/// and has the lowest index.
+type Preference = (bool, bool, u64, Reverse<usize>);
+
+/// What a task gets from the runner at this index.
+enum Step {
+    Start(usize),
+    Claim(usize),
+}
+
 /// What is left while tasks are placed one after the other.
 struct Board<'a> {
     now: Millis,
@@ -92,6 +117,7 @@ struct Board<'a> {
     /// With those tasks that were placed.
     projects: BTreeMap<u64, Project>,
     runners: Vec<(&'a Runner, u32)>,
+    memory: Memory<'a>,
     pools: BTreeMap<PoolName, Standing>,
 }
 
@@ -100,19 +126,26 @@ struct Line<'a> {
     room: u64,
     tasks: Vec<&'a Waiting>,
     warm_on: &'a [RunnerId],
+    lacks_memory: bool,
 }
 
 /// Up to `count_max` assignments, in the order in which they are to be made. None is left out for which
-/// there is a slot, unless there are more.
-pub fn place(view: &View, count_max: usize) -> Vec<Assignment> {
+/// there is a slot and memory, unless there are more. Also gives the claims of tasks that lack memory.
+pub fn place(view: &View, count_max: usize) -> (Vec<Assignment>, Vec<Claim>) {
     let mut board = Board::new(view);
-    let mut placed = Vec::new();
+    let (mut placed, mut claims) = (Vec::new(), Vec::new());
     while placed.len() < count_max
-        && let Some(assignment) = board.next()
+        && let Some((rank, line, place, step)) = board.next()
     {
-        placed.push(assignment);
+        let task = board.codes[line].tasks.swap_remove(place);
+        board.codes[line].room -= 1;
+        board.codes[line].lacks_memory = false;
+        match step {
+            Step::Start(slot) => placed.push(board.start(board.codes[line].project, task, slot)),
+            Step::Claim(slot) => claims.push(board.memory.claim(slot, rank)),
+        }
     }
-    placed
+    (placed, claims)
 }
 
 impl<'a> Board<'a> {
@@ -122,6 +155,7 @@ impl<'a> Board<'a> {
             room: code.room.unwrap_or(u64::MAX),
             tasks: code.tasks.iter().collect(),
             warm_on: &code.warm_on,
+            lacks_memory: code.lacks_memory,
         };
         // A task may have ended after the runners were looked at: its slot is not to be taken on another one.
         let mut pools = view.pools.clone();
@@ -134,12 +168,13 @@ impl<'a> Board<'a> {
             codes: view.codes.iter().map(line).collect(),
             projects: view.projects.clone(),
             runners: view.runners.iter().map(|runner| (runner, runner.free)).collect(),
+            memory: Memory::new(view),
             pools,
         }
     }
 
-    /// Takes the task that goes first off the board, with a slot for it.
-    fn next(&mut self) -> Option<Assignment> {
+    /// The task that goes first, by the index of its line and its index there.
+    fn next(&self) -> Option<(Rank, usize, usize, Step)> {
         let may_begin = |code: &Line| code.room > 0 && self.projects[&code.project].room != Some(0);
         let startable = self.codes.iter().enumerate().filter(|(_, code)| may_begin(code));
         let waiting = startable.flat_map(|(line, code)| {
@@ -148,18 +183,38 @@ impl<'a> Board<'a> {
                 .enumerate()
                 .map(move |(place, task)| (line, place, code.project, *task))
         });
-        let mut best = None;
+        let mut best: Option<(Rank, usize, usize, Step)> = None;
         for (line, place, project, task) in waiting {
             let priority = Reverse(priority_of(task, self.now));
-            let rank = (priority, self.projects[&project].load(), task.in_line_since, task.id);
+            let code = &self.codes[line];
+            let is_starved = code.lacks_memory && memory::is_overdue(task, self.now);
+            let load = if is_starved { 0 } else { self.projects[&project].load() };
+            let rank = (priority, load, task.in_line_since, task.id);
             // Finding a slot reads every runner, so only a task that would go first gets one.
-            if best.as_ref().is_none_or(|(first, _)| rank < *first)
-                && let Some(slot) = self.slot_for(task, &self.codes[line])
+            if best.as_ref().is_none_or(|(first, ..)| rank < *first)
+                && let Some(step) = self.step_for(task, code, rank)
             {
-                best = Some((rank, (line, place, project, task, slot)));
+                best = Some((rank, line, place, step));
             }
         }
-        let (_, (line, place, project, task, slot)) = best?;
+        best
+    }
+
+    fn step_for(&self, task: &Waiting, line: &Line, rank: Rank) -> Option<Step> {
+        let open = || {
+            self.slots_for(task, line)
+                .filter(move |(.., Reverse(slot))| self.memory.is_open(*slot, task, rank))
+        };
+        let free_mib = |(.., Reverse(slot)): &Preference| self.memory.free_mib(*slot);
+        match open().filter(|slot| free_mib(slot) >= task.memory_mib).max() {
+            Some((.., Reverse(slot))) => Some(Step::Start(slot)),
+            None if task.memory_mib == 0 => None,
+            None => open().max_by_key(free_mib).map(|(.., Reverse(slot))| Step::Claim(slot)),
+        }
+    }
+
+    fn start(&mut self, project: u64, task: &Waiting, slot: usize) -> Assignment {
+        self.memory.take(slot, task);
         let (runner, free) = &mut self.runners[slot];
         *free -= 1;
         if let [pool] = &runner.pools[..]
@@ -167,27 +222,25 @@ impl<'a> Board<'a> {
         {
             standing.take(project);
         }
-        self.codes[line].tasks.swap_remove(place);
-        self.codes[line].room -= 1;
         let project = self.projects.get_mut(&project).expect("it is of the picture");
         project.running += 1;
         project.room = project.room.map(|room| room - 1);
         let (runner, incarnation) = (runner.id.clone(), runner.incarnation);
-        Some(Assignment { task: task.id, runner, incarnation })
+        Assignment { task: task.id, runner, incarnation }
     }
 
-    /// The runner with the most slots to spare that takes the task, and rather one that has not had it.
-    fn slot_for(&self, task: &Waiting, line: &Line) -> Option<usize> {
+    /// The runners that have a slot for the task.
+    fn slots_for(&self, task: &Waiting, line: &Line) -> impl Iterator<Item = Preference> {
         let project = line.project;
         let standing = self.pools.get(&task.pool);
         let admits = standing.is_none_or(|pool| pool.admits(project));
         let mut to_keep = standing.map_or(0, |pool| pool.kept_from(project));
         // Only runners that serve no other pool keep slots for somebody.
         let keeps = |runner: &Runner| runner.pools.len() == 1;
-        let takers = self.runners.iter().enumerate().filter(|(_, (runner, free))| {
+        let takers = self.runners.iter().enumerate().filter(move |(_, (runner, free))| {
             *free > 0 && runner.pools.contains(&task.pool) && (admits || !keeps(runner))
         });
-        let ranked = takers.filter_map(|(place, (runner, free))| {
+        takers.filter_map(move |(place, (runner, free))| {
             let free = u64::from(*free);
             let kept = if keeps(runner) { to_keep.min(free) } else { 0 };
             to_keep -= kept;
@@ -195,8 +248,7 @@ impl<'a> Board<'a> {
             let is_warm = free > kept && line.warm_on.binary_search(&runner.id).is_ok();
             let rank = (is_new, is_warm, free - kept, Reverse(place));
             task.only.as_ref().is_none_or(|only| only.contains(&runner.id)).then_some(rank)
-        });
-        ranked.max().map(|(.., Reverse(place))| place)
+        })
     }
 }
 
@@ -215,10 +267,10 @@ mod tests {
 
     use super::*;
 
-    const LOW: Priority = Priority::Low;
-    const HIGH: Priority = Priority::High;
+    pub(crate) const LOW: Priority = Priority::Low;
+    pub(crate) const HIGH: Priority = Priority::High;
 
-    fn waiting(id: u64, priority: Priority, since: u64) -> Waiting {
+    pub(crate) fn waiting(id: u64, priority: Priority, since: u64) -> Waiting {
         let pool = PoolName::new("default");
         Waiting {
             id: TaskId(id),
@@ -227,27 +279,29 @@ mod tests {
             in_line_since: Millis(since),
             before: None,
             only: None,
+            memory_mib: 0,
         }
     }
 
-    fn code(project: u64, tasks: Vec<Waiting>) -> Code {
-        Code { project, room: None, tasks, warm_on: Vec::new() }
+    pub(crate) fn code(project: u64, tasks: Vec<Waiting>) -> Code {
+        Code { project, room: None, tasks, warm_on: Vec::new(), lacks_memory: false }
     }
 
     /// Each runs so many tasks, and may run any number.
-    fn projects<const N: usize>(running: [u64; N]) -> BTreeMap<u64, Project> {
+    pub(crate) fn projects<const N: usize>(running: [u64; N]) -> BTreeMap<u64, Project> {
         let project = |running| Project { running, room: None, weight: 100 };
         (1..).zip(running.map(project)).collect()
     }
 
-    fn runner(id: &str, free: u32) -> Runner {
+    pub(crate) fn runner(id: &str, free: u32) -> Runner {
         let pools = vec![PoolName::new("default")];
-        Runner { id: RunnerId::new(id), incarnation: 1, free, pools }
+        Runner { id: RunnerId::new(id), incarnation: 1, free, memory_free_mib: 0, pools }
     }
 
     /// Tasks in the order in which they are placed, with their runners.
-    fn placed(view: &View) -> String {
-        let words = place(view, 100).into_iter().map(|one| format!("{}{}", one.task.0, one.runner));
+    pub(crate) fn placed(view: &View) -> String {
+        let words =
+            place(view, 100).0.into_iter().map(|one| format!("{}{}", one.task.0, one.runner));
         words.collect::<Vec<String>>().join(" ")
     }
 
@@ -297,7 +351,7 @@ mod tests {
             ..View::default()
         };
         let mut begun = [0; 3];
-        for one in place(&view, 100) {
+        for one in place(&view, 100).0 {
             begun[one.task.0 as usize / 100 - 1] += 1;
         }
         assert_eq!(begun, [9, 27, 4]);
@@ -346,7 +400,8 @@ mod tests {
         let part = Part { reserved: 1, running: 0 };
         let standing = Standing { free: 3, projects: BTreeMap::from([(2, part)]) };
         let pools = BTreeMap::from([(PoolName::new("default"), standing)]);
-        let mut view = View { now: Millis(99), projects, codes, runners, pools };
+        let mut view =
+            View { now: Millis(99), projects, codes, runners, pools, claims: Vec::new() };
         assert_eq!(placed(&view), "10a 11b 20a");
         // A runner that serves others, too, keeps nothing for anybody.
         view.runners[0].pools.push(PoolName::new("other"));
@@ -366,6 +421,7 @@ mod tests {
             codes: vec![code(2, vec![waiting(20, LOW, 20)])],
             runners: ["a", "b", "c", "d"].map(|id| runner(id, 2)).to_vec(),
             pools: BTreeMap::from([(PoolName::new("default"), standing)]),
+            claims: Vec::new(),
         };
         assert_eq!(placed(&view), "20a");
         view.codes.push(code(1, (10..19).map(|id| waiting(id, LOW, id)).collect()));
@@ -384,7 +440,7 @@ mod tests {
         let view =
             View { now: Millis(9), projects: projects([0]), codes, runners, ..View::default() };
         assert_eq!(placed(&view), "1a 2a");
-        assert_eq!(place(&view, 1).len(), 1);
+        assert_eq!(place(&view, 1).0.len(), 1);
     }
 
     /// One slot, and always a fresh task of high priority: a low one goes all the same.
@@ -397,7 +453,7 @@ mod tests {
             let codes = vec![code(1, vec![low.clone()]), code(2, vec![fresh])];
             let (projects, runners) = (projects([0, 0]), vec![runner("a", 1)]);
             let view = View { now, projects, codes, runners, ..View::default() };
-            if place(&view, 9)[0].task == TaskId(0) {
+            if place(&view, 9).0[0].task == TaskId(0) {
                 assert_eq!(now.0, 2 * PROMOTED_AFTER.0);
                 return;
             }
@@ -426,7 +482,11 @@ mod tests {
             });
             let tasks = tasks.collect();
             let room = [None, Some(chance.below(4))][chance.below(2) as usize];
-            Code { project, room, tasks, warm_on: vec![RunnerId::new(format!("r{project}"))] }
+            Code {
+                room,
+                warm_on: vec![RunnerId::new(format!("r{project}"))],
+                ..code(project, tasks)
+            }
         });
         let codes = codes.collect();
         let mut projects = projects([0, 1, 2]);
@@ -448,7 +508,7 @@ mod tests {
             let projects = BTreeMap::from([(1 + chance.below(3), part)]);
             pools.insert(name, Standing { free, projects });
         }
-        View { now: Millis(900_000), projects, codes, runners, pools }
+        View { now: Millis(900_000), projects, codes, runners, pools, claims: Vec::new() }
     }
 
     #[test]
@@ -456,7 +516,7 @@ mod tests {
         let (mut busy, mut kept) = (0, 0);
         for seed in 0..5_000 {
             let view = random(seed);
-            let placed = place(&view, usize::MAX);
+            let placed = place(&view, usize::MAX).0;
             busy += usize::from(placed.len() > 3);
             let tasks: BTreeSet<TaskId> = placed.iter().map(|one| one.task).collect();
             assert_eq!(tasks.len(), placed.len(), "seed {seed}: a task is placed twice");

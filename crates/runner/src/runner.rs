@@ -58,7 +58,8 @@ impl Shared {
     /// What each join reports.
     fn capabilities(&self) -> Capabilities {
         let version = env!("CARGO_PKG_VERSION").into();
-        Capabilities { version, handlers: true, ..self.backend.capabilities() }
+        let memory = self.offer.capabilities.as_ref().and_then(|offered| offered.memory);
+        Capabilities { version, handlers: true, memory, ..self.backend.capabilities() }
     }
 }
 

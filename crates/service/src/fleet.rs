@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_engine::read_work::{self, RunnerView};
+use bessemer_model::work::RunnerMemory;
 use bessemer_model::{
     AuditClass, ClusterCommand, Command, Millis, PoolName, ProjectId, Rejection, RunnerId,
     WorkCommand,
@@ -23,6 +24,9 @@ pub struct RunnerSummary {
     pub pools: Vec<PoolName>,
     pub slots: u32,
     pub used: u32,
+    /// Memory that it offers to tasks that declare theirs, and that its tasks declare.
+    pub memory_mib: u64,
+    pub memory_used_mib: u64,
     /// In every group that knows it.
     pub drained: bool,
     /// In every group that knows it.
@@ -44,13 +48,25 @@ impl RunnerSummary {
     /// The sum of no groups.
     fn empty() -> RunnerSummary {
         let (pools, version, last_contact) = Default::default();
-        RunnerSummary { pools, slots: 0, used: 0, drained: true, lost: true, version, last_contact }
+        RunnerSummary {
+            pools,
+            slots: 0,
+            used: 0,
+            memory_mib: 0,
+            memory_used_mib: 0,
+            drained: true,
+            lost: true,
+            version,
+            last_contact,
+        }
     }
 
     /// Adds the runner's row of a group whose log time is `now`.
     fn add(&mut self, view: RunnerView, now: Millis) {
         self.slots += view.slots;
         self.used += view.used;
+        self.memory_mib += u64::from(RunnerMemory::of(view.capabilities.as_ref()).total_mib);
+        self.memory_used_mib += u64::from(view.memory_used_mib);
         self.drained &= view.drained;
         self.lost &= view.lost;
         let age = view.joined_at.map(|at| Millis(now.0.saturating_sub(at.0)));

@@ -12,6 +12,7 @@ use bessemer_model::limits::{
 use bessemer_transport::greeting::TOKENS_MAX;
 
 use super::drain::DELAY_MS_MAX;
+use super::memory;
 use super::{Names, NodeConfig, RunnerConfig};
 
 /// Shorter tokens can be guessed.
@@ -25,7 +26,6 @@ const THREADS_MAX: usize = 256;
 const LOG_SEGMENT_BYTES_MIN: u64 = 16 << 20;
 /// Smaller ones are flushed all the time.
 const MEMTABLE_BYTES_MIN: usize = 4 << 20;
-const TASK_MEMORY_BYTES_MIN: u64 = (bessemer_model::limits::TASK_MEMORY_MIB_MIN as u64) << 20;
 /// The kernel's.
 const CPU_WEIGHT_MAX: u64 = 10_000;
 /// Draining longer than this breaks the promise of SIGTERM: ten seconds.
@@ -61,7 +61,8 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
     config.warm_settings()?;
-    tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
+    memory::check(config.task_memory_bytes_max, config.task_memory_total_bytes)?;
+    tasks(config.task_processes_max, config.task_cpu_weight)
 }
 
 /// The first thing wrong with the configuration of a machine that only runs tasks.
@@ -92,7 +93,8 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
     config.warm_settings()?;
-    tasks(config.task_memory_bytes_max, config.task_processes_max, config.task_cpu_weight)
+    memory::check(config.task_memory_bytes_max, config.task_memory_total_bytes)?;
+    tasks(config.task_processes_max, config.task_cpu_weight)
 }
 
 fn stacks(key: &str, stacks: &Names) -> Result<(), String> {
@@ -116,15 +118,12 @@ fn pools(key: &str, pools: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-fn tasks(memory_bytes_max: u64, processes_max: u64, cpu_weight: u64) -> Result<(), String> {
+fn tasks(processes_max: u64, cpu_weight: u64) -> Result<(), String> {
     if !(1..=CPU_WEIGHT_MAX).contains(&cpu_weight) {
         return Err(format!("task_cpu_weight must be 1 to {CPU_WEIGHT_MAX}"));
     }
-    if memory_bytes_max < TASK_MEMORY_BYTES_MIN || processes_max < 4 {
-        return Err(format!(
-            "task_memory_bytes_max must be at least {TASK_MEMORY_BYTES_MIN}, and \
-             task_processes_max at least 4"
-        ));
+    if processes_max < 4 {
+        return Err("task_processes_max must be at least 4".to_owned());
     }
     Ok(())
 }

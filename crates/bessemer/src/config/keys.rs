@@ -203,8 +203,11 @@ keys! {
     /// URL at which tasks reach the API, passed to them as `BESSEMER_URL`. Empty uses this node.
     task_api_url: String = String::new(),
     /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
-    /// 16 MiB.
-    task_memory_bytes_max: u64 = 1 << 30,
+    /// 16 MiB. 0 means what the code package declares, or else 1 GiB.
+    task_memory_bytes_max: u64 = 0,
+    /// Memory that the running tasks may declare in total, in bytes, divided among the groups. At
+    /// least 16 MiB. 0 means three quarters of the memory of the machine or of this process's cgroup.
+    task_memory_total_bytes: u64 = 0,
     /// Maximum processes and threads per task. At least 4.
     task_processes_max: u64 = 512,
     /// CPU limit per task, in percent of one core, like systemd's CPUQuota. 0 disables the limit.

@@ -294,10 +294,10 @@ pub struct CreateArgs {
     /// Code package to run as a task for each message.
     #[arg(long, value_name = "CODE")]
     worker: Option<String>,
-    /// Runner pool of the worker's tasks. Default: default.
+    /// Runner pool of the worker's tasks. Default: the package's, or default.
     #[arg(long, value_name = "POOL", requires = "worker")]
     worker_pool: Option<String>,
-    /// Timeout of each of the worker's tasks in seconds. Default: 3600.
+    /// Timeout of each of the worker's tasks in seconds. Default: the package's, or 3600.
     #[arg(long, value_name = "SECS", requires = "worker", value_parser = whole_number)]
     worker_timeout_secs: Option<u64>,
     /// Give each of the worker's tasks up to N ready messages, 1 to 100, as an SQS event.

@@ -1,13 +1,12 @@
 //! Which idle instances a runner should stop, and which it should keep ready.
 //!
 //! Invariant: a runner gets the secrets and the package of a standby job only while it could be
-//! assigned that code's tasks in the default pool.
+//! assigned that code's tasks in its default pool.
 
-use bessemer_engine::{Fault, read_warm, read_work};
-use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_engine::{Fault, read_pools, read_warm, read_work};
 use bessemer_model::work::warm::WARM_VERSIONS_MAX;
 use bessemer_model::work::{
-    CodeSettings, Job, Requirements, Sensitive, TaskCredential, WarmPlan, WarmVersion,
+    CodeSettings, Job, Requirements, RunnerMemory, Sensitive, TaskCredential, WarmPlan, WarmVersion,
 };
 use bessemer_model::{ClusterState, PackageId, PoolName, RunnerId};
 use bessemer_seam::kv::KvRead;
@@ -92,12 +91,19 @@ fn standby_jobs(
         return Ok(jobs);
     }
     let runners = read_work::runners(rows)?;
-    if !runners.iter().any(|it| it.id == *runner && it.offered() > 0) {
+    let Some(own) = runners.iter().find(|it| it.id == *runner && it.offered() > 0) else {
         return Ok(jobs);
-    }
-    let (policy, pool) = (ImagePolicy::new(&runners, cluster), PoolName::new(DEFAULT_POOL));
+    };
+    let memory = RunnerMemory::of(own.capabilities.as_ref());
+    let policy = ImagePolicy::new(&runners, cluster);
     for code in codes {
         let Some(mut job) = read_warm::newest_job(rows, code, runner)? else { continue };
+        let pool = job.settings.defaults.pool_for(PoolName::inherited());
+        if let Some(mib) = job.settings.defaults.memory_mib
+            && mib > memory.largest_mib(read_pools::limits(rows, &pool)?.memory_mib)
+        {
+            continue;
+        }
         let eligible = policy.eligible(&pool, &Requirements::of(&job.settings));
         if eligible.iter().any(|(id, _)| *id == runner) {
             if let Some(image) = read_work::pinned_image(rows, code, job.revision)? {

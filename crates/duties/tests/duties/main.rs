@@ -2,4 +2,5 @@
 
 mod duties;
 mod jobs;
+mod memory;
 mod warm_plans;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bessemer_duties::{Desk, Keyring};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{EgressOwner, EgressSource};
-use bessemer_model::work::{Capabilities, CodeRef, CodeSettings, Offer, WarmPlan, WarmVersion};
+use bessemer_model::work::{
+    Capabilities, CodeRef, CodeSettings, Offer, RunnerMemory, WarmPlan, WarmVersion,
+};
 use bessemer_model::{
     CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
 };
@@ -101,5 +103,24 @@ async fn nothing_is_kept_that_could_not_get_a_task() {
         world.apply(command.clone());
         let expected = WarmPlan { stale: vec![version], standby: Vec::new() };
         assert_eq!(world.plan("a", &[version]).await, expected, "{command:?}");
+    }
+}
+
+#[tokio::test]
+async fn standby_instances_follow_the_default_pool_and_the_declared_memory() {
+    let (world, _) = World::start().await;
+    let mut command = upload();
+    if let Command::Work(WorkCommand::PutCode { settings, .. }) = &mut command {
+        settings.defaults.pool = Some(PoolName::new("gpu"));
+        settings.defaults.memory_mib = Some(64);
+    }
+    world.apply(command);
+    for (pool, total_mib, limit) in
+        [("default", 64, None), ("gpu", 63, None), ("gpu", 64, Some(64))]
+    {
+        let memory = Some(RunnerMemory { total_mib, task_mib_max: None });
+        world.join("a", 1, pool, Capabilities { memory, ..capable() }).await;
+        let standby = world.plan("a", &[]).await.standby;
+        assert_eq!(standby.first().map(|job| job.limits.memory_mib.unwrap()), limit);
     }
 }

@@ -156,7 +156,10 @@ fn change(
     };
     code.row.revision += 1;
     code.row.changed_at = now;
-    code.row.concurrency_max = settings.concurrency_max;
+    if settings.concurrency_max.is_some() || !code.row.flow.keeps_concurrency {
+        code.row.concurrency_max = settings.concurrency_max;
+        code.row.flow.keeps_concurrency = false;
+    }
     limits::change(state, &mut code, &settings.limits);
     index_standby(state, code.id, settings.warm_min > 0)?;
     if let Some(package) = settings.package {

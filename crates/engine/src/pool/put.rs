@@ -68,7 +68,7 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
     Ok(PoolRow { reserved: projects, start_within, limits, ..known.unwrap_or_default() })
 }
 
-fn check_mib(what: Counted, mib: Option<u32>) -> Result<(), Rejection> {
+pub(crate) fn check_mib(what: Counted, mib: Option<u32>) -> Result<(), Rejection> {
     let count_max = u64::from(TASK_MIB_MAX);
     let wrong = mib.map(u64::from).filter(|mib| !(what.min()..=count_max).contains(mib));
     wrong.map_or(Ok(()), |count| Err(Rejection::CountOutOfRange { what, count, count_max }))

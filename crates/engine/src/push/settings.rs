@@ -21,7 +21,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Table;
 
-use crate::apply::work::check_pool;
+use crate::code::defaults::check_trigger_pool;
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::settings_of;
@@ -194,7 +194,7 @@ pub(crate) fn check_destination(destination: &Destination) -> Result<(), Rejecti
         }
         Destination::Code { code, pool } => {
             check_length(Named::CodeName, code.as_str(), CODE_NAME_BYTES_MAX)?;
-            check_pool(pool)
+            check_trigger_pool(pool)
         }
     }
 }

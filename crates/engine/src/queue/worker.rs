@@ -8,12 +8,11 @@ use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, QueueName, QueueWorker, Rejection, WorkerPatch};
 use bessemer_seam::kv::Table;
 
-use crate::apply::work::check_pool;
+use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
 use crate::fault::Refusal;
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::queue;
-use crate::task::submit::check_timeout;
 
 /// The setting after the patch. Its code must be there; one that is deleted later may come back.
 pub(crate) fn check(
@@ -28,8 +27,8 @@ pub(crate) fn check(
         Some(WorkerPatch::Set(worker)) => worker,
     };
     check_length(Named::CodeName, worker.code.as_str(), CODE_NAME_BYTES_MAX)?;
-    check_pool(&worker.pool)?;
-    check_timeout(worker.timeout, &state.quota(project))?;
+    check_trigger_pool(&worker.pool)?;
+    check_trigger_timeout(worker.timeout, &state.quota(project))?;
     if let Some(batch) = worker.batch.filter(|batch| !(1..=WORKER_BATCH_MAX).contains(batch)) {
         let why = format!("A worker's batch has 1 to {WORKER_BATCH_MAX} messages, not {batch}");
         return Err(Rejection::setting(why).into());

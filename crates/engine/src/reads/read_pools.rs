@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::POOLS_MAX;
-use bessemer_model::work::{PoolSettings, Reserved, Standing};
+use bessemer_model::work::{PoolSettings, Reserved, RunnerMemory, Standing, TaskLimits};
 use bessemer_model::{CodeId, PoolName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -27,6 +27,9 @@ pub struct PoolView {
     pub runners: BTreeMap<RunnerId, Slots>,
     /// Tasks that wait for it. A lower bound once `WAITING_SEEN_MAX` had to be counted one by one.
     pub waiting: u64,
+    /// Memory that its undrained runners offer, and that the tasks of all its runners declare.
+    pub memory_mib: u64,
+    pub memory_used_mib: u64,
     pub settings: PoolSettings,
     /// Tasks that began within `start_within`, and that did not.
     pub punctual: u64,
@@ -61,6 +64,8 @@ impl PoolView {
             *self.runners.entry(runner).or_default() += slots;
         }
         self.waiting += other.waiting;
+        self.memory_mib += other.memory_mib;
+        self.memory_used_mib += other.memory_used_mib;
         self.settings.reserved.extend(other.settings.reserved);
         self.settings.start_within = self.settings.start_within.or(other.settings.start_within);
         self.settings.limits = self.settings.limits.or(other.settings.limits);
@@ -80,13 +85,22 @@ fn rows(view: &dyn KvRead) -> Result<Vec<(PoolName, PoolRow)>, Fault> {
     rows.into_iter().map(|(name, row)| Ok((PoolName::new(name), row?))).collect()
 }
 
+/// The limits per task that are set for a pool.
+pub fn limits(view: &dyn KvRead, name: &PoolName) -> Result<TaskLimits, Fault> {
+    Ok(read(view, Table::Row, &pool::key(name), PoolRow::decode)?.unwrap_or_default().limits)
+}
+
 /// All of them.
 pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
     let mut pools = Pools::new();
     for runner in runners(view)?.into_iter().filter(|runner| !runner.lost) {
         let slots = Slots { all: runner.offered(), used: runner.used };
+        let memory = RunnerMemory::of(runner.capabilities.as_ref().filter(|_| slots.all > 0));
         for pool in runner.pools {
-            pools.entry(pool).or_default().runners.insert(runner.id.clone(), slots);
+            let pool = pools.entry(pool).or_default();
+            pool.runners.insert(runner.id.clone(), slots);
+            pool.memory_mib += u64::from(memory.total_mib);
+            pool.memory_used_mib += u64::from(runner.memory_used_mib);
         }
     }
     for (name, row) in rows(view)? {

@@ -1,7 +1,6 @@
 //! Reads for warm instances: the version of a job, and the codes that a runner may keep warm.
 
 use bessemer_model::limits::RUN_TIME_CEILING;
-use bessemer_model::permission::DEFAULT_POOL;
 use bessemer_model::work::{CodeSettings, Job, WarmJob, WarmVersion};
 use bessemer_model::{CodeId, PoolName, RunnerId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
@@ -9,9 +8,8 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::read_work::{Page, each};
 use crate::tables::code::{self, CodeRow, RevisionRow};
-use crate::tables::pool::{self, PoolRow};
 use crate::tables::{garbage, number_at, read};
-use crate::{read_egress, read_security};
+use crate::{read_egress, read_pools, read_security};
 
 /// `Job::warm` without variables; `None` unless the revision is warm.
 pub(crate) fn warm_job(
@@ -42,7 +40,7 @@ pub fn standby_codes(view: &dyn KvRead, count: usize) -> Result<Vec<CodeId>, Fau
     ids.into_iter().collect()
 }
 
-/// The job of the code's newest revision in the default pool, without a task, secrets or a pinned
+/// The job of the code's newest revision in its default pool, without a task, secrets or a pinned
 /// image. `None` if the code is deleted or paused, or its project's egress settings exclude the
 /// runner.
 pub fn newest_job(view: &dyn KvRead, id: CodeId, runner: &RunnerId) -> Result<Option<Job>, Fault> {
@@ -57,8 +55,9 @@ pub fn newest_job(view: &dyn KvRead, id: CodeId, runner: &RunnerId) -> Result<Op
     let newest = read(view, Table::Row, &code::revision_key(id, revision), RevisionRow::decode)?;
     let Some(RevisionRow { settings, .. }) = newest else { return Ok(None) };
     let warm = warm_job(view, project, (id, revision), &settings)?;
-    let pool = read(view, Table::Row, &pool::key(&PoolName::new(DEFAULT_POOL)), PoolRow::decode)?;
+    let pool = settings.defaults.pool_for(PoolName::inherited());
+    let limits = read_pools::limits(view, &pool)?.with_declared(settings.defaults.memory_mib);
     let mut job = Job::new(TaskId::default(), name, settings, RUN_TIME_CEILING);
     job.package_digest = super::read_packages::digest(view, job.settings.package)?;
-    Ok(Some(Job { project, revision, limits: pool.unwrap_or_default().limits, warm, ..job }))
+    Ok(Some(Job { project, revision, limits, warm, ..job }))
 }

@@ -65,6 +65,8 @@ pub struct CodeView {
     pub changed_at: Millis,
     pub paused: bool,
     pub limits: CodeLimits,
+    /// `settings.concurrency_max` belongs to the package, like `limits`.
+    pub keeps_concurrency: bool,
     pub settings: CodeSettings,
     pub package_bytes: Option<u64>,
     /// Tasks that wait for their time, or for a slot, and that a runner has.
@@ -573,6 +575,7 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
         changed_at: row.changed_at,
         paused: row.paused,
         limits: row.flow.limits,
+        keeps_concurrency: row.flow.keeps_concurrency,
         settings: CodeSettings { concurrency_max: row.concurrency_max, ..settings },
         package_bytes,
         waiting: row.delayed + row.waiting,

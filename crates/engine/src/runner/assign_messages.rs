@@ -11,7 +11,7 @@ use bessemer_model::limits::{
     BATCHED_BYTES_MAX, BATCHED_MESSAGES_MAX, PLACES_COUNT_MAX, TASKS_MAX,
 };
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask};
+use bessemer_model::work::{CodeSettings, ImageFit, MessageSlot, MessageTask, NewTask};
 use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, TraceContext, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -21,7 +21,7 @@ use crate::codec::batch::MessageBatch;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
-use crate::runner::{egress, image};
+use crate::runner::{egress, image, memory};
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::{BatchCounts, BatchRow, Source};
@@ -85,9 +85,14 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         return Ok(None);
     };
     let Ok(address) = egress::admit(state, &runner, number)? else { return Ok(None) };
+    let CodeSettings { defaults, warm, .. } = newest(state, &code)?.settings;
+    // A handler always gets an SQS event. Neither setting exists before cluster version 3.
+    let batch = worker.batch.or(warm.then_some(1));
+    let worker = QueueWorker { pool: defaults.pool_for(worker.pool), batch, ..worker };
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation
         && runner.has_room()
+        && memory::admit(state, &runner, &worker.pool, defaults.memory_mib.unwrap_or(0))?
         && runner.pools.contains(&worker.pool)
         && code.row.has_room()
         && usage.has_room()
@@ -168,8 +173,7 @@ fn take(
 ) -> Result<MessageTask, Fault> {
     let Open { place, worker, mut code, mut runner, fit, address } = open;
     let store = place.queue.row.store;
-    // A handler always gets an SQS event. Neither setting exists before cluster version 3.
-    let taken = match worker.batch.or(newest(state, &code)?.settings.warm.then_some(1)) {
+    let taken = match worker.batch {
         Some(_) if batched.is_full() => return Ok(MessageTask::Refused),
         Some(size) => take_batch(state, place, size, batched)?,
         None => take_one(state, place)?,
@@ -188,6 +192,7 @@ fn take(
         // So they are found by the name of their queue.
         label: slot.queue.as_str().into(),
         trace,
+        options: Default::default(),
     };
     // How often it is tried is the queue's affair.
     let new = Fresh { retries: 0, source: Some(source), ..submit::fresh(state, &code, asked)? };
@@ -205,7 +210,7 @@ fn take(
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
     hand_out(state, &mut code, task, &mut row, holder, address)?;
     pools.take(&runner, row.project);
-    runner.take(row.project);
+    runner.take(&row);
     state.save_runner(&slot.runner, &runner);
     state.save_code(&code)?;
     Ok(MessageTask::Began { task, held })

@@ -66,7 +66,7 @@ pub(crate) fn change(
         state.save_code(code)?;
         forget(state, code)?;
     }
-    let row = RunnerRow { lost: true, tasks: BTreeMap::new(), ..row };
+    let row = RunnerRow { lost: true, tasks: BTreeMap::new(), memory_used_mib: 0, ..row };
     state.save_runner(runner, &row);
     let (due, joins) = (state.now().after(RUNNER_AGE), row.joins);
     state.insert_timer(&Timer::Runner { due, joins, runner: runner.clone() }, Vec::new());

@@ -7,4 +7,5 @@ pub(crate) mod egress;
 pub(crate) mod image;
 pub(crate) mod join;
 pub(crate) mod lose;
+mod memory;
 pub(crate) mod report;

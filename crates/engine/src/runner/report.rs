@@ -186,7 +186,7 @@ fn give_up(
 ) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task's runner is missing", id.0.to_be_bytes());
     let mut holder = state.find_runner(runner)?.ok_or_else(missing)?;
-    holder.give_back(row.project);
+    holder.give_back(&row);
     state.save_runner(runner, &holder);
     let mut code = state.code_of(&row)?;
     becomes(state, &mut code, row)?;

@@ -9,11 +9,14 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
+use crate::tables::task::TaskRow;
 
 const VERSION: u8 = 1;
 /// Tags of the fields that format 2 added, after those of the capabilities.
 const DRAINED: u8 = 4;
 const JOINED_AT: u8 = 5;
+/// Added by format 3.
+const MEMORY_USED_MIB: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -37,6 +40,8 @@ pub(crate) struct RunnerRow {
     pub drained: bool,
     /// Log time of its newest join; `None` if that was below cluster version 2.
     pub joined_at: Option<Millis>,
+    /// The sum of `TaskRow::memory_mib` over the tasks that it holds.
+    pub memory_used_mib: u32,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
@@ -54,6 +59,7 @@ impl Default for RunnerRow {
             capabilities,
             drained: false,
             joined_at: None,
+            memory_used_mib: 0,
         }
     }
 }
@@ -86,17 +92,20 @@ impl RunnerRow {
         self.pools.first().filter(|_| self.pools.len() == 1)
     }
 
-    /// It has a task more of the project.
-    pub fn take(&mut self, project: u64) {
-        *self.tasks.entry(project).or_default() += 1;
+    /// It has one task more.
+    pub fn take(&mut self, task: &TaskRow) {
+        self.memory_used_mib += task.memory_mib;
+        *self.tasks.entry(task.project).or_default() += 1;
     }
 
     /// It has one less.
-    pub fn give_back(&mut self, project: u64) {
-        let tasks = self.tasks.get_mut(&project).expect("what it has was counted");
+    pub fn give_back(&mut self, task: &TaskRow) {
+        self.memory_used_mib =
+            self.memory_used_mib.checked_sub(task.memory_mib).expect("its memory was counted");
+        let tasks = self.tasks.get_mut(&task.project).expect("what it has was counted");
         *tasks -= 1;
         if *tasks == 0 {
-            self.tasks.remove(&project);
+            self.tasks.remove(&task.project);
         }
     }
 
@@ -120,6 +129,7 @@ impl RunnerRow {
         put_capabilities(&mut writer, self.capabilities.as_ref());
         writer.flag_field(DRAINED, self.drained);
         writer.field(JOINED_AT, self.joined_at.map(|at| at.0), Writer::var);
+        writer.number_field(MEMORY_USED_MIB, self.memory_used_mib.into(), 0);
         writer.finish()
     }
 
@@ -137,6 +147,8 @@ impl RunnerRow {
             capabilities: take_capabilities(&mut reader)?,
             drained: reader.flag_field(DRAINED)?,
             joined_at: reader.field(JOINED_AT, Reader::var)?.map(Millis),
+            memory_used_mib: u32::try_from(reader.number_field(MEMORY_USED_MIB, 0)?)
+                .map_err(|_| reader.malformed())?,
         };
         reader.end()?;
         Ok(row)

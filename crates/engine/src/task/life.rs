@@ -71,7 +71,7 @@ pub(super) fn begin_as(
     let (project, now) = (code.row.project, state.now());
     let until = now.after(new.delay);
     let delayed = new.delay > Millis::ZERO || new.flow.after.is_some();
-    let mut row = TaskRow {
+    let row = TaskRow {
         project,
         code: code.id,
         code_name: code.row.name.clone(),
@@ -123,9 +123,52 @@ pub(super) fn begin_as(
     usage.tasks += 1;
     usage.payload_bytes += u64::from(row.payload_bytes);
     state.save_work_usage(project, usage);
-    if delayed {
+    enter(state, code, id, row)?;
+    Ok(id)
+}
+
+/// Gives a retry that was never assigned the settings and delay of `new`. It keeps its id, by which
+/// its group, its schedule and waiting clients follow it. The caller saves the code.
+pub(super) fn restart(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+    new: Fresh,
+) -> Result<(), Fault> {
+    assert!(row.attempts.is_empty(), "all attempts of a task run the same revision");
+    stats::before_change(state, row.project)?;
+    take_out(state, code, id, &mut row)?;
+    let until = state.now().after(new.delay);
+    let delayed = new.delay > Millis::ZERO || row.flow.after.is_some();
+    let row = TaskRow {
+        revision: new.revision,
+        state: if delayed { TaskState::Delayed { until } } else { TaskState::Waiting },
+        timeout: new.timeout,
+        pool: new.pool,
+        memory_mib: new.memory_mib,
+        in_line_since: until,
+        closed_before: Millis::ZERO,
+        closed: Millis::ZERO,
+        start_by: None,
+        retries_left: new.retries,
+        flow: TaskFlow { inherits_pool: new.flow.inherits_pool, ..row.flow },
+        ..row
+    };
+    need(state, &row, 1)?;
+    enter(state, code, id, row)
+}
+
+/// Delays or queues a task, as its state says, and saves it.
+fn enter(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+) -> Result<(), Fault> {
+    if let TaskState::Delayed { until } = row.state {
         code.row.delayed += 1;
-        stats::delay_began(state, project, id)?;
+        stats::delay_began(state, row.project, id)?;
         if row.flow.after.is_none() {
             state.insert_timer(&Timer::Task { due: until, task: id }, Vec::new());
         }
@@ -133,7 +176,7 @@ pub(super) fn begin_as(
         wait(state, code, id, &mut row)?;
     }
     state.save_task(id, &row);
-    Ok(id)
+    Ok(())
 }
 
 /// Counts the tasks without an end that are of a revision.

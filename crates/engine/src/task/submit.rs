@@ -7,7 +7,9 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::NewTask;
-use bessemer_model::{Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome};
+use bessemer_model::{
+    ClusterVersion, Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome,
+};
 
 use crate::apply::work::{OpenCode, check_payload, check_text, submitted};
 use crate::code::defaults::{self, check_trigger_pool, check_trigger_timeout};
@@ -127,6 +129,13 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
     let revision = newest(state, code)?;
     let timeout = defaults::timeout(state, &revision, task.timeout)?;
     let settings = revision.settings;
+    let is_v3 = state.is_at_least(ClusterVersion::V3);
+    let flow = TaskFlow {
+        key: task.options.key,
+        inherits_pool: is_v3 && task.pool.is_inherited(),
+        inherits_timeout: is_v3 && task.timeout.is_inherited(),
+        ..TaskFlow::default()
+    };
     Ok(Fresh {
         payload: task.payload,
         header_bytes: 0,
@@ -147,6 +156,6 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         slot: None,
         source: None,
         trace: task.trace,
-        flow: TaskFlow { key: task.options.key, ..TaskFlow::default() },
+        flow,
     })
 }

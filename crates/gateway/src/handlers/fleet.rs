@@ -30,6 +30,8 @@ fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
         pools: runner.pools.iter().map(ToString::to_string).collect(),
         slots: runner.slots,
         used: runner.used,
+        memory_mib: runner.memory_mib,
+        memory_used_mib: runner.memory_used_mib,
         drained: runner.drained,
         program_version: runner.version.map(String::from),
         last_contact_ms: runner.last_contact.map(|age| age.0),

@@ -14,7 +14,7 @@ use crate::pipeline::Context;
 
 fn pool((name, view): (PoolName, PoolView)) -> Pool {
     let slots = view.slots();
-    let PoolView { runners, waiting, settings, punctual, late } = view;
+    let PoolView { runners, waiting, settings, punctual, late, .. } = view;
     let reserved = settings.reserved.into_iter();
     Pool {
         name: name.as_str().to_owned(),

@@ -82,7 +82,7 @@ impl Handler for PutQueueRequest {
         let patch = patch(cx, &name, self.settings).await?;
         let (settings, created) =
             cx.service.put_queue(&cx.caller, &cx.project, name, patch, cx.key()).await?;
-        Ok(Queue { created: Some(created), ..queue(self.queue, &settings) })
+        Ok(Queue { created: Some(created), ..queue(cx, self.queue, &settings) })
     }
 }
 
@@ -104,7 +104,7 @@ impl Handler for GetQueueRequest {
             ready: Some(found.ready),
             oldest_age_ms: found.oldest_age.map(|age| age.0),
             activity: is_counted.then(|| activity(&found)),
-            ..queue(self.queue, &found.settings)
+            ..queue(cx, self.queue, &found.settings)
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
 use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
-use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Quota, Rejection};
+use bessemer_model::{CodeName, Millis, QueueName, Quota, Rejection};
 use bessemer_wire::v1::{
     self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
     ListRoutesResponse, PutRouteRequest, RouteSettings,
@@ -43,7 +43,7 @@ fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> 
         (code, "") => Ok(RouteTarget::Code {
             code: CodeName::new(code),
             pool: pool(&given.pool),
-            timeout: given.timeout_ms.map_or(quota.task_timeout_default(), Millis),
+            timeout: quota.trigger_timeout(given.timeout_ms.map(Millis)),
             wait: given.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis),
             reply,
         }),
@@ -81,8 +81,8 @@ fn route(given: RouteSettings, quota: &Quota) -> Result<Route, Refusal> {
     })
 }
 
-fn shown(project: &ProjectId, route: Route) -> HttpRoute {
-    let url_path = format!("{PREFIX}{}{}", escaped(project.as_str()), route.key.path);
+fn shown(cx: &Context, route: Route) -> HttpRoute {
+    let url_path = format!("{PREFIX}{}{}", escaped(cx.project.as_str()), route.key.path);
     let mut settings = RouteSettings {
         method: route.key.method.into(),
         path: route.key.path.into(),
@@ -94,9 +94,10 @@ fn shown(project: &ProjectId, route: Route) -> HttpRoute {
     };
     match route.target {
         RouteTarget::Queue(queue) => settings.queue = queue.to_string(),
-        RouteTarget::Code { code, pool, timeout, wait, reply } => {
+        RouteTarget::Code { code, mut pool, mut timeout, wait, reply } => {
+            cx.show_trigger(&code, &mut pool, Some(&mut timeout));
             (settings.code, settings.pool) = (code.to_string(), pool.to_string());
-            (settings.timeout_ms, settings.wait_ms) = (Some(timeout.0), Some(wait.0));
+            (settings.timeout_ms, settings.wait_ms) = (timeout.unless_inherited(), Some(wait.0));
             if let Some(FixedReply { body, content_type }) = reply {
                 settings.reply = Some(body.into());
                 settings.reply_content_type = content_type.into();
@@ -115,14 +116,14 @@ impl Handler for PutRouteRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let route = route(self.settings.unwrap_or_default(), &cx.service.quota(&cx.project)?)?;
         cx.service.put_route(&cx.caller, &cx.project, route.clone(), cx.key()).await?;
-        Ok(shown(&cx.project, route))
+        Ok(shown(cx, route))
     }
 }
 
 impl Handler for ListRoutesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let found = cx.service.routes(&cx.caller, &cx.project, cx.freshness).await?;
-        let routes = found.into_iter().map(|route| shown(&cx.project, route)).collect();
+        let routes = found.into_iter().map(|route| shown(cx, route)).collect();
         Ok(ListRoutesResponse { routes })
     }
 }

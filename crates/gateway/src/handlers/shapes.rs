@@ -130,7 +130,7 @@ pub(super) async fn patch(
 }
 
 /// A queue without its counts.
-pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
+pub(super) fn queue(cx: &Context, name: String, settings: &QueueSettings) -> v1::Queue {
     v1::Queue {
         name,
         message_timeout_ms: settings.reservation_timeout().0,
@@ -139,12 +139,7 @@ pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
             queue: dead.queue.to_string(),
             max_reservations: dead.max_reservations,
         }),
-        worker: settings.worker.as_ref().map(|worker| v1::QueueWorker {
-            code: worker.code.to_string(),
-            pool: worker.pool.to_string(),
-            timeout_ms: Some(worker.timeout.0),
-            batch: worker.batch,
-        }),
+        worker: settings.worker.clone().map(|worker| cx.shown_worker(worker)),
         r#type: shown_type(settings).into(),
         push: settings.push.as_deref().map(shown_push),
         alerts: shown_alerts(&settings.alerts).alerts,
@@ -153,11 +148,11 @@ pub(super) fn queue(name: String, settings: &QueueSettings) -> v1::Queue {
 }
 
 /// What became of a command of a transaction, on the queue `name`.
-pub(super) fn transacted(name: String, outcome: Outcome) -> v1::TransactOutcome {
+pub(super) fn transacted(cx: &Context, name: String, outcome: Outcome) -> v1::TransactOutcome {
     use v1::transact_outcome::Outcome as Shown;
     let shown = match outcome {
         Outcome::QueuePut { settings, created } => {
-            Shown::PutQueue(v1::Queue { created: Some(created), ..queue(name, &settings) })
+            Shown::PutQueue(v1::Queue { created: Some(created), ..queue(cx, name, &settings) })
         }
         Outcome::QueueDeleted => Shown::DeleteQueue(v1::DeleteQueueResponse {}),
         Outcome::Cleared => Shown::Clear(v1::ClearQueueResponse {}),

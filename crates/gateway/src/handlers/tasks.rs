@@ -271,12 +271,13 @@ pub(crate) async fn hint(
                 Some(hint) => Some(hint),
                 None => service.requirements_hint(project, task)?,
             };
+            let limit = service.limit_hint(project, task).await?;
             // The only runner that may take the task can be a drained one.
             let hints = [
                 restriction,
-                service.memory_hint(project, task)?,
+                service.memory_hint(project, task, limit.is_some())?,
                 service.drain_hint(project, &task.pool)?,
-                service.limit_hint(project, task).await?,
+                limit,
             ];
             hints.into_iter().flatten().collect::<Vec<_>>().join(". ")
         }

@@ -22,7 +22,7 @@ impl Handler for TransactRequest {
         let outcomes = cx.service.transact(&cx.caller, &cx.project, commands, cx.key()).await?;
         let outcomes = names.into_iter().zip(outcomes);
         Ok(TransactResponse {
-            outcomes: outcomes.map(|(name, one)| transacted(name, one)).collect(),
+            outcomes: outcomes.map(|(name, one)| transacted(cx, name, one)).collect(),
         })
     }
 }

@@ -17,7 +17,6 @@ use bessemer_model::PoolName;
 use bessemer_service::Page;
 
 use crate::call::Call;
-use crate::names::DEFAULT_POOL;
 use crate::respond::Refusal;
 
 /// Source: ironworker-v2.md section 1.
@@ -30,7 +29,7 @@ fn page<K>(call: &Call) -> Result<Page<K>, Refusal> {
 }
 
 fn pool(cluster: Option<String>) -> PoolName {
-    PoolName::new(cluster.unwrap_or_else(|| DEFAULT_POOL.to_owned()))
+    cluster.map_or_else(PoolName::inherited, PoolName::new)
 }
 
 /// What a request must have.

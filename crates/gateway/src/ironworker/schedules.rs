@@ -134,7 +134,7 @@ struct Shown<'a> {
     error_count: u64,
     timeout: u64,
     task_delay: u64,
-    cluster: &'a str,
+    cluster: String,
     start_at: String,
     #[serde(skip_serializing_if = "str::is_empty")]
     label: &'a str,
@@ -156,8 +156,9 @@ struct Shown<'a> {
     next_start: String,
 }
 
-fn show<'a>(project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
+fn show<'a>(call: &Call, project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
     let NewSchedule { task, start, timetable, end, runs_max, .. } = &schedule.asked;
+    let defaults = call.service.task_defaults(project, &task.code);
     let every = if let Timetable::Every(every) = timetable { Some(*every) } else { None };
     let (cron, time_zone) = match timetable {
         Timetable::Cron { expression, time_zone } => (Some(&**expression), Some(&**time_zone)),
@@ -183,9 +184,9 @@ fn show<'a>(project: &'a ProjectId, schedule: &'a ScheduleView) -> Shown<'a> {
         status,
         run_count: schedule.runs,
         error_count: schedule.errors,
-        timeout: seconds(task.timeout),
+        timeout: seconds(defaults.timeout_for(task.timeout)),
         task_delay: seconds(task.delay),
-        cluster: task.pool.as_str(),
+        cluster: defaults.pool_for(task.pool.clone()).to_string(),
         // 0 stands for a start that was not given.
         start_at: time::show(if *start == Millis::ZERO { schedule.created_at } else { *start }),
         label: &task.label,
@@ -209,7 +210,7 @@ struct Listed<'a> {
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let (project, page) = (call.project(), page(&call)?);
     let found = call.service.schedules(&call.caller, &project, &page, Freshness::Current).await?;
-    let schedules = found.iter().map(|schedule| show(&project, schedule)).collect();
+    let schedules = found.iter().map(|schedule| show(&call, &project, schedule)).collect();
     Ok(Reply::ok(&Listed { schedules }))
 }
 
@@ -220,7 +221,7 @@ fn schedule(call: &Call) -> ScheduleId {
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
     let (project, id) = (call.project(), schedule(&call));
     let found = call.service.schedule(&call.caller, &project, id, Freshness::Current).await?;
-    Ok(Reply::ok(&show(&project, &found)))
+    Ok(Reply::ok(&show(&call, &project, &found)))
 }
 
 pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {

@@ -22,6 +22,29 @@ pub struct Capabilities {
     pub version: Box<str>,
     /// It runs warm code packages. Recorded from cluster version 3.
     pub handlers: bool,
+    /// Without it, the runner gets no task that declares memory. Recorded from cluster version 3.
+    pub memory: Option<RunnerMemory>,
+}
+
+/// The memory that a runner offers to tasks that declare theirs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RunnerMemory {
+    /// For all of them together.
+    pub total_mib: u32,
+    /// Its operator's limit per task, if one is configured.
+    pub task_mib_max: Option<u32>,
+}
+
+impl RunnerMemory {
+    /// Zero for a runner that reports none.
+    pub fn of(runner: Option<&Capabilities>) -> RunnerMemory {
+        runner.and_then(|runner| runner.memory).unwrap_or_default()
+    }
+
+    /// The most that one task may declare. The limit of its pool replaces `task_mib_max`.
+    pub fn largest_mib(self, pool_limit_mib: Option<u32>) -> u32 {
+        self.total_mib.min(pool_limit_mib.or(self.task_mib_max).unwrap_or(u32::MAX))
+    }
 }
 
 impl Capabilities {

@@ -33,6 +33,11 @@ impl TaskLimits {
         TaskLimits { memory_mib, disk_mib: self.disk_mib.or(other.disk_mib) }
     }
 
+    /// With the memory that a code package declares, as far as these limits allow.
+    pub fn with_declared(self, memory_mib: Option<u32>) -> TaskLimits {
+        TaskLimits { memory_mib: self.memory_mib.into_iter().chain(memory_mib).min(), ..self }
+    }
+
     pub fn memory_bytes(&self) -> Option<u64> {
         self.memory_mib.map(|mib| u64::from(mib) << 20)
     }

@@ -61,8 +61,8 @@ pub(crate) fn complaint(limit: Limit, spec: &Spec) -> String {
         Limit::Memory => {
             let mib = spec.memory_bytes >> 20;
             format!(
-                "exceeded the memory limit of {mib} MiB (task_memory_bytes_max, or the pool's \
-                 limit)"
+                "exceeded the memory limit of {mib} MiB (`code upload --memory-mib`, \
+                 task_memory_bytes_max, or the pool's limit)"
             )
         }
         Limit::Processes => {

@@ -177,7 +177,11 @@ impl Processes {
             self.warm_place(attempt, job, package).await?
         } else {
             let (name, environment) = (format!("{task}-{attempt}"), self.environment(&job).await?);
-            Box::pin(self.worker((&name, attempt), &job, package, environment)).await?
+            let memory = job.settings.defaults.memory_mib.map(|it| self.instances.share_memory(it));
+            let mut worker =
+                Box::pin(self.worker((&name, attempt), &job, package, environment)).await?;
+            worker.memory = memory;
+            worker
         };
         if let Err(why) = self.admit(task, project).await {
             place.remove().await;

@@ -208,14 +208,12 @@ async fn hand_over(
                 code: code.clone(),
                 payload: body,
                 priority: None,
-                timeout: found
-                    .ok_or_else(|| project_missing(project))?
-                    .quota
-                    .task_timeout_default(),
+                timeout: found.ok_or_else(|| project_missing(project))?.quota.inherited_timeout(),
                 delay: Millis::ZERO,
                 pool: pool.clone(),
                 label: Box::default(),
                 trace: lease.metadata.extras.trace.clone(),
+                options: Default::default(),
             };
             service.submit(&caller, project, vec![task], Some(key)).await.map(drop)
         }

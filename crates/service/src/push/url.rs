@@ -5,7 +5,6 @@
 //! anywhere.
 
 use bessemer_model::limits::{CODE_NAME_BYTES_MAX, POOL_NAME_BYTES_MAX, QUEUE_NAME_BYTES_MAX};
-use bessemer_model::permission::DEFAULT_POOL;
 use bessemer_model::push::Destination;
 use bessemer_model::{CodeName, PoolName, ProjectId, QueueName, Rejection};
 use http::Uri;
@@ -136,9 +135,10 @@ fn webhook_url(host: &str, project: &str, destination: &Destination) -> String {
             format!("https://{host}/3/projects/{project}/queues/{queue}/webhook")
         }
         Destination::Code { code, pool } => {
+            let cluster = if pool.is_inherited() { "" } else { "&cluster=" };
             let (code, pool) = (segment(code.as_str()), segment(pool.as_str()));
             let path = format!("2/projects/{project}/tasks/webhook");
-            format!("https://{host}/{path}?code_name={code}&cluster={pool}")
+            format!("https://{host}/{path}?code_name={code}{cluster}{pool}")
         }
     }
 }
@@ -152,14 +152,13 @@ fn queue(name: &str, query: &str) -> Result<Destination, String> {
 
 fn code(name: &str, query: &str) -> Result<Destination, String> {
     let pool = match query.split_once('=') {
-        None if query.is_empty() => DEFAULT_POOL,
-        Some(("pool" | "cluster", pool)) if !pool.contains('&') => pool,
+        None if query.is_empty() => PoolName::inherited(),
+        Some(("pool" | "cluster", pool)) if !pool.contains('&') => {
+            PoolName::new(bounded("pool", pool, POOL_NAME_BYTES_MAX)?)
+        }
         _ => return Err("has an unknown query. ironworker:// takes only ?pool=POOL".to_owned()),
     };
-    Ok(Destination::Code {
-        code: CodeName::new(bounded("code", name, CODE_NAME_BYTES_MAX)?),
-        pool: PoolName::new(bounded("pool", pool, POOL_NAME_BYTES_MAX)?),
-    })
+    Ok(Destination::Code { code: CodeName::new(bounded("code", name, CODE_NAME_BYTES_MAX)?), pool })
 }
 
 fn bounded(what: &str, encoded: &str, bytes_max: usize) -> Result<String, String> {
@@ -207,7 +206,7 @@ mod tests {
             ("HTTPS://user:p%40ss@[2001:db8::1]:8443/a?b=c#d", Target::Http),
             ("ironmq:///a%20b/c", Target::Local(queue("a b/c"))),
             ("ironmq://own:t@mq.example/q", Target::Local(queue("q"))),
-            ("ironworker:///resize", Target::Local(code("default"))),
+            ("ironworker:///resize", Target::Local(code(""))),
             ("ironworker://own@/resize?pool=gpu", Target::Local(code("gpu"))),
             ("ironmq://other:t@/q", other(queue("q"))),
             ("ironworker://other:t@/resize?cluster=gpu", other(code("gpu"))),
@@ -217,10 +216,7 @@ mod tests {
             ),
             (
                 "ironworker://p:t@mq.example:8443/resize",
-                remote(
-                    "2/projects/p/tasks/webhook?code_name=resize&cluster=default",
-                    code("default"),
-                ),
+                remote("2/projects/p/tasks/webhook?code_name=resize", code("")),
             ),
         ] {
             assert_eq!(parsed(url), Ok(expected), "{url}");

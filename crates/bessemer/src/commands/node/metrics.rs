@@ -157,7 +157,7 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     let pools = service.pools_here().unwrap_or_default();
     let reserved: OfPool =
         |pool| pool.settings.reserved.iter().map(|one| u64::from(one.slots)).sum();
-    let gauges: [(&str, &str, OfPool); 4] = [
+    let gauges: [(&str, &str, OfPool); 6] = [
         ("bessemer_pool_slots", "Task slots of the pool's runners that are not drained", |pool| {
             pool.slots().all.into()
         }),
@@ -170,6 +170,16 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
             |p| p.waiting,
         ),
         ("bessemer_pool_reserved_slots", "Slots of the pool reserved for projects", reserved),
+        (
+            "bessemer_pool_memory_bytes",
+            "Memory that the pool's runners offer to tasks that declare theirs",
+            |pool| pool.memory_mib << 20,
+        ),
+        (
+            "bessemer_pool_declared_memory_bytes",
+            "Memory that the tasks on the pool's runners declare",
+            |pool| pool.memory_used_mib << 20,
+        ),
     ];
     for (name, help, value) in gauges {
         let gauge = |pool| ConstGauge::new(i64::try_from(value(pool)).unwrap_or(i64::MAX));

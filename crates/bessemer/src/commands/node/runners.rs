@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bessemer_duties::Desk;
 use bessemer_egress::{Agent, Options};
-use bessemer_model::work::Offer;
+use bessemer_model::work::{Capabilities, Offer, RunnerMemory};
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
 use bessemer_runner::Leaving;
@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use super::egress_metrics::EgressCollector;
 use super::handler_metrics::HandlerCollector;
 use super::package_metrics::PackageCollector;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, memory};
 use crate::exit::{Exit, ended};
 use crate::world::real::RealWorld;
 use crate::world::tokio_runtime::TokioRuntime;
@@ -38,7 +38,7 @@ use crate::world::tokio_runtime::TokioRuntime;
 /// What a node has for its workers; what is wrong with that, if it is none.
 pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
     let limits = Limits {
-        memory_bytes: config.task_memory_bytes_max,
+        memory_bytes: memory::undeclared_bytes(config.task_memory_bytes_max),
         processes: config.task_processes_max,
         cpu_percent: config.task_cpu_percent_max,
         cpu_weight: config.task_cpu_weight,
@@ -72,6 +72,7 @@ pub struct Machine {
     pub runner: RunnerId,
     /// Of all groups together.
     pub slots: u32,
+    pub memory: RunnerMemory,
     pub pools: Vec<PoolName>,
     /// For its tasks, while they run.
     pub dir: PathBuf,
@@ -176,6 +177,7 @@ pub fn of_node(
     let machine = Machine {
         runner,
         slots: config.runner_slots,
+        memory: memory::offered(config.task_memory_bytes_max, config.task_memory_total_bytes),
         pools: config.runner_pools.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.join("runner"),
         settings,
@@ -236,16 +238,19 @@ impl Runners {
             if machine.slots == 0 && machine.egress.is_none() {
                 break;
             }
+            let total_mib = part_of(machine.memory.total_mib, group as u32, groups);
+            let memory = Some(RunnerMemory { total_mib, ..machine.memory });
             let offer = Offer {
                 runner: machine.runner.clone(),
                 boot: runtime.random(),
                 slots: part_of(machine.slots, group as u32, groups),
                 pools: machine.pools.clone(),
-                capabilities: None,
+                capabilities: Some(Capabilities { memory, ..Capabilities::default() }),
             };
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());
             settings.egress = egress.next();
+            settings.warm.memory_mib_max = total_mib;
             settings.warm.instances_max =
                 part_of(settings.warm.instances_max as u32, group as u32, groups) as usize;
             if let Some(containers) = &mut settings.containers {

@@ -8,7 +8,7 @@ use bessemer_model::{PoolName, RunnerId};
 use bessemer_runner::process::{Limits, PackageCache, Settings};
 
 use crate::commands::node::{MACHINE_LABEL, Machine};
-use crate::config::RunnerConfig;
+use crate::config::{RunnerConfig, memory};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
 
@@ -22,7 +22,7 @@ pub(super) fn machine(
         name => name.to_owned(),
     };
     let limits = Limits {
-        memory_bytes: config.task_memory_bytes_max,
+        memory_bytes: memory::undeclared_bytes(config.task_memory_bytes_max),
         processes: config.task_processes_max,
         cpu_percent: config.task_cpu_percent_max,
         cpu_weight: config.task_cpu_weight,
@@ -57,6 +57,7 @@ pub(super) fn machine(
     let machine = Machine {
         runner: RunnerId::new(name.trim()),
         slots: config.slots,
+        memory: memory::offered(config.task_memory_bytes_max, config.task_memory_total_bytes),
         pools: config.pools.0.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.clone(),
         settings,

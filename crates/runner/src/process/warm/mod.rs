@@ -26,7 +26,7 @@ use crate::backend::{NoPlace, Package, Place};
 use call::Call;
 use identity::{Identity, Loader};
 use pool::Claim;
-pub(super) use pool::Pool;
+pub(super) use pool::{MemoryShare, Pool};
 pub use pool::{WarmCounts, WarmSettings};
 
 /// Starts the names of instances' directories.

@@ -1,7 +1,8 @@
 //! The instances of a runner: which are kept, for how long, and when a failed start is tried again.
 //!
 //! Invariants: an instance is either idle here or has one `Claim`; an idle one has the runner's
-//! present lease. At `instances_max`, a start replaces an idle instance.
+//! present lease. At `instances_max`, a start replaces an idle instance. Idle instances give
+//! their declared memory to tasks that need it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -31,6 +32,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 pub struct WarmSettings {
     /// Busy and idle ones. Should be at least the runner's slots.
     pub instances_max: usize,
+    /// The runner's total of declared memory, which instances share with other tasks.
+    pub memory_mib_max: u32,
     pub idle_max: Duration,
     pub age_max: Duration,
     pub tasks_max: u64,
@@ -44,6 +47,7 @@ impl Default for WarmSettings {
     fn default() -> WarmSettings {
         WarmSettings {
             instances_max: 8,
+            memory_mib_max: u32::MAX,
             idle_max: Duration::from_secs(300),
             age_max: Duration::from_secs(3_600),
             tasks_max: 10_000,
@@ -76,6 +80,8 @@ struct State {
     /// By the number of their claim, and whether the attempt has ended.
     busy: BTreeMap<u64, (Arc<Identity>, bool)>,
     claims: u64,
+    /// The sum of all `MemoryShare`s.
+    shares_mib: u64,
     /// Failed starts in a row, and the time of the last.
     failures: BTreeMap<WarmVersion, (u32, Instant)>,
     lease: Duration,
@@ -95,6 +101,18 @@ pub(super) struct Claim {
     pool: Arc<Pool>,
     pub number: u64,
     pub identity: Arc<Identity>,
+}
+
+/// Counts the declared memory of a task that runs in no instance, until it is dropped.
+pub(crate) struct MemoryShare {
+    pool: Arc<Pool>,
+    mib: u64,
+}
+
+impl Drop for MemoryShare {
+    fn drop(&mut self) {
+        self.pool.state().shares_mib -= self.mib;
+    }
 }
 
 impl Pool {
@@ -165,6 +183,7 @@ impl Pool {
     /// Counts an instance that is about to start for a task.
     pub(super) fn admit(self: &Arc<Pool>, identity: Identity) -> Claim {
         let mut state = self.state();
+        self.free_memory(&mut state, identity.memory_mib());
         if !self.has_room(&state) && !state.idle.is_empty() {
             let index = state.idle.iter().position(|idle| !idle.is_standby);
             self.discard(state.idle.remove(index.unwrap_or(0)));
@@ -180,12 +199,38 @@ impl Pool {
         let all = all.chain(state.busy.values().map(|(identity, _)| identity));
         let is_needed =
             all.filter(|it| it.serves(&wanted)).count() < job.settings.warm_min as usize;
-        (is_due && is_needed && !state.is_closed && self.has_room(&state))
+        let has_room = self.has_room(&state) && self.has_memory(&state, wanted.memory_mib());
+        (is_due && is_needed && !state.is_closed && has_room)
             .then(|| self.claim(&mut state, Arc::new(wanted)))
     }
 
     fn has_room(&self, state: &State) -> bool {
         state.idle.len() + state.busy.len() < self.settings.instances_max
+    }
+
+    fn has_memory(&self, state: &State, mib: u64) -> bool {
+        let all = state.idle.iter().map(|idle| &idle.identity);
+        let all = all.chain(state.busy.values().map(|(identity, _)| identity));
+        mib == 0
+            || all.map(|identity| identity.memory_mib()).sum::<u64>() + state.shares_mib + mib
+                <= u64::from(self.settings.memory_mib_max)
+    }
+
+    /// Stops idle instances, the least recently used first, until `mib` are left.
+    fn free_memory(&self, state: &mut State, mib: u64) {
+        while !self.has_memory(state, mib)
+            && let Some(index) = state.idle.iter().position(|idle| idle.identity.memory_mib() > 0)
+        {
+            self.discard(state.idle.remove(index));
+        }
+    }
+
+    /// Makes room for a task that runs in no instance.
+    pub fn share_memory(self: &Arc<Pool>, mib: u32) -> MemoryShare {
+        let (mut state, mib) = (self.state(), u64::from(mib));
+        self.free_memory(&mut state, mib);
+        state.shares_mib += mib;
+        MemoryShare { pool: self.clone(), mib }
     }
 
     /// How long a task must wait before it starts an instance.
@@ -273,7 +318,9 @@ impl Claim {
         {
             let (pool, mut state) = (&self.pool, self.pool.state());
             state.busy.remove(&self.number);
-            let has_room = !state.is_closed && pool.has_room(&state);
+            let has_room = !state.is_closed
+                && pool.has_room(&state)
+                && pool.has_memory(&state, self.identity.memory_mib());
             if has_room && pool.is_usable(&mut instance) && instance.renew(state.lease) {
                 pool.settings.counts.idle.fetch_add(1, Ordering::Relaxed);
                 let (identity, since) = (self.identity.clone(), Instant::now());

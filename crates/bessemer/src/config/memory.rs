@@ -1,0 +1,80 @@
+//! The memory that a machine offers to tasks, from the `task_memory_*` keys.
+
+use std::fs::read_to_string;
+use std::path::Path;
+
+use bessemer_model::limits::TASK_MEMORY_MIB_MIN;
+use bessemer_model::work::RunnerMemory;
+
+const UNDECLARED_BYTES_DEFAULT: u64 = 1 << 30;
+
+pub(super) fn check(task_bytes_max: u64, total_bytes: u64) -> Result<(), String> {
+    let bytes_min = u64::from(TASK_MEMORY_MIB_MIN) << 20;
+    for (key, bytes) in
+        [("task_memory_bytes_max", task_bytes_max), ("task_memory_total_bytes", total_bytes)]
+    {
+        if (1..bytes_min).contains(&bytes) {
+            return Err(format!("{key} must be at least {bytes_min}, or 0 for the default"));
+        }
+    }
+    Ok(())
+}
+
+/// The limit of a task that gets none from its code package or pool.
+pub fn undeclared_bytes(task_bytes_max: u64) -> u64 {
+    if task_bytes_max == 0 { UNDECLARED_BYTES_DEFAULT } else { task_bytes_max }
+}
+
+/// For the runners of all groups together.
+pub fn offered(task_bytes_max: u64, total_bytes: u64) -> RunnerMemory {
+    let mib = |bytes: u64| u32::try_from(bytes >> 20).unwrap_or(u32::MAX);
+    let total_bytes = match total_bytes {
+        0 => machine_bytes(Path::new("/"))
+            .map_or(undeclared_bytes(task_bytes_max), |bytes| bytes / 4 * 3),
+        given => given,
+    };
+    let task_mib_max = (task_bytes_max > 0).then(|| mib(task_bytes_max));
+    RunnerMemory { total_mib: mib(total_bytes), task_mib_max }
+}
+
+/// The lowest of the physical memory and the limits of this process's cgroup and its ancestors.
+fn machine_bytes(root: &Path) -> Option<u64> {
+    let read = |path: &Path| read_to_string(root.join(path)).unwrap_or_default();
+    let physical = read("proc/meminfo".as_ref()).lines().find_map(|line| {
+        line.strip_prefix("MemTotal:")?.strip_suffix("kB")?.trim().parse::<u64>().ok()
+    });
+    let mut limits = Vec::from_iter(physical.map(|kib| kib << 10));
+    for line in read("proc/self/cgroup".as_ref()).lines() {
+        let (mount, own, file) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", own] => ("sys/fs/cgroup", own, "memory.max"),
+            [_, "memory", own] => ("sys/fs/cgroup/memory", own, "memory.limit_in_bytes"),
+            _ => continue,
+        };
+        for group in Path::new(own.trim_start_matches('/')).ancestors() {
+            limits.extend(read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>());
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_the_machine_and_the_cgroups_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text, expected) in [
+            ("proc/self/cgroup", "4:memory:/docker/a\n0::/slice/unit\n", None),
+            ("proc/meminfo", "MemTotal:       8 kB\nMemFree: 1 kB\n", Some(8_192)),
+            ("sys/fs/cgroup/slice/unit/memory.max", "max\n", Some(8_192)),
+            ("sys/fs/cgroup/slice/memory.max", "5000\n", Some(5_000)),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "4000\n", Some(4_000)),
+        ] {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(&path, text).unwrap();
+            assert_eq!(machine_bytes(root.path()), expected, "{path:?}");
+        }
+    }
+}

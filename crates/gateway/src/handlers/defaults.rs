@@ -1,0 +1,39 @@
+//! How responses show a trigger that has no pool or timeout of its own.
+//!
+//! Invariant: a value is omitted only if the code package has a default for it, so programs that
+//! use no defaults read what they did from release 0.2.0.
+
+use bessemer_model::push::Destination;
+use bessemer_model::work::CodeSettings;
+use bessemer_model::{CodeName, Millis, PoolName, QueueWorker};
+use bessemer_wire::v1;
+
+use crate::pipeline::Context;
+
+impl Context {
+    /// Fills in the inherited values for which `code` has no default.
+    pub(super) fn show_trigger(
+        &self,
+        code: &CodeName,
+        pool: &mut PoolName,
+        timeout: Option<&mut Millis>,
+    ) {
+        self.service.task_defaults(&self.project, code).fall_back(pool, timeout);
+    }
+
+    /// `show_trigger` for the next steps of a chain.
+    pub(super) fn show_destinations(&self, settings: &mut CodeSettings) {
+        for to in [&mut settings.on_success, &mut settings.on_failure] {
+            if let Some(Destination::Code { code, pool }) = to {
+                self.show_trigger(code, pool, None);
+            }
+        }
+    }
+
+    pub(super) fn shown_worker(&self, worker: QueueWorker) -> v1::QueueWorker {
+        let QueueWorker { code, mut pool, mut timeout, batch } = worker;
+        self.show_trigger(&code, &mut pool, Some(&mut timeout));
+        let timeout_ms = timeout.unless_inherited();
+        v1::QueueWorker { code: code.to_string(), pool: pool.to_string(), timeout_ms, batch }
+    }
+}

@@ -1,0 +1,150 @@
+//! Defaults of code packages: compatibility of triggers that inherit them, and hints about memory.
+
+use bessemer_duties::ImagePolicy;
+use bessemer_engine::read_pools;
+use bessemer_engine::read_work::{self, RunnerView, TaskView};
+use bessemer_model::work::{CodeRef, CodeSettings, Requirements, RunnerMemory, TaskDefaults};
+use bessemer_model::{ClusterVersion, CodeName, PoolName, ProjectId, Request};
+
+use crate::failure::ServiceError;
+use crate::service::Service;
+
+/// What `read` gives for the request as cluster version 2 has it, without inherited values. This
+/// keeps an idempotency key valid across the upgrade.
+pub(crate) fn with_fallbacks<T>(request: &mut Request, read: impl FnOnce(&mut Request) -> T) -> T {
+    let mut given = Vec::new();
+    request.command.for_each_trigger(&mut |pool, timeout| {
+        given.push((pool.clone(), timeout.as_deref().copied()));
+        TaskDefaults::NONE.fall_back(pool, timeout);
+    });
+    let (found, mut given) = (read(request), given.into_iter());
+    request.command.for_each_trigger(&mut |pool, timeout| {
+        let (given_pool, given_timeout) = given.next().expect("the triggers are the same");
+        *pool = given_pool;
+        if let Some((timeout, given)) = timeout.zip(given_timeout) {
+            *timeout = given;
+        }
+    });
+    found
+}
+
+impl Service {
+    /// Below cluster version 3, no code package has defaults, and no trigger may inherit.
+    pub(crate) fn adapt_triggers(&self, request: &mut Request) {
+        let mut version = None;
+        request.command.for_each_trigger(&mut |pool, timeout| {
+            let version = version.get_or_insert_with(|| self.version_of(&request.project));
+            if *version < ClusterVersion::V3 {
+                TaskDefaults::NONE.fall_back(pool, timeout);
+            }
+        });
+    }
+
+    /// Those of the newest revision, in this node's state; none for a missing code package.
+    pub fn task_defaults(&self, project: &ProjectId, code: &CodeName) -> TaskDefaults {
+        let code = CodeRef::Name(code.clone());
+        // An unreadable state stops the node.
+        let found = self.look(project, |rows| read_work::code(rows, project, &code));
+        found.ok().flatten().map(|code| code.settings.defaults).unwrap_or_default()
+    }
+
+    /// A warning if no runner could take tasks with these defaults.
+    pub fn defaults_warning(
+        &self,
+        project: &ProjectId,
+        settings: &CodeSettings,
+    ) -> Result<Option<String>, ServiceError> {
+        let pool = settings.defaults.pool_for(PoolName::inherited());
+        let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
+        if settings.defaults.pool.is_some()
+            && !self.look(project, read_work::runners)?.iter().any(serves)
+        {
+            return Ok(Some(format!("No runner serves pool {pool}, so tasks there will wait")));
+        }
+        let Some(mib) = settings.defaults.memory_mib else { return Ok(None) };
+        Ok(self.pool_memory(project, &pool, &Requirements::of(settings))?.misfit(mib))
+    }
+
+    /// Why its declared memory keeps a task waiting, if it does. While a key or rate limit holds it
+    /// (`is_limited`), it does not compete for memory.
+    pub fn memory_hint(
+        &self,
+        project: &ProjectId,
+        task: &TaskView,
+        is_limited: bool,
+    ) -> Result<Option<String>, ServiceError> {
+        if task.memory_mib == 0 {
+            return Ok(None);
+        }
+        let needs =
+            self.look(project, |rows| read_work::requirements(rows, task.code, task.revision))?;
+        let memory = self.pool_memory(project, &task.pool, &needs)?;
+        Ok(memory
+            .misfit(task.memory_mib)
+            .or_else(|| memory.shortage(task.memory_mib).filter(|_| !is_limited)))
+    }
+
+    fn pool_memory<'a>(
+        &self,
+        project: &ProjectId,
+        pool: &'a PoolName,
+        needs: &Requirements,
+    ) -> Result<PoolMemory<'a>, ServiceError> {
+        let mut runners = self.look(project, read_work::runners)?;
+        let cluster = self.groups.of_project(project).consensus.cluster();
+        let policy = ImagePolicy::new(&runners, &cluster);
+        let eligible = policy.eligible(pool, needs);
+        runners.retain(|it| it.offered() > 0 && eligible.iter().any(|(id, _)| **id == it.id));
+        let limit_mib = self.look(project, |rows| read_pools::limits(rows, pool))?.memory_mib;
+        Ok(PoolMemory { pool, limit_mib, runners })
+    }
+}
+
+struct PoolMemory<'a> {
+    pool: &'a PoolName,
+    limit_mib: Option<u32>,
+    /// Those that could take the task, apart from its memory.
+    runners: Vec<RunnerView>,
+}
+
+fn offered(runner: &RunnerView) -> RunnerMemory {
+    RunnerMemory::of(runner.capabilities.as_ref())
+}
+
+impl PoolMemory<'_> {
+    /// Why even an idle runner would not take the task.
+    fn misfit(&self, mib: u32) -> Option<String> {
+        let best = self.runners.iter().max_by_key(|it| offered(it).largest_mib(self.limit_mib))?;
+        let (pool, runner, memory) = (self.pool, &best.id, offered(best));
+        let largest = memory.largest_mib(self.limit_mib);
+        let remedy = match largest {
+            _ if mib <= largest => return None,
+            0 => format!("upgrade runner {runner} to a release after 0.2.0"),
+            _ if largest == memory.total_mib => {
+                format!("raise task_memory_total_bytes on runner {runner}")
+            }
+            _ if self.limit_mib.is_some() => "raise the limit with `bessemer pool set`".to_owned(),
+            _ => format!("raise task_memory_bytes_max on runner {runner}"),
+        };
+        Some(format!(
+            "A task of {mib} MiB fits no runner of pool {pool}, where the maximum is {largest} \
+             MiB. Declare less memory, use another pool, or {remedy}"
+        ))
+    }
+
+    /// `None` if it waits only for a slot.
+    fn shortage(&self, mib: u32) -> Option<String> {
+        let mut fitting =
+            self.runners.iter().filter(|it| mib <= offered(it).largest_mib(self.limit_mib));
+        let free = |it: &RunnerView| offered(it).total_mib.saturating_sub(it.memory_used_mib);
+        let (pool, most) = (self.pool, fitting.clone().map(free).max()?);
+        let why = if most < mib {
+            format!("No runner has more than {most} MiB left")
+        } else if fitting.any(|it| it.used < it.slots && it.memory_used_mib > 0) {
+            "Free memory goes first to the tasks ahead of it".to_owned()
+        } else {
+            return None;
+        };
+        Some(format!("The task waits for {mib} MiB of memory in pool {pool}. {why}"))
+    }
+}

@@ -1,0 +1,137 @@
+"""A code package's default pool, timeout and memory, through every trigger."""
+
+import pathlib
+import tarfile
+
+from testkit import ClusterTest, ProjectTest, wait_until
+
+OLD_DATA = pathlib.Path(__file__).parent.parent / "compat" / "v0.1.0" / "data.tar.gz"
+APP = """
+import uuid
+INSTANCE = uuid.uuid4().hex
+def handler(mib, context):
+    return len(b"x" * (mib << 20)) and INSTANCE
+"""
+
+
+class Defaults(ProjectTest):
+    config = {"task_memory_total_bytes": 2000 << 20}
+
+    def do(self, line: str, **options: object) -> str:
+        return self.output(*line.split(), **options).strip()
+
+    def get(self, path: str) -> dict:
+        return self.ok(self.call("GET", f"{self.v1}/{path}"))
+
+    def test_every_trigger_inherits_unless_it_has_its_own_value(self) -> None:
+        self.put_code("job", "true")
+        self.do("code upload first --command true --on-success code:job")
+        self.do("route add POST /in --code job --wait-ms 0")
+        self.do("queue create pushed --subscriber w=ironworker:///job")
+        self.do("queue create worked --worker job")
+        schedule = self.do("schedule create job --cron @yearly --pool x --timeout-secs 9")
+        self.do(f"schedule update {schedule} --clear pool,timeout")
+
+        def shown() -> set[tuple]:
+            triggers = [
+                self.get(f"schedules/{schedule}")["task"],
+                self.get("queues/worked")["worker"],
+                self.get("routes")["routes"][0],
+            ]
+            return {(one.get("pool", ""), one.get("timeout_ms")) for one in triggers}
+
+        self.assertEqual(shown(), {("default", 3_600_000)})
+        self.do("code upload job --command true --pool gpu --timeout-secs 7")
+        self.assertEqual(shown(), {("", None)})
+        iron = self.ok(self.call("GET", f"{self.v2}/schedules/{schedule}"))
+        self.assertEqual((iron["cluster"], iron["timeout"]), ("gpu", 7))
+
+        lines = ["task submit job", "task submit first", "queue post pushed a"]
+        lines += [f"schedule run {schedule}", "task group create g --then code:job"]
+        for line in [*lines, "task group seal g"]:
+            self.do(line)
+        for path in [
+            f"{self.v2}/tasks",
+            f"{self.v2}/tasks/webhook?code_name=job",
+            f"{self.v1}/codes/job/webhook",
+            f"{self.v1}/codes/job/invoke?wait_ms=0",
+            self.get("routes")["routes"][0]["url_path"],
+        ]:
+            self.call("POST", path, {"tasks": [{"code_name": "job"}]})
+        wait_until("10 tasks", 30, lambda: len(self.get("tasks?code=job")["tasks"]) == 10)
+        found = {(one["pool"], one["timeout_ms"]) for one in self.get("tasks?code=job")["tasks"]}
+        self.assertEqual(found, {("gpu", 7_000)})
+        own = self.ended(self.do("task submit job --pool default --timeout-secs 3600"))
+        self.assertEqual((own["pool"], own["timeout_ms"]), ("default", 3_600_000))
+
+        self.do("code upload job --keep-settings --drop pool")
+        self.do("queue post worked a")
+        (task,) = wait_until("the worker", 30, lambda: self.get("tasks?label=worked")["tasks"])
+        self.assertEqual((task["pool"], task["timeout_ms"]), ("default", 7_000))
+
+    def test_only_setting_a_pool_needs_its_permission(self) -> None:
+        create = "token create --allow deploy:job --allow invoke:job --allow manage:job"
+        lacking, holding = self.do(create), self.do(f"{create} --allow invoke:pool:gpu")
+        upload = "code upload job --command true --pool gpu".split()
+        self.assertIn("invoke:pool:gpu", self.bessemer(*upload, token=lacking, status=6).stderr)
+        self.assertIn("No runner serves pool gpu", self.bessemer(*upload, token=holding).stderr)
+        self.bessemer(*upload, token=lacking)
+        task = self.do("task submit job", token=lacking)
+        self.do(f"task cancel {task}")
+        self.do(f"task retry {task}", token=lacking)
+
+    def test_declared_memory_is_the_limit_of_a_process(self) -> None:
+        command = "dd if=/dev/zero of=/dev/null bs=1100M count=1"
+        for mib, state in [(64, "error"), (1200, "complete")]:
+            self.put_code("job", command, memory_mib=mib)
+            task = self.ended(self.do("task submit job"))
+            self.assertEqual((task["state"], task["memory_mib"]), (state, mib))
+
+    def test_a_handler_is_limited_and_gives_up_idle_memory(self) -> None:
+        (self.work / "app.py").write_text(APP)
+        self.do("code upload app app.py --handler app.handler --memory-mib 100")
+        instance = self.do("code invoke app 1")
+        for mib, is_kept in [(1900, True), (1901, False)]:
+            self.put_code("job", "true", memory_mib=mib)
+            self.output_of("job")
+            self.assertEqual(self.do("code invoke app 1") == instance, is_kept)
+        self.assertEqual(self.ended(self.do("task submit app 200"))["state"], "error")
+
+    def test_explain_names_the_memory_that_a_task_waits_for(self) -> None:
+        (warning,) = self.put_code("job", "true", memory_mib=2001)["warnings"]
+        self.assertIn("task_memory_total_bytes", warning)
+        self.assertIn(warning, self.do(f"task explain {self.do('task submit job')}"))
+        self.put_code("job", "sleep 60", memory_mib=1500)
+        first, second = self.do("task submit job"), self.do("task submit job")
+        wait_until("a start", 30, lambda: self.get(f"tasks/{first}")["state"] == "running")
+        self.assertIn("more than 500 MiB left", self.do(f"task explain {second}"))
+        self.assertEqual(self.node.metric("bessemer_pool_declared_memory_bytes"), 1500 << 20)
+        self.put_code("slow", "true", memory_mib=100, limits={"rate": "1/h"})
+        self.output_of("slow")
+        self.assertNotIn("memory", self.do(f"task explain {self.do('task submit slow')}"))
+        for task in (second, first):
+            self.do(f"task cancel {task}")
+
+
+class UpgradedWithLimit(ProjectTest):
+    @classmethod
+    def launch(cls, owner: ClusterTest) -> list:
+        (node,) = owner.create_nodes(1, cluster_id="dev-63b8df5d", task_memory_bytes_max=1 << 30)
+        with tarfile.open(OLD_DATA) as archive:
+            archive.extractall(node.directory)
+        node.start()
+        owner.wait_ready()
+        return [node]
+
+    def test_keys_and_a_configured_limit_outlast_the_upgrade(self) -> None:
+        def submit() -> dict:
+            body = {"tasks": [{"code": "job"}]}
+            return self.ok(self.node.call("POST", f"{self.v1}/tasks", body, self.token, key="k"))
+
+        self.put_code("job", "true")
+        first, upload = submit(), "code upload job --command true --memory-mib 1025".split()
+        self.assertIn("cluster upgrade", self.run_cli(*upload).stderr)
+        self.cli("cluster", "upgrade", status=0)
+        self.assertEqual(submit(), first)
+        wait_until("the next join", 30, lambda: self.node.metric("bessemer_pool_memory_bytes"))
+        self.assertIn("raise task_memory_bytes_max", self.bessemer(*upload).stderr)
