@@ -185,8 +185,11 @@ impl Dispatcher for Desk {
             let is_recorded = has_version_2();
             let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
             let has_version_3 = self.group.cluster().version >= ClusterVersion::V3;
-            let capabilities = capabilities
-                .map(|known| Capabilities { handlers: known.handlers && has_version_3, ..known });
+            let capabilities = capabilities.map(|known| Capabilities {
+                handlers: known.handlers && has_version_3,
+                memory: known.memory.filter(|_| has_version_3),
+                ..known
+            });
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
             let id = runner.clone();
             let command =
@@ -197,8 +200,10 @@ impl Dispatcher for Desk {
                 // The upgrade overtook the join, so there may be a plan, but no report to make it of.
                 return Err(Failure::Unknown);
             }
-            if answer.is_ok()
-                && !has_version_3
+            if matches!(
+                answer,
+                Ok(Outcome::Work(WorkOutcome::RunnerJoined { incarnation: Some(_) }))
+            ) && !has_version_3
                 && self.group.cluster().version >= ClusterVersion::V3
             {
                 // Otherwise its capabilities would be incomplete until its next join.
