@@ -106,11 +106,11 @@ class Defaults(ProjectTest):
         wait_until("a start", 30, lambda: self.get(f"tasks/{first}")["state"] == "running")
         self.assertIn("more than 500 MiB left", self.do(f"task explain {second}"))
         self.assertEqual(self.node.metric("bessemer_pool_declared_memory_bytes"), 1500 << 20)
+        self.do(f"task cancel {second}")
         self.put_code("slow", "true", memory_mib=100, limits={"rate": "1/h"})
         self.output_of("slow")
         self.assertNotIn("memory", self.do(f"task explain {self.do('task submit slow')}"))
-        for task in (second, first):
-            self.do(f"task cancel {task}")
+        self.do(f"task cancel {first}")
 
 
 class UpgradedWithLimit(ProjectTest):
