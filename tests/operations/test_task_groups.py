@@ -79,6 +79,23 @@ class TaskGroups(ProjectTest):
         self.group("status", name, status=3)
         self.output(*submit, status=3)
 
+    def test_status_shows_a_failed_callback(self) -> None:
+        self.put_code("job", "false")
+        self.group("create", "g", "--then", "code:job")
+        task = json.loads(self.group("seal", "g", "--json"))["callback"]["task"]
+        self.ended(task)
+        self.assertIn(f"task {task} (error", self.group("status", "g"))
+
+    def test_results_of_an_unfinished_group_come_with_a_warning(self) -> None:
+        self.put_code("job", "true")
+        self.group("create", "g")
+        task = self.output("task", "submit", "job", "--group", "g", "--delay-secs", "600").strip()
+        self.group("seal", "g")
+        results = ["task", "group", "results", "g"]
+        self.assertIn("1 of 1 members are pending", self.bessemer(*results).stderr)
+        self.output("task", "cancel", task)
+        self.assertEqual(self.bessemer(*results).stderr, "")
+
     def test_a_deleted_callback_is_reported(self) -> None:
         self.put_code("gone", "true")
         self.group("create", "g", "--then", "code:gone")

@@ -36,6 +36,24 @@ class TaskLimits(ProjectTest):
         self.assertNotIn("limits", code)
         self.assertIn("concurrency_max=3 rate=none", json.dumps(self.get("audit")))
 
+    def test_a_concurrency_limit_lasts_until_an_upload_names_it(self) -> None:
+        self.put_code("job", "true", concurrency_max=5)
+        for line, limit in [
+            ("limits job --max-concurrency 1", 1),
+            ("upload job -- true", 1),
+            ("upload job --keep-settings", 1),
+            ("rollback job --revision 1", 1),
+            ("upload job -- true", 1),
+            ("upload job --keep-settings --drop concurrency_max", None),
+            ("limits job --max-concurrency 1", 1),
+            ("upload job --max-concurrency 2 -- true", 2),
+            ("upload job -- true", None),
+            ("rollback job", 2),
+        ]:
+            warnings = self.bessemer("code", *line.split()).stderr
+            self.assertEqual(self.get("codes/job").get("concurrency_max"), limit, line)
+            self.assertFalse(limit and "concurrency" in warnings, line)
+
     def test_bad_limits_and_keys_are_refused(self) -> None:
         self.put_code("job", "true")
         for limits in [{"rate": "5"}, {"rate": "0/s"}, {"burst": 2}, {"rate": "1/s", "burst": 0}]:

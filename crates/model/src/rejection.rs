@@ -11,6 +11,7 @@ use crate::ids::{
     MessageId, MoveId, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId, TaskId,
     TokenId,
 };
+pub use crate::rejection_subjects::{Counted, Named, Quotum, Timed};
 use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::task_group::{GroupState, OWN_GROUP};
@@ -117,6 +118,30 @@ pub enum Rejection {
     ScheduleBusy {
         schedule: ScheduleId,
         task: TaskId,
+    },
+    /// An active or paused schedule has this name, or the request repeats it.
+    ScheduleNameTaken {
+        name: Box<str>,
+    },
+    ApplicationMissing {
+        application: Box<str>,
+    },
+    /// Another deploy has the lock.
+    ApplicationLocked {
+        application: Box<str>,
+        holder: Box<str>,
+    },
+    /// The lock to renew was released, or taken by another deploy.
+    ApplicationLockLost {
+        application: Box<str>,
+    },
+    /// Another application owns the resource, which is named `KIND NAME`.
+    ResourceOwned {
+        resource: Box<str>,
+        application: Box<str>,
+    },
+    QueueNotEmpty {
+        queue: QueueName,
     },
     /// Its cron expression or time zone cannot be read, or never comes true.
     TimetableInvalid {
@@ -225,179 +250,6 @@ pub enum Rejection {
     },
 }
 
-/// What a length belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Named {
-    ProjectId,
-    ProjectName,
-    QueueName,
-    OrderingKey,
-    RetryKey,
-    TokenId,
-    TokenName,
-    Body,
-    CodeName,
-    Config,
-    Command,
-    Environment,
-    Payload,
-    Label,
-    PoolName,
-    RunnerId,
-    TaskMessage,
-    Package,
-    PackagePart,
-    Log,
-    Cron,
-    TimeZone,
-    Registry,
-    LoginUser,
-    LoginPassword,
-    WebhookBody,
-    Headers,
-    Stack,
-    Pattern,
-    Secret,
-    Result,
-    ContentType,
-    DeduplicationId,
-    MessageGroup,
-    Sender,
-    TraceHeader,
-    ReceiveAttempt,
-    TagName,
-    TagValue,
-    StoredAttributes,
-    TaskGroupName,
-    MemberName,
-}
-
-/// What a count belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Counted {
-    Messages,
-    Reservations,
-    Deletes,
-    Commands,
-    MaxReservations,
-    Tasks,
-    Schedules,
-    Retries,
-    Concurrency,
-    Weight,
-    Slots,
-    Pools,
-    PoolProjects,
-    Places,
-    Percent,
-    MemoryMib,
-    DiskMib,
-    Stacks,
-    RunTimeQuota,
-    WebhookQuota,
-    PackageQuota,
-    SchedulesQuota,
-    HistoryTasksQuota,
-    HistoryBytesQuota,
-    Permissions,
-    Secrets,
-    Queues,
-    Changes,
-    Kicks,
-    Tags,
-    MessageBytes,
-    MoveRate,
-    GroupMembers,
-    GroupCodes,
-}
-
-impl Counted {
-    /// The least that is allowed.
-    pub fn min(self) -> u64 {
-        match self {
-            Counted::Percent
-            | Counted::Slots
-            | Counted::Stacks
-            | Counted::GroupMembers
-            | Counted::GroupCodes
-            | Counted::SchedulesQuota
-            | Counted::Permissions
-            | Counted::Secrets
-            | Counted::Tags => 0,
-            Counted::RunTimeQuota => crate::limits::TASK_TIMEOUT_MIN.0,
-            Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
-            Counted::Messages
-            | Counted::Reservations
-            | Counted::Deletes
-            | Counted::Commands
-            | Counted::MaxReservations
-            | Counted::Tasks
-            | Counted::Schedules
-            | Counted::Retries
-            | Counted::Concurrency
-            | Counted::Weight
-            | Counted::Pools
-            | Counted::PoolProjects
-            | Counted::Places
-            | Counted::DiskMib
-            | Counted::Queues
-            | Counted::Changes
-            | Counted::Kicks
-            | Counted::MessageBytes
-            | Counted::MoveRate
-            | Counted::WebhookQuota
-            | Counted::HistoryTasksQuota
-            | Counted::HistoryBytesQuota
-            | Counted::PackageQuota => 1,
-        }
-    }
-}
-
-/// What a time belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Timed {
-    MessageTimeout,
-    MessageExpiration,
-    Delay,
-    TaskTimeout,
-    RetryDelay,
-    ScheduleEvery,
-    StartWithin,
-    Lease,
-    RetryDelayMax,
-    PushTimeout,
-    Snooze,
-    Wait,
-    TimeToRun,
-    Pause,
-    SealWithin,
-}
-
-/// What a quota limits.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Quotum {
-    Bytes,
-    Messages,
-    Queues,
-    RetryKeys,
-    ShortKeys,
-    Tokens,
-    Codes,
-    Revisions,
-    Tasks,
-    Schedules,
-    PackageBytes,
-    Logins,
-    Pools,
-    PayloadBytes,
-    Secrets,
-    OperatorTokens,
-    Routes,
-    TaskGroups,
-    TaskGroupMembers,
-    TaskGroupBytes,
-}
-
 /// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaHint(pub &'static str);
@@ -457,6 +309,12 @@ impl Rejection {
             Rejection::TaskGroupBusy { .. } => "TaskGroupBusy",
             Rejection::ScheduleMissing { .. } => "ScheduleMissing",
             Rejection::ScheduleBusy { .. } => "ScheduleBusy",
+            Rejection::ScheduleNameTaken { .. } => "ScheduleNameTaken",
+            Rejection::ApplicationLocked { .. } => "ApplicationLocked",
+            Rejection::ApplicationLockLost { .. } => "ApplicationLockLost",
+            Rejection::ResourceOwned { .. } => "ResourceOwned",
+            Rejection::QueueNotEmpty { .. } => "QueueNotEmpty",
+            Rejection::ApplicationMissing { .. } => "ApplicationMissing",
             Rejection::TimetableInvalid { .. } => "TimetableInvalid",
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
@@ -534,7 +392,12 @@ impl fmt::Display for Rejection {
                 QuotaHint("schedules-max")
             ),
             Rejection::OverQuota {
-                what: what @ (Quotum::Secrets | Quotum::OperatorTokens | Quotum::Routes),
+                what:
+                    what @ (Quotum::Secrets
+                    | Quotum::OperatorTokens
+                    | Quotum::Routes
+                    | Quotum::Applications
+                    | Quotum::ApplicationResources),
                 limit,
             } => {
                 write!(f, "The limit of {limit} {what} is reached. Remove some")
@@ -589,6 +452,28 @@ impl fmt::Display for Rejection {
                 "Runs of schedule {schedule} may not overlap, and task {task} has not ended. Wait \
                  for it, or cancel it"
             ),
+            Rejection::ScheduleNameTaken { name } => {
+                write!(f, "Another schedule is named {name}. Update it, or choose another name")
+            }
+            Rejection::ApplicationMissing { application } => {
+                write!(f, "Application {application} not found")
+            }
+            Rejection::ApplicationLocked { application, holder } => write!(
+                f,
+                "Application {application} is being deployed by {holder:?}. Try again when that \
+                 deploy has ended"
+            ),
+            Rejection::ApplicationLockLost { application } => {
+                write!(f, "This deploy lost the lock of application {application}. Deploy again")
+            }
+            Rejection::ResourceOwned { resource, application } => write!(
+                f,
+                "The {resource} belongs to application {application}. Use another name, or \
+                 release it with `bessemer app forget {application} KIND NAME`"
+            ),
+            Rejection::QueueNotEmpty { queue } => {
+                write!(f, "Queue {queue} has messages. Consume or clear them first")
+            }
             Rejection::TimetableInvalid { why } => f.write_str(why),
             Rejection::PoolMissing { pool } => write!(f, "Pool {pool} has no settings"),
             Rejection::RunnerMissing { runner } => write!(

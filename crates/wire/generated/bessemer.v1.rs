@@ -1165,6 +1165,269 @@ pub mod alert_service_client {
         }
     }
 }
+/// A name that one application owns. The resource need not exist.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ApplicationResource {
+    /// `code`, `queue`, `subscriber`, `schedule` or `route`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// 1 to 511 bytes. A subscriber is named `QUEUE/NAME`, and a route `METHOD PATH`.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Application {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The environment of the manifest that was deployed; empty for none.
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// By kind and name.
+    #[prost(message, repeated, tag = "3")]
+    pub resources: ::prost::alloc::vec::Vec<ApplicationResource>,
+    /// Who took the lock last, as the client described itself.
+    #[prost(string, tag = "4")]
+    pub holder: ::prost::alloc::string::String,
+    /// Whether that lock is neither released nor expired.
+    #[prost(bool, tag = "5")]
+    pub locked: bool,
+    /// When that lock was taken.
+    #[prost(uint64, tag = "6")]
+    pub locked_at_ms: u64,
+}
+/// A scoped token gets the applications whose names it may read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListApplicationsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListApplicationsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub applications: ::prost::alloc::vec::Vec<Application>,
+}
+/// Taking the lock creates a missing record, and releasing it deletes a record without resources.
+/// A scoped token needs `deploy` on the application's name, and the permission to delete each
+/// resource in `own`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateApplicationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "2")]
+    pub application: ::prost::alloc::string::String,
+    /// A random value of 1 to 64 bytes that identifies this deploy.
+    #[prost(string, tag = "3")]
+    pub lock_id: ::prost::alloc::string::String,
+    /// Who is deploying, up to 255 bytes. Ignored with `renew`.
+    #[prost(string, tag = "4")]
+    pub holder: ::prost::alloc::string::String,
+    /// How long the lock lasts from now, up to 60,000. 0 releases it.
+    #[prost(uint64, tag = "5")]
+    pub lock_ms: u64,
+    /// Requires `lock_id` to be the latest lock, and not released. It may have expired.
+    #[prost(bool, tag = "6")]
+    pub renew: bool,
+    /// Up to 255 bytes. Unchanged if omitted.
+    #[prost(string, optional, tag = "7")]
+    pub environment: ::core::option::Option<::prost::alloc::string::String>,
+    /// Resources to add. Rejected if another application owns one.
+    #[prost(message, repeated, tag = "8")]
+    pub own: ::prost::alloc::vec::Vec<ApplicationResource>,
+    /// Resources to remove, unless they are in `own`. Those that it does not own are ignored.
+    #[prost(message, repeated, tag = "9")]
+    pub disown: ::prost::alloc::vec::Vec<ApplicationResource>,
+    #[prost(string, tag = "10")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateApplicationResponse {}
+/// Rejected while the application is locked.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteApplicationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the application.
+    #[prost(string, tag = "2")]
+    pub application: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteApplicationResponse {}
+/// Generated client implementations.
+pub mod application_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The application records of a project. They are advisory: no other operation checks them.
+    #[derive(Debug, Clone)]
+    pub struct ApplicationServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ApplicationServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ApplicationServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ApplicationServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists all applications of a project by name, with their resources.
+        pub async fn list_applications(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListApplicationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListApplicationsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ApplicationService/ListApplications",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ApplicationService", "ListApplications"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes, renews or releases an application's lock, and changes what it owns, atomically.
+        pub async fn update_application(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateApplicationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateApplicationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ApplicationService/UpdateApplication",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "bessemer.v1.ApplicationService",
+                        "UpdateApplication",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes an application's record, and keeps its resources.
+        pub async fn delete_application(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteApplicationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteApplicationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ApplicationService/DeleteApplication",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "bessemer.v1.ApplicationService",
+                        "DeleteApplication",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 /// A scoped token gets the items about the queues and code packages that it may read, and those
 /// about quotas only with `read:*`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1234,6 +1497,9 @@ pub enum AttentionKind {
     MultiplyingLoop = 11,
     /// The task group `subject`, with `count` members, failed in the last 24 hours.
     TaskGroupFailed = 12,
+    /// The code package `subject` does not exist, and `count` routes, schedules, queues or chains
+    /// start it.
+    CodeMissing = 13,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1255,6 +1521,7 @@ impl AttentionKind {
             Self::QueuePaused => "ATTENTION_KIND_QUEUE_PAUSED",
             Self::MultiplyingLoop => "ATTENTION_KIND_MULTIPLYING_LOOP",
             Self::TaskGroupFailed => "ATTENTION_KIND_TASK_GROUP_FAILED",
+            Self::CodeMissing => "ATTENTION_KIND_CODE_MISSING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1273,6 +1540,7 @@ impl AttentionKind {
             "ATTENTION_KIND_QUEUE_PAUSED" => Some(Self::QueuePaused),
             "ATTENTION_KIND_MULTIPLYING_LOOP" => Some(Self::MultiplyingLoop),
             "ATTENTION_KIND_TASK_GROUP_FAILED" => Some(Self::TaskGroupFailed),
+            "ATTENTION_KIND_CODE_MISSING" => Some(Self::CodeMissing),
             _ => None,
         }
     }
@@ -2501,6 +2769,12 @@ pub struct Code {
     /// Number of tasks assigned to a runner.
     #[prost(uint64, tag = "9")]
     pub running: u64,
+    /// BLAKE3 hash of the zip archive, as 64 hex digits. Empty if there is no archive.
+    #[prost(string, tag = "10")]
+    pub package_checksum: ::prost::alloc::string::String,
+    /// The git commit that the revision was built from, if its upload named one.
+    #[prost(string, tag = "11")]
+    pub git_commit: ::prost::alloc::string::String,
     /// Absent if it has no limit besides `concurrency_max`.
     #[prost(message, optional, tag = "40")]
     pub limits: ::core::option::Option<CodeLimits>,
@@ -2560,6 +2834,10 @@ pub struct PutCodeRequest {
     /// With `package_from`: the revision that has the archive. Default (0): the newest.
     #[prost(uint32, tag = "9")]
     pub package_from_revision: u32,
+    /// The git commit that the revision was built from: up to 64 letters, digits, `.`, `_` and `-`.
+    /// `keep_settings` does not keep it. Requires cluster version 3.
+    #[prost(string, tag = "10")]
+    pub git_commit: ::prost::alloc::string::String,
     /// Changes limits together with the upload. Omitted rate and key limits are always kept. Requires
     /// cluster version 3.
     #[prost(message, optional, tag = "40")]
@@ -2631,6 +2909,38 @@ pub struct DeleteCodeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteCodeResponse {}
+/// The code package need not exist.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCodeDependentsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCodeDependentsResponse {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub dependents: ::prost::alloc::vec::Vec<CodeDependent>,
+    /// There may be more: the caller may not read some, or the project has over 1,000 schedules, queue
+    /// workers or push queues.
+    #[prost(bool, tag = "2")]
+    pub partial: bool,
+}
+/// A setting that starts a code package.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CodeDependent {
+    /// `route`, `schedule`, `worker`, `subscriber`, `on_success` or `on_failure`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// A route's `METHOD PATH`, a schedule's name or id, a worker's queue, a subscriber's
+    /// `QUEUE/NAME`, or the code package that has the destination.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRevisionsRequest {
     #[prost(string, tag = "1")]
@@ -2661,6 +2971,12 @@ pub struct Revision {
     /// When the revision was created.
     #[prost(uint64, tag = "4")]
     pub created_at_ms: u64,
+    /// BLAKE3 hash of the zip archive, as 64 hex digits. Empty if there is no archive.
+    #[prost(string, tag = "5")]
+    pub package_checksum: ::prost::alloc::string::String,
+    /// The git commit that the revision was built from, if its upload named one.
+    #[prost(string, tag = "6")]
+    pub git_commit: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRevisionsResponse {
@@ -2739,8 +3055,8 @@ pub struct CancelTasksResponse {
 /// request keeps those that it omits.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CodeLimits {
-    /// Maximum number of tasks running at once; 0 removes the limit. Each new revision replaces it
-    /// with its own setting.
+    /// Maximum number of tasks running at once; 0 removes the limit. Rollbacks keep it, as do
+    /// uploads that give none.
     #[prost(uint32, optional, tag = "1")]
     pub concurrency_max: ::core::option::Option<u32>,
     /// Maximum number of tasks with the same key running at once; 0 removes the limit.
@@ -3021,6 +3337,33 @@ pub mod code_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "DeleteCode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the routes, schedules, queues and chains that start a code package.
+        pub async fn list_code_dependents(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCodeDependentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCodeDependentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.CodeService/ListCodeDependents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.CodeService", "ListCodeDependents"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Lists the retained revisions of a code package, newest first.
@@ -6199,6 +6542,16 @@ pub struct DeleteQueueRequest {
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
+/// Reserved, delayed and buried messages count too.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteEmptyQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7127,6 +7480,31 @@ pub mod queue_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue unless it has messages.
+        pub async fn delete_empty_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteEmptyQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/DeleteEmptyQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteEmptyQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Appends messages to a queue atomically, and creates the queue if it does not exist.
@@ -9091,7 +9469,7 @@ pub struct ListTasksRequest {
     /// Returns only failed tasks with this `cause` of ListTaskFailures.
     #[prost(string, tag = "11")]
     pub cause: ::prost::alloc::string::String,
-    /// Returns only tasks that the schedule with this id created.
+    /// Returns only tasks that the schedule with this id or name created.
     #[prost(string, tag = "12")]
     pub schedule: ::prost::alloc::string::String,
     /// Omits tasks that have been retried, automatically or on request, and the tasks of a queue's
@@ -9134,7 +9512,7 @@ pub struct ListTaskFailuresRequest {
     /// Counts only tasks with this label.
     #[prost(string, tag = "5")]
     pub label: ::prost::alloc::string::String,
-    /// Counts only tasks that the schedule with this id created.
+    /// Counts only tasks that the schedule with this id or name created.
     #[prost(string, tag = "6")]
     pub schedule: ::prost::alloc::string::String,
     /// Counts only tasks created at or after this time.
@@ -9306,16 +9684,17 @@ pub struct RetryTaskRequest {
     pub delay_ms: u64,
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// Runner pool of the new task. Default: the same pool. Requires cluster version 3.
+    /// Runner pool of the new task. Default: the same pool, or the newest default if the task had
+    /// named none. Requires cluster version 3.
     #[prost(string, tag = "5")]
     pub pool: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskResponse {
-    /// Id of the new task.
+    /// Id of the retry. It is that of a waiting retry if it took its place.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// No task was created: `id` is the unfinished task with the same unique value.
+    /// Nothing changed: `id` is an unfinished try of the task, or has the same unique value.
     #[prost(bool, tag = "2")]
     pub existed: bool,
 }
@@ -9856,6 +10235,11 @@ pub struct NewSchedule {
     /// `never` make up for them, or run `all` of them, up to 100.
     #[prost(enumeration = "CatchUp", tag = "9")]
     pub catch_up: i32,
+    /// A name to use in place of the id: 1 to 64 letters, digits, `.`, `_` and `-`. Unique among the
+    /// project's active and paused schedules. An update without it keeps the name. Requires cluster
+    /// version 3.
+    #[prost(string, tag = "10")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateSchedulesRequest {
@@ -10013,6 +10397,9 @@ pub struct PatchScheduleRequest {
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// A new name. Requires cluster version 3.
+    #[prost(string, tag = "14")]
+    pub name: ::prost::alloc::string::String,
 }
 /// Changes to a schedule's task. Omitted fields are unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10267,7 +10654,7 @@ pub mod schedule_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The schedules of a project.
+    /// The schedules of a project. A request names one by its id or its name.
     #[derive(Debug, Clone)]
     pub struct ScheduleServiceClient<T> {
         inner: tonic::client::Grpc<T>,

@@ -134,6 +134,33 @@ impl Operation for RemoveAlertRequest {
 impl Unary for RemoveAlertRequest {}
 impl Routed for RemoveAlertRequest {}
 
+impl Operation for ListApplicationsRequest {
+    type Response = ListApplicationsResponse;
+    const SPEC: Spec = Spec { name: "list_applications", rpc: "/bessemer.v1.ApplicationService/ListApplications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListApplicationsRequest {}
+impl Routed for ListApplicationsRequest {}
+
+impl Operation for UpdateApplicationRequest {
+    type Response = UpdateApplicationResponse;
+    const SPEC: Spec = Spec { name: "update_application", rpc: "/bessemer.v1.ApplicationService/UpdateApplication", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for UpdateApplicationRequest {}
+impl Routed for UpdateApplicationRequest {}
+
+impl Operation for DeleteApplicationRequest {
+    type Response = DeleteApplicationResponse;
+    const SPEC: Spec = Spec { name: "delete_application", rpc: "/bessemer.v1.ApplicationService/DeleteApplication", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteApplicationRequest {}
+impl Routed for DeleteApplicationRequest {}
+
 impl Operation for ListAttentionRequest {
     type Response = ListAttentionResponse;
     const SPEC: Spec = Spec { name: "list_attention", rpc: "/bessemer.v1.AttentionService/ListAttention", route: Some(Route { method: "GET", path: "/v1/projects/{project}/attention", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -276,6 +303,15 @@ impl Operation for DeleteCodeRequest {
 }
 impl Unary for DeleteCodeRequest {}
 impl Routed for DeleteCodeRequest {}
+
+impl Operation for ListCodeDependentsRequest {
+    type Response = ListCodeDependentsResponse;
+    const SPEC: Spec = Spec { name: "list_code_dependents", rpc: "/bessemer.v1.CodeService/ListCodeDependents", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/dependents", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListCodeDependentsRequest {}
+impl Routed for ListCodeDependentsRequest {}
 
 impl Operation for ListRevisionsRequest {
     type Response = ListRevisionsResponse;
@@ -632,6 +668,15 @@ impl Operation for DeleteQueueRequest {
 }
 impl Unary for DeleteQueueRequest {}
 impl Routed for DeleteQueueRequest {}
+
+impl Operation for DeleteEmptyQueueRequest {
+    type Response = DeleteQueueResponse;
+    const SPEC: Spec = Spec { name: "delete_empty_queue", rpc: "/bessemer.v1.QueueService/DeleteEmptyQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/delete-if-empty", status: 200 }), action: Action::Administer, resource: Resource::Queue, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteEmptyQueueRequest {}
+impl Routed for DeleteEmptyQueueRequest {}
 
 impl Operation for PostMessagesRequest {
     type Response = PostMessagesResponse;
@@ -1270,6 +1315,18 @@ object!(crate::v1::AlertRules, self:
 object!(crate::v1::Alerts, self:
     0 Field::new("alerts"), &self.alerts, &mut self.alerts;
 );
+object!(crate::v1::Application, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("environment"), &self.environment, &mut self.environment;
+    2 Field::new("resources"), &self.resources, &mut self.resources;
+    3 Field::new("holder"), &self.holder, &mut self.holder;
+    4 Field::new("locked"), &self.locked, &mut self.locked;
+    5 Field::new("locked_at_ms"), &self.locked_at_ms, &mut self.locked_at_ms;
+);
+object!(crate::v1::ApplicationResource, self:
+    0 Field { required: true, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    1 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+);
 object!(crate::v1::AssignEgressRequest, self:
     0 Field::new("project"), &self.project, &mut self.project;
     1 Field::new("set"), &self.set, &mut self.set;
@@ -1426,7 +1483,13 @@ object!(crate::v1::Code, self:
     29 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
     30 Field::new("waiting"), &self.waiting, &mut self.waiting;
     31 Field::new("running"), &self.running, &mut self.running;
-    32 Field::new("limits"), &self.limits, &mut self.limits;
+    32 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    33 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    34 Field::new("limits"), &self.limits, &mut self.limits;
+);
+object!(crate::v1::CodeDependent, self:
+    0 Field::new("kind"), &self.kind, &mut self.kind;
+    1 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::CodeKey, self:
     0 Field::new("key"), &self.key, &mut self.key;
@@ -1550,12 +1613,23 @@ object!(crate::v1::DeadLetterPatch, self:
     0 Field::new("queue"), &self.queue, &mut self.queue;
     1 Field::new("max_reservations"), &self.max_reservations, &mut self.max_reservations;
 );
+object!(crate::v1::DeleteApplicationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("application") }, &self.application, &mut self.application;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteApplicationResponse);
 object!(crate::v1::DeleteCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteCodeResponse);
+object!(crate::v1::DeleteEmptyQueueRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::DeleteLoginRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("registry") }, &self.registry, &mut self.registry;
@@ -1873,6 +1947,13 @@ object!(crate::v1::ListAlertsRequest, self:
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::ListApplicationsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListApplicationsResponse, self:
+    0 Field::new("applications"), &self.applications, &mut self.applications;
+);
 object!(crate::v1::ListAttentionRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
 );
@@ -1898,6 +1979,15 @@ object!(crate::v1::ListBuriedRequest, self:
 object!(crate::v1::ListBuriedResponse, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListCodeDependentsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListCodeDependentsResponse, self:
+    0 Field::new("dependents"), &self.dependents, &mut self.dependents;
+    1 Field::new("partial"), &self.partial, &mut self.partial;
 );
 object!(crate::v1::ListCodeKeysRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2206,6 +2296,7 @@ object!(crate::v1::NewSchedule, self:
     6 Field::new("runs_max"), &self.runs_max, &mut self.runs_max;
     7 Field { words: Overlap::WORDS, ..Field::new("overlap") }, &self.overlap, &mut self.overlap;
     8 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, &self.catch_up, &mut self.catch_up;
+    9 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
 );
 object!(crate::v1::NewTask, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2257,6 +2348,7 @@ object!(crate::v1::PatchScheduleRequest, self:
     10 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, &self.catch_up, &mut self.catch_up;
     11 Field { items_max: 16, ..Field::new("clear") }, &self.clear, &mut self.clear;
     12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    13 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
 );
 object!(crate::v1::PauseClusterRequest, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
@@ -2416,7 +2508,8 @@ object!(crate::v1::PutCodeRequest, self:
     29 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
     30 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
     31 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
-    32 Field::new("limits"), &self.limits, &mut self.limits;
+    32 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    33 Field::new("limits"), &self.limits, &mut self.limits;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -2707,6 +2800,8 @@ object!(crate::v1::Revision, self:
     24 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
     25 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
     26 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    27 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    28 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2796,16 +2891,17 @@ object!(crate::v1::Schedule, self:
     7 Field::new("runs_max"), self.asked.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.asked.get_or_insert_default().get_mut(6);
     8 Field { words: Overlap::WORDS, ..Field::new("overlap") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.asked.get_or_insert_default().get_mut(7);
     9 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.asked.get_or_insert_default().get_mut(8);
-    10 Field { words: ScheduleState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
-    11 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    12 Field::new("next_at_ms"), &self.next_at_ms, &mut self.next_at_ms;
-    13 Field::new("last_at_ms"), &self.last_at_ms, &mut self.last_at_ms;
-    14 Field::new("runs"), &self.runs, &mut self.runs;
-    15 Field::new("errors"), &self.errors, &mut self.errors;
-    16 Field::new("skipped"), &self.skipped, &mut self.skipped;
-    17 Field::new("queued"), &self.queued, &mut self.queued;
-    18 Field::new("message"), &self.message, &mut self.message;
-    19 Field::new("requested_start_at_ms"), &self.requested_start_at_ms, &mut self.requested_start_at_ms;
+    10 Field { omit_empty: true, ..Field::new("name") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.asked.get_or_insert_default().get_mut(9);
+    11 Field { words: ScheduleState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    12 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    13 Field::new("next_at_ms"), &self.next_at_ms, &mut self.next_at_ms;
+    14 Field::new("last_at_ms"), &self.last_at_ms, &mut self.last_at_ms;
+    15 Field::new("runs"), &self.runs, &mut self.runs;
+    16 Field::new("errors"), &self.errors, &mut self.errors;
+    17 Field::new("skipped"), &self.skipped, &mut self.skipped;
+    18 Field::new("queued"), &self.queued, &mut self.queued;
+    19 Field::new("message"), &self.message, &mut self.message;
+    20 Field::new("requested_start_at_ms"), &self.requested_start_at_ms, &mut self.requested_start_at_ms;
 );
 object!(crate::v1::SchedulePreview, self:
     0 Field::new("runs"), &self.runs, &mut self.runs;
@@ -3094,6 +3190,19 @@ object!(crate::v1::UpcomingRun, self:
     0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
     1 Field::new("local_time"), &self.local_time, &mut self.local_time;
 );
+object!(crate::v1::UpdateApplicationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("application") }, &self.application, &mut self.application;
+    2 Field { required: true, ..Field::new("lock_id") }, &self.lock_id, &mut self.lock_id;
+    3 Field::new("holder"), &self.holder, &mut self.holder;
+    4 Field::new("lock_ms"), &self.lock_ms, &mut self.lock_ms;
+    5 Field::new("renew"), &self.renew, &mut self.renew;
+    6 Field::new("environment"), &self.environment, &mut self.environment;
+    7 Field { items_max: 2000, ..Field::new("own") }, &self.own, &mut self.own;
+    8 Field { items_max: 2000, ..Field::new("disown") }, &self.disown, &mut self.disown;
+    9 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::UpdateApplicationResponse);
 object!(crate::v1::UpdateProjectRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { required: true, ..Field::new("quota") }, &self.quota, &mut self.quota;
@@ -3111,7 +3220,8 @@ object!(crate::v1::UpdateScheduleRequest, self:
     8 Field::new("runs_max"), self.asked.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.asked.get_or_insert_default().get_mut(6);
     9 Field { words: Overlap::WORDS, ..Field::new("overlap") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.asked.get_or_insert_default().get_mut(7);
     10 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.asked.get_or_insert_default().get_mut(8);
-    11 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    11 Field { omit_empty: true, ..Field::new("name") }, self.asked.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.asked.get_or_insert_default().get_mut(9);
+    12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::UpdateScheduleResponse);
 object!(crate::v1::UpdateSettingsRequest, self:
@@ -3154,7 +3264,7 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
@@ -3199,6 +3309,9 @@ pub const SPECS: &[Spec] = &[
     AddAlertsRequest::SPEC,
     ReplaceAlertsRequest::SPEC,
     RemoveAlertRequest::SPEC,
+    ListApplicationsRequest::SPEC,
+    UpdateApplicationRequest::SPEC,
+    DeleteApplicationRequest::SPEC,
     ListAttentionRequest::SPEC,
     ListAuditRequest::SPEC,
     ListProjectAuditRequest::SPEC,
@@ -3218,6 +3331,7 @@ pub const SPECS: &[Spec] = &[
     PutCodeRequest::SPEC,
     GetCodeRequest::SPEC,
     DeleteCodeRequest::SPEC,
+    ListCodeDependentsRequest::SPEC,
     ListRevisionsRequest::SPEC,
     RollbackCodeRequest::SPEC,
     GetPackageRequest::SPEC,
@@ -3261,6 +3375,7 @@ pub const SPECS: &[Spec] = &[
     PutQueueRequest::SPEC,
     GetQueueRequest::SPEC,
     DeleteQueueRequest::SPEC,
+    DeleteEmptyQueueRequest::SPEC,
     PostMessagesRequest::SPEC,
     PeekMessagesRequest::SPEC,
     GetMessageRequest::SPEC,
@@ -3350,6 +3465,9 @@ macro_rules! with_operations {
             AddAlertsRequest,
             ReplaceAlertsRequest,
             RemoveAlertRequest,
+            ListApplicationsRequest,
+            UpdateApplicationRequest,
+            DeleteApplicationRequest,
             ListAttentionRequest,
             ListAuditRequest,
             ListProjectAuditRequest,
@@ -3367,6 +3485,7 @@ macro_rules! with_operations {
             ListCodesRequest,
             GetCodeRequest,
             DeleteCodeRequest,
+            ListCodeDependentsRequest,
             ListRevisionsRequest,
             RollbackCodeRequest,
             PauseCodeRequest,
@@ -3409,6 +3528,7 @@ macro_rules! with_operations {
             PutQueueRequest,
             GetQueueRequest,
             DeleteQueueRequest,
+            DeleteEmptyQueueRequest,
             PostMessagesRequest,
             PeekMessagesRequest,
             GetMessageRequest,

@@ -33,7 +33,7 @@ pub struct LimitFlags {
 pub struct LimitsArgs {
     /// Name of the code package.
     name: String,
-    /// Maximum number of tasks that run at once, or `none`. The next revision replaces it.
+    /// Maximum number of tasks that run at once, or `none`. Uploads that omit it keep it.
     #[arg(long, value_name = "N", value_parser = concurrency)]
     max_concurrency: Option<u32>,
     #[command(flatten)]

@@ -47,7 +47,9 @@ fn check(
 pub(crate) fn change(state: &mut State, code: &mut OpenCode, patch: &LimitsPatch) {
     let row = &mut code.row;
     let (before, limits) = (row.flow.limits, &mut row.flow.limits);
-    row.concurrency_max = patch.concurrency_max.unwrap_or(row.concurrency_max);
+    if let Some(max) = patch.concurrency_max {
+        (row.concurrency_max, row.flow.keeps_concurrency) = (max, max.is_some());
+    }
     limits.key_concurrency = patch.key_concurrency.unwrap_or(before.key_concurrency);
     limits.rate = patch.rate.unwrap_or(before.rate);
     limits.key_rate = patch.key_rate.unwrap_or(before.key_rate);

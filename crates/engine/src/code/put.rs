@@ -9,6 +9,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Named, Quotum};
 use bessemer_model::work::CodeSettings;
+use bessemer_model::work::application::check_identifier;
 use bessemer_model::{
     ClusterVersion, CodeId, CodeName, PackageId, ProjectId, Quota, Rejection, WorkOutcome,
 };
@@ -127,6 +128,9 @@ fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
     check_text(Named::Command, texts.iter().sum(), WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Environment, env, WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Stack, settings.stack.len(), STACK_NAME_BYTES_MAX)?;
+    if !settings.git_commit.is_empty() {
+        check_identifier("git commit", &settings.git_commit)?;
+    }
     if settings.concurrency_max == Some(0) {
         let (what, count_max) = (Counted::Concurrency, u64::from(u32::MAX));
         return Err(Rejection::CountOutOfRange { what, count: 0, count_max });

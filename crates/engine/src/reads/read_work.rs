@@ -20,7 +20,10 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::read_egress;
 pub use crate::reads::read_job::{job, payload};
-pub use crate::reads::read_packages::{PackageView, package, package_part, pinned_image};
+pub use crate::reads::read_packages::{
+    PackageView, RevisionView, package, package_part, pinned_image, revision,
+};
+pub use crate::schedule::name::named_schedule;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::runner::{self, RunnerRow};
@@ -69,6 +72,7 @@ pub struct CodeView {
     pub keeps_concurrency: bool,
     pub settings: CodeSettings,
     pub package_bytes: Option<u64>,
+    pub package_digest: Option<[u8; 32]>,
     /// Tasks that wait for their time, or for a slot, and that a runner has.
     pub waiting: u64,
     pub running: u64,
@@ -240,25 +244,6 @@ pub fn list_codes(
         code_view(view, id, row.ok_or_else(|| Fault::corrupt("a name has no code", code::key(id)))?)
     });
     views.collect()
-}
-
-/// A revision of a code.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RevisionView {
-    /// From 1.
-    pub number: u32,
-    pub created_at: Millis,
-    pub settings: CodeSettings,
-    pub package_bytes: Option<u64>,
-}
-
-/// What a task of this revision runs; `None` when it is not kept any more.
-pub fn revision(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<RevisionView>, Fault> {
-    let row = read(view, Table::Row, &code::revision_key(id, number), RevisionRow::decode)?;
-    let Some(RevisionRow { created_at, settings, .. }) = row else { return Ok(None) };
-    let package = settings.package.map(|id| package(view, id)).transpose()?.flatten();
-    let package_bytes = package.map(|package| package.bytes);
-    Ok(Some(RevisionView { number, created_at, settings, package_bytes }))
 }
 
 /// What is kept of the code's revisions, the newest first.
@@ -566,7 +551,8 @@ fn schedule_row(view: &dyn KvRead, id: ScheduleId) -> Result<Option<ScheduleRow>
 fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fault> {
     let revision = revision(view, id, row.revision)?;
     let missing = || Fault::corrupt("a code has no newest revision", code::key(id));
-    let RevisionView { settings, package_bytes, .. } = revision.ok_or_else(missing)?;
+    let RevisionView { settings, package_bytes, package_digest, .. } =
+        revision.ok_or_else(missing)?;
     Ok(CodeView {
         id,
         name: row.name,
@@ -578,6 +564,7 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
         keeps_concurrency: row.flow.keeps_concurrency,
         settings: CodeSettings { concurrency_max: row.concurrency_max, ..settings },
         package_bytes,
+        package_digest,
         waiting: row.delayed + row.waiting,
         running: row.running,
     })

@@ -15,6 +15,8 @@ const UNKEYED_TURNS_MAX: usize = 16;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CodeFlow {
     pub limits: CodeLimits,
+    /// A `LimitsPatch` set the code's `concurrency_max`, so revisions without one keep it.
+    pub keeps_concurrency: bool,
     /// Of `limits.rate`.
     pub bucket: Bucket,
     /// Set, with a `Timer::Rate`, exactly while `bucket` allows no start.
@@ -73,6 +75,7 @@ impl CodeFlow {
     pub fn put_field(&self, writer: &mut Writer, tag: u8) {
         writer.field(tag, (*self != CodeFlow::default()).then_some(()), |writer, ()| {
             put_limits(writer, &self.limits);
+            writer.u8(u8::from(self.keeps_concurrency));
             self.bucket.put(writer);
             writer.option_var(self.throttled_until.map(|at| at.0));
             writer.option_var(self.review_at.map(|at| at.0));
@@ -92,6 +95,7 @@ impl CodeFlow {
         let found = reader.field(tag, |reader| {
             Ok(CodeFlow {
                 limits: take_limits(reader)?,
+                keeps_concurrency: reader.flag()?,
                 bucket: Bucket::take(reader)?,
                 throttled_until: reader.option_var()?.map(Millis),
                 review_at: reader.option_var()?.map(Millis),

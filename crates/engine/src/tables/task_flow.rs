@@ -16,6 +16,8 @@ const UNIQUE: u8 = 40;
 const AFTER: u8 = 41;
 const RETRY_HINT: u8 = 42;
 const GROUP: u8 = 50;
+const INHERITS_POOL: u8 = 60;
+const INHERITS_TIMEOUT: u8 = 61;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +32,9 @@ pub(crate) struct TaskFlow {
     /// What its worker asked for when it failed.
     pub retry_hint: Option<RetryHint>,
     pub group: Option<Box<GroupLink>>,
+    /// Its trigger gave no such value, so a manual retry takes the newest default.
+    pub inherits_pool: bool,
+    pub inherits_timeout: bool,
 }
 
 impl TaskFlow {
@@ -39,6 +44,8 @@ impl TaskFlow {
         writer.field(AFTER, self.after.map(|task| task.0), Writer::var);
         writer.field(RETRY_HINT, self.retry_hint, put_retry_hint);
         writer.field(GROUP, self.group.as_deref(), put_link);
+        writer.flag_field(INHERITS_POOL, self.inherits_pool);
+        writer.flag_field(INHERITS_TIMEOUT, self.inherits_timeout);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -49,6 +56,8 @@ impl TaskFlow {
             after: reader.field(AFTER, Reader::var)?.map(TaskId),
             retry_hint: reader.field(RETRY_HINT, take_retry_hint)?,
             group: reader.field(GROUP, take_link)?.map(Box::new),
+            inherits_pool: reader.flag_field(INHERITS_POOL)?,
+            inherits_timeout: reader.flag_field(INHERITS_TIMEOUT)?,
         })
     }
 }

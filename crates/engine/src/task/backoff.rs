@@ -26,10 +26,19 @@ pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Reject
         return Err(Rejection::CountOutOfRange { what: Counted::Retries, count, count_max });
     }
     check_time(Timed::RetryDelay, settings.retry_delay, Millis::ZERO, DELAY_MAX)?;
-    match settings.retry_delay_max {
-        Millis::ZERO => Ok(()),
-        max => check_time(Timed::RetryDelayMax, max, settings.retry_delay, DELAY_MAX),
+    let (first, max) = (settings.retry_delay, settings.retry_delay_max);
+    if max != Millis::ZERO && !(first..=DELAY_MAX).contains(&max) {
+        return Err(Rejection::setting(format!(
+            "retry_delay_max_ms (--retries-delay-max-secs) is {max}; it must be 0, or between \
+             the retry delay of {first} and {DELAY_MAX}"
+        )));
     }
+    Ok(())
+}
+
+/// Whether the revision of an unfinished task has a backoff.
+pub(super) fn is_on(state: &State, row: &TaskRow) -> Result<bool, Fault> {
+    Ok(settings_of(state, row)?.retry_delay_max > Millis::ZERO)
 }
 
 /// Records the hint of a task that is about to end, if it applies.
@@ -70,11 +79,14 @@ fn delay(
     if let Some(delay) = row.flow.retry_hint.and_then(RetryHint::delay) {
         return Ok(Some(delay));
     }
+    let CodeSettings { retries, retry_delay, retry_delay_max: max, .. } = settings_of(state, row)?;
+    Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
+}
+
+fn settings_of(state: &State, row: &TaskRow) -> Result<CodeSettings, Fault> {
     let key = code::revision_key(row.code, row.revision);
     let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
-    let CodeSettings { retries, retry_delay, retry_delay_max: max, .. } =
-        revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings;
-    Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
+    Ok(revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings)
 }
 
 /// Between `first * 2^step` and twice that. At `max`, the range stays `max / 2..=max`.

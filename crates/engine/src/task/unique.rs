@@ -111,6 +111,7 @@ fn replace(
         (row.payload_bytes, row.retries_left) = (new.payload.len() as u32, new.retries);
         (row.timeout, row.label, row.trace) = (new.timeout, new.label, new.trace);
         (row.retry, row.original) = (0, None);
+        row.flow = new.flow;
         state.rows.put(Table::Body, task::payload_key(id), new.payload);
         state.save_task(id, &row);
         return Ok(());

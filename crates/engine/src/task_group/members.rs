@@ -120,18 +120,30 @@ fn keep_result(
     Ok(())
 }
 
+/// The latest try of the member or callback that `task` is a try of, unless it has ended.
+pub(crate) fn pending_try(state: &State, task: &TaskRow) -> Result<Option<TaskId>, Fault> {
+    let Some((group, index)) = group_of(state, task)? else { return Ok(None) };
+    Ok(match (index, &group.row.callback) {
+        (Some(index), _) => {
+            let row = member(&state.rows, group.row.id, index)?;
+            (row.state == MemberState::Pending).then_some(row.task)
+        }
+        (None, Some(HandedTo::Task(id))) if group.row.is_callback_pending => Some(*id),
+        (None, _) => None,
+    })
+}
+
 /// Called for a manual retry. It takes the place of a callback that has ended, or of a member that
 /// has ended in a group that has not.
 pub(crate) fn retried(state: &mut State, task: &TaskRow, again: TaskId) -> Result<(), Fault> {
     let Some((mut group, index)) = group_of(state, task)? else { return Ok(()) };
     let Some(index) = index else {
-        if !std::mem::replace(&mut group.row.is_callback_pending, true) {
-            group.row.callback = Some(HandedTo::Task(again));
-        }
+        (group.row.callback, group.row.is_callback_pending) = (Some(HandedTo::Task(again)), true);
         return group.save(state);
     };
     let mut row = member(&state.rows, group.row.id, index)?;
-    if group.row.state.has_ended() || row.state == MemberState::Pending {
+    assert_ne!(row.state, MemberState::Pending, "a pending member gets no second task");
+    if group.row.state.has_ended() {
         return Ok(());
     }
     if let Some(bytes) = row.result_bytes.take() {

@@ -86,3 +86,57 @@ fn the_last_update_runs_last_and_runs_never_overlap() {
         assert!(!world.rows().contains('='), "seed {seed}");
     }
 }
+
+#[test]
+fn replacements_and_retries_move_between_keys_and_leave_no_row() {
+    for seed in 0..crate::rounds(20, 1_000) {
+        let (mut world, mut chance) = (World::new(), Chance(seed));
+        say_all(&mut world, "code job retries=2/1s | limits c1 per-key=1 key-rate=1/s | join a 4");
+        let settle = |world: &mut World| {
+            for _ in 0..16 {
+                pass(world, Millis(5_000));
+                advance(world, "complete");
+            }
+            pass(world, Millis::from_secs(400 * 86_400));
+            // The statistics grow with the time that has passed.
+            let rows = world.rows();
+            rows.split(", ").filter(|kind| !kind.starts_with("b ")).collect::<Vec<_>>().join(", ")
+        };
+        say_all(&mut world, "submit job a");
+        let idle = settle(&mut world);
+        for _ in 0..60 {
+            match chance.below(7) {
+                0..=2 => {
+                    let (delay, key) = (chance.pick(&["", "+2s"]), chance.pick(&["", "@x", "@y"]));
+                    let value = chance.pick(&["&u", "&&u", "&&v"]);
+                    let answer = world.say(&format!("submit job a{delay}{key}{value}"));
+                    let id = world.number_of(answer.split(' ').next().unwrap());
+                    let task = tasks(&world, &|task| task.id.0 == id).remove(0);
+                    if value.starts_with("&&") {
+                        assert_eq!(&*task.key, key.trim_start_matches('@'), "seed {seed}");
+                    }
+                }
+                3 => pass(&mut world, Millis(chance.below(2_000))),
+                4 => {
+                    if let Some(task) = tasks(&world, &|_| true).get(chance.below(4) as usize) {
+                        let name = world.name_of('t', task.id.0);
+                        world.say(&format!("{} {name}", chance.pick(&["again", "cancel"])));
+                    }
+                }
+                _ => advance(&mut world, chance.pick(&["complete", "error", "lost"])),
+            }
+            let keys = world.say("keys c1");
+            for key in ["x", "y"] {
+                let [waiting, running] = [TaskState::Waiting, TaskState::Assigned]
+                    .map(|state| tasks(&world, &|it| &*it.key == key && it.state == state).len());
+                let is_listed =
+                    keys.contains(&format!("{key} {waiting} waiting {running} running"));
+                assert!(
+                    running <= 1 && is_listed == (waiting + running > 0),
+                    "seed {seed}: {keys}"
+                );
+            }
+        }
+        assert_eq!(settle(&mut world), idle, "seed {seed}");
+    }
+}

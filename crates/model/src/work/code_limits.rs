@@ -89,7 +89,7 @@ pub struct CodeLimits {
 /// A change of limits. `None` keeps a limit, and `Some(None)` removes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LimitsPatch {
-    /// Replaces `CodeSettings::concurrency_max` until the next revision.
+    /// Replaces `CodeSettings::concurrency_max` until a revision has one.
     pub concurrency_max: Option<Option<u32>>,
     pub key_concurrency: Option<Option<u32>>,
     pub rate: Option<Option<Rate>>,

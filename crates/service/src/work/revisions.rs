@@ -19,6 +19,8 @@ use crate::service::{Freshness, Service, keyed, mismatched};
 /// For a retry, whose source may be gone: the log responds with the first outcome. If the key has
 /// just expired, it rejects the command, because no package has this id.
 const NO_PACKAGE: PackageId = PackageId(0);
+/// The setting that may belong to the package instead of a revision.
+const CONCURRENCY: &str = "concurrency_max";
 
 /// What a put says of the package that tasks unpack.
 #[derive(Clone, Copy)]
@@ -117,7 +119,7 @@ impl Service {
         }
         if let Some(keep) = keep {
             if let Some(previous) = &previous {
-                settings = keep.merge(&previous.settings, settings);
+                settings = kept(&keep, previous, settings);
             }
             settings.normalize_warm();
             let command = put(&name, settings, keeps_package);
@@ -201,6 +203,7 @@ impl Service {
         let restored = revision.unwrap_or(newest.revision - 1);
         let found = self.look(project, |rows| read_work::revision(rows, newest.id, restored))?;
         let Some(mut settings) = found.map(|found| found.settings) else { return Ok(None) };
+        settings.concurrency_max = settings.concurrency_max.filter(|_| !newest.keeps_concurrency);
         // The tag may have moved to the very image that the user is leaving.
         let pinned = pinned_of(newest.id, restored)?;
         settings.image = pinned.clone().unwrap_or(settings.image);
@@ -236,9 +239,29 @@ impl Service {
         let previous = previous.filter(|code| (code.id, code.revision + 1) == (id, revision));
         let before = previous.map(|code| code.settings).or_else(|| settings_of(revision - 1));
         let both = before.zip(settings_of(revision));
-        let dropped = both.map(|(before, now)| dropped(&before, &now)).unwrap_or_default();
+        let mut dropped = both.map(|(before, now)| dropped(&before, &now)).unwrap_or_default();
+        let is_still_limited = || {
+            let code =
+                self.look(&project, |rows| read_work::code(rows, &project, &CodeRef::Id(id)));
+            code.ok().flatten().is_some_and(|code| code.keeps_concurrency)
+        };
+        dropped.retain(|name| name != CONCURRENCY || !is_still_limited());
         Ok(Revised { id, revision, dropped })
     }
+}
+
+/// `given`, completed from `previous`. The package's own concurrency limit stays out of the
+/// revision, and is removed only if the user names it, which `/2` cannot.
+fn kept(keep: &Keep, previous: &CodeView, given: CodeSettings) -> CodeSettings {
+    let is_package_limit = previous.keeps_concurrency && given.concurrency_max.is_none();
+    let mut settings = keep.merge(&previous.settings, given);
+    if is_package_limit {
+        settings.concurrency_max = None;
+        if keep.except.iter().any(|name| name == CONCURRENCY) && *keep != Keep::for_iron() {
+            settings.limits.concurrency_max.get_or_insert(None);
+        }
+    }
+    settings
 }
 
 fn put(name: &CodeName, settings: CodeSettings, keeps_package: bool) -> Command {

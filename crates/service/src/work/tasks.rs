@@ -138,7 +138,7 @@ impl Service {
     }
 
     /// Runs a task once more, as a new one, in `pool` or its own. Returns true with the
-    /// unfinished task of its unique value instead, if there is one.
+    /// unfinished task that stands for it instead, if that was left unchanged.
     pub async fn retry_task(
         &self,
         caller: &Caller,

@@ -6,7 +6,7 @@ use bessemer_wire::v1::{
     AddTaskGroupMembersRequest, CancelTaskGroupRequest, CreateTaskGroupRequest,
     DeleteTaskGroupRequest, GetTaskGroupRequest, ListTaskGroupMembersRequest,
     ListTaskGroupMembersResponse, ListTaskGroupsRequest, ListTaskGroupsResponse, NewTask,
-    NewTaskGroupMember, SealTaskGroupRequest, SubmitTasksRequest, SubmitTasksResponse,
+    NewTaskGroupMember, SealTaskGroupRequest, SubmitTasksRequest, SubmitTasksResponse, Task,
     TaskDestination, TaskGroup, TaskGroupMemberState, TaskGroupState,
 };
 use clap::builder::NonEmptyStringValueParser;
@@ -139,11 +139,11 @@ pub async fn run(command: GroupCommand, session: &mut Session, json: bool) -> an
         }
         GroupCommand::Status { named: Named { group }, wait: false } => {
             let found = session.call(GetTaskGroupRequest { group, ..Default::default() }).await?;
-            show(json, &found, status(&found));
+            show_status(&found, session, json).await?;
         }
         GroupCommand::Status { named: Named { group }, wait: true } => {
             let found = session.group_ended(group).await?;
-            show(json, &found, status(&found));
+            show_status(&found, session, json).await?;
             check_success(&found)?;
         }
         GroupCommand::List { state, paging } => list(state, &paging, session, json).await?,
@@ -182,7 +182,17 @@ async fn create(args: CreateArgs, session: &mut Session, json: bool) -> anyhow::
     Ok(())
 }
 
-fn status(group: &TaskGroup) -> String {
+async fn show_status(group: &TaskGroup, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let last_try = match group.callback.as_ref().filter(|it| !json && !it.task.is_empty()) {
+        Some(callback) => super::search::last_try(session, callback.task.clone()).await?,
+        None => None,
+    };
+    show(json, group, status(group, last_try));
+    Ok(())
+}
+
+/// `last_try` is that of the callback.
+fn status(group: &TaskGroup, last_try: Option<Task>) -> String {
     let TaskGroup { total, pending, complete, failed, cancelled, results_dropped, .. } = group;
     let counts = format!(
         "{total} ({pending} pending, {complete} complete, {failed} failed, {cancelled} cancelled)"
@@ -191,9 +201,13 @@ fn status(group: &TaskGroup) -> String {
         true => format!("queue:{}", to.queue),
         false => format!("code:{}", to.code),
     });
-    let callback = group.callback.as_ref().map(|it| match it.task.is_empty() {
-        true => format!("message {}", it.message),
-        false => format!("task {}", it.task),
+    let callback = group.callback.as_ref().map(|it| match last_try {
+        Some(task) if task.message.is_empty() => {
+            format!("task {} ({})", task.id, task.state().word())
+        }
+        Some(task) => format!("task {} ({}: {})", task.id, task.state().word(), task.message),
+        None if it.task.is_empty() => format!("message {}", it.message),
+        None => format!("task {} (state unavailable)", it.task),
     });
     let lines = [
         ("state", Some(group.state().word().to_owned())),
@@ -272,6 +286,15 @@ async fn members(
 
 /// Holds one page in memory at a time.
 async fn print_results(group: String, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let found =
+        session.call(GetTaskGroupRequest { group: group.clone(), ..Default::default() }).await?;
+    if found.pending > 0 || found.state() == TaskGroupState::Open {
+        let (state, pending, total) = (found.state().word(), found.pending, found.total);
+        eprintln!(
+            "warning: the results may be incomplete: the group is {state}, and {pending} of \
+             {total} members are pending. See `bessemer task group status --wait`"
+        );
+    }
     let per_page = TASK_GROUP_PAGE_MAX;
     let first =
         ListTaskGroupMembersRequest { group, per_page, results: true, ..Default::default() };

@@ -10,8 +10,8 @@ use std::time::SystemTime;
 use anyhow::Context;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest, ListTasksResponse,
-    RetryTaskRequest, Task, TaskFailureGroup, TaskState,
+    GetTaskRequest, ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest,
+    ListTasksResponse, RetryTaskRequest, Task, TaskFailureGroup, TaskState,
 };
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
@@ -38,7 +38,7 @@ pub struct Filters {
     /// Only tasks of this runner pool.
     #[arg(long)]
     pool: Option<String>,
-    /// Only tasks that the schedule with this id created.
+    /// Only tasks that the schedule with this id or name created.
     #[arg(long, value_name = "ID")]
     schedule: Option<String>,
     /// Only tasks created since then: a duration such as 2h or 7d, or a time such as
@@ -242,14 +242,42 @@ fn cut(text: &str) -> String {
     }
 }
 
+/// Follows a task through its retries. `None` if one is gone, or the token may not read it.
+pub(super) async fn last_try(
+    session: &mut Session,
+    mut task: String,
+) -> anyhow::Result<Option<Task>> {
+    loop {
+        match session.call(GetTaskRequest { task, ..Default::default() }).await {
+            Ok(Task { again: Some(again), .. }) => task = again,
+            Ok(last) => return Ok(Some(last)),
+            Err(error) if matches!(code_of(&error), Exit::NotFound | Exit::Forbidden) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Result<()> {
     let mut session = target.session()?;
     let to_pool = args.to_pool.unwrap_or_default();
     let retry_of = |task| RetryTaskRequest { task, pool: to_pool.clone(), ..Default::default() };
     if let Some(task) = args.task {
+        let last = last_try(&mut session, task.clone()).await?;
         let new = session.call(retry_of(task)).await?;
-        if new.existed && !json {
-            eprintln!("no task was created: task {} has the same unique value", new.id);
+        match last.filter(|last| last.ended_at_ms.is_none()).map(|last| last.id) {
+            Some(id) if id != new.id && !new.existed => eprintln!(
+                "warning: task {id} is an unfinished try of the same task, so both will run. \
+                 Stop it with `bessemer task cancel {id}`"
+            ),
+            _ if json => {}
+            _ if new.existed => eprintln!(
+                "no task was created: task {} is an unfinished try, or has the same unique value",
+                new.id
+            ),
+            Some(id) => eprintln!("this retry takes the place of the waiting retry, task {id}"),
+            None => {}
         }
         show(json, &new, &new.id);
         return Ok(());

@@ -1,0 +1,35 @@
+"""`task retry` after a new upload, and the errors for bad retry settings."""
+
+from testkit import ProjectTest
+
+
+class ManualRetries(ProjectTest):
+    def fail_then_fix(self, *options: str) -> tuple[str, str]:
+        """Returns a failed task and its waiting retry."""
+        self.put_code("job", "false", retries=1, retry_delay_ms=600_000, timeout_ms=20_000)
+        task = self.output("task", "submit", "job", *options).strip()
+        waiting = self.ended(task)["again"]
+        self.put_code("job", "true", timeout_ms=30_000)
+        return task, waiting
+
+    def test_it_takes_the_place_of_a_members_waiting_retry(self) -> None:
+        self.output("task", "group", "create", "g")
+        task, waiting = self.fail_then_fix("--group", "g")
+        self.output("task", "group", "seal", "g")
+        self.assertEqual(self.output("task", "retry", task).strip(), waiting)
+        self.assertIn("1 complete", self.output("task", "group", "status", "g", "--wait"))
+
+    def test_a_duplicate_comes_with_a_warning(self) -> None:
+        task, waiting = self.fail_then_fix()
+        self.assertIn(f"task cancel {waiting}", self.bessemer("task", "retry", task).stderr)
+
+    def test_it_takes_the_newest_timeout(self) -> None:
+        task, _ = self.fail_then_fix()
+        retry = self.output("task", "retry", task).strip()
+        self.assertEqual(self.ended(retry)["timeout_ms"], 30_000)
+
+    def test_errors_name_the_range_and_the_setting(self) -> None:
+        upload = ["code", "upload", "job", "--command", "true"]
+        self.assertIn("0 to 100", self.run_cli(*upload, "--retries", "101").stderr)
+        done = self.run_cli(*upload, "--retries-delay-secs", "10", "--retries-delay-max-secs", "2")
+        self.assertIn("retry_delay_max_ms (--retries-delay-max-secs)", done.stderr)
