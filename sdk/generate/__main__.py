@@ -1,0 +1,29 @@
+"""Writes the operation layer of each SDK. With --check, fails if one is out of date."""
+
+import argparse
+import sys
+
+import python
+import typescript
+from model import SDK, load
+
+EMITTERS = [python.emit, typescript.emit]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--check", action="store_true")
+    check = parser.parse_args().check
+    api = load()
+    for emit in EMITTERS:
+        for name, text in emit(api).items():
+            path = SDK / name
+            if path.exists() and path.read_text(encoding="utf-8") == text:
+                continue
+            if check:
+                sys.exit(f"sdk/{name} is out of date. Run ./dev fix.")
+            path.write_text(text, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,109 @@
+"""The operations that the SDKs use, read from the OpenAPI document that the protos generate."""
+
+import json
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+SDK = Path(__file__).resolve().parents[1]
+DOCUMENT = SDK.parent / "crates/wire/generated/openapi.json"
+OPERATIONS = (
+    "SubmitTasks",
+    "GetTask",
+    "GetTaskResult",
+    "InvokeCode",
+    "GetInvocation",
+    "CancelTask",
+    "SetProgress",
+    "CreateTaskGroup",
+    "AddTaskGroupMembers",
+    "GetTaskGroup",
+    "ListTaskGroupMembers",
+    "CancelTaskGroup",
+    "PutQueue",
+    "GetQueue",
+    "PostMessages",
+    "ReserveMessages",
+    "AckMessages",
+    "ExtendMessage",
+    "ReleaseMessage",
+    "BuryMessage",
+)
+
+Schema = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Operation:
+    name: str
+    description: str
+    method: str
+    path: str
+    """Below `/v1/projects/{project}`, with `{name}` for each of `path_parameters`."""
+    path_parameters: list[str]
+    query: dict[str, Schema]
+    body: Schema | None
+    """The object schema of a JSON request body."""
+    has_raw_body: bool
+    response: str | None
+    """The name of the response's schema, or None if the response is raw bytes."""
+    takes_idempotency_key: bool
+
+
+@dataclass(frozen=True)
+class Api:
+    operations: list[Operation]
+    schemas: dict[str, Schema]
+    """Those that the operations need. Each comes after the ones that it refers to."""
+
+
+def references(schema: object) -> list[str]:
+    return re.findall(r'"#/components/schemas/(\w+)"', json.dumps(schema))
+
+
+def without_null(schema: Schema) -> tuple[Schema, bool]:
+    """The schema of the other values, and whether null is allowed."""
+    if "anyOf" in schema:
+        return schema["anyOf"][0], True
+    if isinstance(schema.get("type"), list):
+        return {**schema, "type": schema["type"][0]}, True
+    return schema, False
+
+
+def read_operation(path: str, method: str, source: Schema) -> Operation:
+    def parameters(place: str) -> dict[str, Schema]:
+        return {one["name"]: one["schema"] for one in source["parameters"] if one["in"] == place}
+
+    content = source.get("requestBody", {}).get("content", {})
+    return Operation(
+        name=source["operationId"],
+        description=source["description"].partition(" Requires ")[0],
+        method=method.upper(),
+        path=path.removeprefix("/v1/projects/{project}"),
+        path_parameters=[name for name in parameters("path") if name != "project"],
+        query=parameters("query"),
+        body=content.get("application/json", {}).get("schema"),
+        has_raw_body="*/*" in content,
+        response=next(iter(references(source["responses"])), None),
+        takes_idempotency_key="Idempotency-Key" in parameters("header"),
+    )
+
+
+def load() -> Api:
+    document = json.loads(DOCUMENT.read_text(encoding="utf-8"))
+    sources = {
+        source["operationId"]: (path, method, source)
+        for path, methods in document["paths"].items()
+        for method, source in methods.items()
+    }
+    schemas: dict[str, Schema] = {}
+
+    def collect(source: object) -> None:
+        for name in references(source):
+            if name not in schemas:
+                collect(document["components"]["schemas"][name])
+                schemas[name] = document["components"]["schemas"][name]
+
+    collect([sources[name] for name in OPERATIONS])
+    return Api([read_operation(*sources[name]) for name in OPERATIONS], schemas)

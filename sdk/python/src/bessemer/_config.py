@@ -1,0 +1,64 @@
+"""Finds the cluster: arguments, then `BESSEMER_*` variables, then a development cluster."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+from typing import Any
+
+from ._errors import ConfigurationError
+
+VARIABLES = [f"BESSEMER_{name}" for name in ("URL", "PROJECT", "TOKEN", "CA_FILE", "DIR")]
+NO_TASK_TOKEN = (
+    "A task's token is available only while its function runs, not at import or in other threads. "
+    "Start a thread with contextvars.copy_context().run, or pass it bessemer.current().client."
+)
+
+
+def setting(name: str, given: str | None = None) -> str:
+    """Without what a file from Windows leaves around a value."""
+    return (given or os.environ.get(f"BESSEMER_{name}", "")).lstrip("\ufeff").strip()
+
+
+def development_cluster() -> dict[str, Any]:
+    if setting("CONTEXT"):
+        raise ConfigurationError(
+            "The SDK does not read BESSEMER_CONTEXT. "
+            "Set BESSEMER_URL, BESSEMER_PROJECT and BESSEMER_TOKEN."
+        )
+    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
+    path = os.path.join(setting("DIR") or os.path.join(data, "bessemer/dev"), "cluster.json")
+    try:
+        with open(path, "rb") as file:
+            return dict(json.load(file))
+    except (OSError, ValueError) as error:
+        raise ConfigurationError(
+            "No cluster is configured. Set BESSEMER_URL, BESSEMER_PROJECT and BESSEMER_TOKEN, "
+            f"or start one with `bessemer dev`. ({error})"
+        ) from None
+
+
+class Config:
+    def __init__(
+        self,
+        url: str | Sequence[str] | None,
+        project: str | None,
+        token: str | None,
+        ca_file: str | os.PathLike[str] | None,
+    ) -> None:
+        joined = setting("URL", url if isinstance(url, str) else ",".join(url or ()))
+        urls = joined.replace(",", " ").split()
+        # Its token is never sent to a URL from elsewhere.
+        local = {} if urls else development_cluster()
+        self.urls = tuple(urls or (node["http"] for node in local["nodes"]))
+        self.project: str = setting("PROJECT", project) or local.get("project_id", "")
+        self.token: str = setting("TOKEN", token) or local.get("token", "")
+        self.ca_file = setting("CA_FILE", os.fspath(ca_file or "")) or local.get("ca_file")
+        if not self.project:
+            raise ConfigurationError("No project is set. Set BESSEMER_PROJECT to its id.")
+        if not self.token:
+            hint = NO_TASK_TOKEN if "_HANDLER" in os.environ else "Set BESSEMER_TOKEN."
+            raise ConfigurationError(f"No token is set. {hint}")
+        if not (self.token.isascii() and self.token.isprintable()):
+            raise ConfigurationError("The token contains a control or non-ASCII character.")

@@ -1,0 +1,131 @@
+"""The `task` decorator."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import typing
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
+
+from ._options import CallOptions, Settings, api_fields, code_settings
+from ._tasks import Call, TaskHandle
+from ._values import check_json, encode
+from ._worker import Handler, is_lambda_context
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec, Unpack
+
+    P = ParamSpec("P")
+else:
+    P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has none.
+
+# What a direct call returns, and the task's result. They differ for `async def`.
+R = TypeVar("R")
+V = TypeVar("V")
+
+PAYLOAD_BYTES_MAX = 65_536
+
+
+class Function(Generic[P, R, V]):
+    """A function that can run as a task. Calling it directly runs it here, without a cluster."""
+
+    __wrapped__: Callable[P, R]
+
+    def __init__(self, function: Callable[P, R], settings: Settings) -> None:
+        if not callable(function):
+            raise TypeError('@bessemer.task takes only keyword arguments, such as name="notify".')
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("A task cannot be a generator. Return a list.")
+        functools.update_wrapper(self, function)
+        self.name = settings.get("name") or function.__name__
+        """The name of its code package."""
+        self._settings = code_settings(settings)
+        self._handler = Handler(self.name, function)
+        self._options: dict[str, Any] = {}
+
+    def __repr__(self) -> str:
+        return f"<bessemer.Function {self.name}>"
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if len(args) == 2 and is_lambda_context(args[1]):
+            return cast("R", self._handler.handle(*args))
+        return self.__wrapped__(*args, **kwargs)
+
+    def options(self, **options: Unpack[CallOptions]) -> Function[P, R, V]:
+        """A copy whose tasks have these options."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self), _options=self._options | api_fields(options, CallOptions))
+        return other
+
+    def call(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[V]:
+        """Checks and copies the arguments, for a group, a batch or a later submit."""
+        self._check(args, kwargs)
+        return self._encode(args, kwargs)
+
+    def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
+        """Creates a task, and returns when it is committed."""
+        return self.call(*args, **kwargs).submit()
+
+    async def asubmit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
+        return await self.call(*args, **kwargs).asubmit()
+
+    def invoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
+        """Runs a task and waits for its result. `call(...).invoke(timeout)` bounds the wait."""
+        return self.call(*args, **kwargs).invoke()
+
+    async def ainvoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
+        return await self.call(*args, **kwargs).ainvoke()
+
+    def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
+        if self._options.keys() - {"pool", "client"}:
+            raise ValueError("A group's callback can have only the options pool and client.")
+        self._check(([], *args) if self._handler.takes_event else args, kwargs)
+        return self._encode(args, kwargs)
+
+    def _check(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        for name, value in self._handler.bind(args, kwargs).arguments.items():
+            check_json(value, f"{self.name}()", f"argument {name}")
+
+    def _encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
+        payload = encode({"args": args, "kwargs": kwargs} if kwargs else {"args": args})
+        if (size := len(payload.encode())) > PAYLOAD_BYTES_MAX:
+            raise ValueError(
+                f"{self.name}(): the arguments have {size:,} bytes of JSON, and the limit is "
+                f"{PAYLOAD_BYTES_MAX:,}. Store large data elsewhere, and pass its key."
+            )
+        return Call(self.name, payload, self._options)
+
+
+class Decorator(Protocol):
+    @overload
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, V]], /
+    ) -> Function[P, Coroutine[Any, Any, V], V]: ...
+    @overload
+    def __call__(self, function: Callable[P, V], /) -> Function[P, V, V]: ...
+
+
+@overload
+def task(
+    function: Callable[P, Coroutine[Any, Any, V]], /
+) -> Function[P, Coroutine[Any, Any, V], V]: ...
+@overload
+def task(function: Callable[P, V], /) -> Function[P, V, V]: ...
+@overload
+def task(**settings: Unpack[Settings]) -> Decorator: ...
+def task(function: Any = None, /, **settings: Unpack[Settings]) -> Any:
+    """Declares a module-level function as a task. `bessemer deploy` applies the settings."""
+    if function is None:
+        code_settings(settings)  # Fails on the decorator's line.
+        return lambda function: Function(function, settings)
+    return Function(function, settings)
+
+
+def deployed_elsewhere(*args: Any, **kwargs: Any) -> Any:
+    raise TypeError("A function from bessemer.function() cannot run here. Use submit or invoke.")
+
+
+def function(name: str) -> Function[..., Any, Any]:
+    """A deployed function whose code this program does not import."""
+    return Function(deployed_elsewhere, {"name": name})

@@ -1,0 +1,193 @@
+"""Task groups. Their names are derived so that repeating a submit creates only what is missing."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+
+from . import _operations as operations
+from . import _schemas as schemas
+from ._batches import send_batches, split
+from ._client import Client, generate_key
+from ._context import current, default_client
+from ._errors import GroupFailed, TaskFailed
+from ._io import ASYNCIO, BLOCKING, Io, run
+from ._request import Request
+from ._tasks import Call, TaskHandle, collect, common_client, decode_result
+from ._values import Duration, bytes_field, encode
+from ._wait import Wait
+
+if TYPE_CHECKING:
+    from ._functions import Function
+
+# The results of a member, of the whole group, and of a callback.
+M = TypeVar("M")
+V = TypeVar("V")
+C = TypeVar("C")
+
+
+def digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:32]
+
+
+def content(call: Call[object]) -> str:
+    options = [call._fields.get(name) for name in ("pool", "label", "key")]
+    return digest([call._code, json.loads(call._payload), options])
+
+
+def named_members(calls: list[Call[M]]) -> list[schemas.NewTaskGroupMember]:
+    """The default name does not depend on the order, which may differ in a second run."""
+    seen: Counter[str] = Counter()
+    members = []
+    for call in calls:
+        identity = call._member or content(call)
+        seen[identity] += 1
+        if call._member and seen[identity] > 1:
+            raise ValueError(f"Two members of the group are named {identity!r}.")
+        name = call._member or f"{identity}-{seen[identity]}"
+        members.append(cast("schemas.NewTaskGroupMember", {**call._task(), "name": name}))
+    return members
+
+
+async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
+    task = member["task"]
+    if member["state"] != "complete":
+        message = f"Task {task} of {member['code']} {member['state']}: {member.get('message', '')}"
+        return TaskFailed(message.removesuffix(": "), task)
+    if member.get("result_dropped"):
+        return decode_result(await wait.read(operations.get_task_result(task)))
+    return decode_result(bytes_field(member, "result"))
+
+
+async def read_results(wait: Wait, name: str) -> list[Any]:
+    results: list[Any] = []
+    previous = None
+    while True:
+        page = await wait.read(
+            operations.list_task_group_members(name, previous=previous, per_page=1000, results=True)
+        )
+        results += [await member_result(wait, member) for member in page["members"]]
+        if not (previous := page.get("next")):
+            return results
+
+
+class GroupHandle(Generic[M, V]):
+    """A submitted group. `GroupHandle(name)` finds it again, also in another process."""
+
+    def __init__(self, name: str, *, client: Client | None = None) -> None:
+        self.name = name
+        self._client = client or default_client()
+
+    def __repr__(self) -> str:
+        return f"GroupHandle({self.name!r})"
+
+    def result(self, timeout: Duration | None = None) -> V:
+        """Waits for the callback's return value.
+
+        Without a callback, it returns the members' results, or raises the first one's TaskFailed.
+        """
+        return run(self._result(Wait(BLOCKING, self._client, timeout)))
+
+    async def aresult(self, timeout: Duration | None = None) -> V:
+        return await self._result(Wait(ASYNCIO, self._client, timeout))
+
+    def results(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
+        """Waits for the members, and returns each one's result or failure, in order."""
+        return run(self._results(Wait(BLOCKING, self._client, timeout)))
+
+    async def aresults(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
+        return await self._results(Wait(ASYNCIO, self._client, timeout))
+
+    def status(self) -> schemas.TaskGroup:
+        """Its `state`, and the counts `total`, `pending`, `complete`, `failed` and `cancelled`."""
+        return run(self._client._call(BLOCKING, operations.get_task_group(self.name)))
+
+    async def astatus(self) -> schemas.TaskGroup:
+        return await self._client._call(ASYNCIO, operations.get_task_group(self.name))
+
+    def cancel(self) -> None:
+        """Cancels the pending members. The callback is not created."""
+        run(self._client._call(BLOCKING, operations.cancel_task_group(self.name)))
+
+    async def acancel(self) -> None:
+        await self._client._call(ASYNCIO, operations.cancel_task_group(self.name))
+
+    async def _completed(self, wait: Wait) -> schemas.TaskGroup:
+        while True:
+            found = await wait.read(operations.get_task_group(self.name, wait_ms=wait.poll_ms()))
+            if found["state"] == "complete":
+                return found
+            if found["state"] == "cancelled":
+                raise GroupFailed(f"Group {self.name} was cancelled.")
+            if found["state"] == "failed":
+                raise GroupFailed(f"Group {self.name} failed: {found.get('message')}")
+            await wait.pause(f"Group {self.name} has {found['pending']} pending members.")
+
+    async def _results(self, wait: Wait) -> list[M | TaskFailed]:
+        await self._completed(wait)
+        return await read_results(wait, self.name)
+
+    async def _result(self, wait: Wait) -> V:
+        if task := (await self._completed(wait)).get("callback", {}).get("task"):
+            callback: TaskHandle[V] = TaskHandle(task, client=self._client)
+            return await callback._result(wait)
+        results = await read_results(wait, self.name)
+        for result in results:
+            if isinstance(result, TaskFailed):
+                raise result
+        return cast("V", results)
+
+
+class Group(Generic[M, V]):
+    """Calls that run in parallel, from `bessemer.group`. Nothing has been sent yet."""
+
+    def __init__(self, calls: list[Call[M]], name: str | None, callback: Call[V] | None) -> None:
+        self._calls, self._name, self._callback = calls, name, callback
+
+    def then(self, callback: Function[..., Any, C], /, *args: Any, **kwargs: Any) -> Group[M, C]:
+        """Runs `callback(results, *args, **kwargs)` when every member has ended.
+
+        `results` is in the order of the calls, with a TaskFailed for each that did not complete.
+        """
+        if self._callback:
+            raise ValueError("A group has one callback. Start the next step from that function.")
+        if not hasattr(callback, "_callback"):
+            raise TypeError("then() takes a @bessemer.task function, followed by its arguments.")
+        return Group(self._calls, self._name, callback._callback(args, kwargs))
+
+    def submit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
+        """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
+        return run(self._submit(BLOCKING, idempotency_key))
+
+    async def asubmit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
+        return await self._submit(ASYNCIO, idempotency_key)
+
+    def _default_name(self, members: list[schemas.NewTaskGroupMember], key: str) -> str:
+        if not (parent := current().original_id):
+            return digest(key)
+        identities = sorted((member["code"], member["name"]) for member in members)
+        return f"{parent}-{digest([identities, self._callback and content(self._callback)])}"
+
+    async def _submit(self, io: Io, key: str | None) -> GroupHandle[M, V]:
+        callback, members = self._callback, named_members(self._calls)
+        client = common_client([*self._calls, callback] if callback else self._calls)
+        key = key or generate_key()
+        name = self._name or self._default_name(members, key)
+        head: schemas.CreateTaskGroupRequest = {"name": name}
+        if callback:
+            head["then"] = {"code": callback._code, "pool": callback._fields.get("pool")}
+            head["then_payload"] = callback._payload
+        head["tasks"], *others = split(members, len(encode(head).encode()))
+        requests: list[Request[Any]] = [operations.create_task_group(head)]
+        requests += [operations.add_task_group_members(name, {"tasks": one}) for one in others]
+        requests[-1].body["seal"] = True
+        await send_batches(io, client, requests, key)
+        return GroupHandle(name, client=client)
+
+
+def group(calls: Iterable[Call[M]], *, name: str | None = None) -> Group[M, list[M]]:
+    """Groups calls. A group with a `name`, or that a task submits, is created only once."""
+    return Group(collect(calls), name, None)

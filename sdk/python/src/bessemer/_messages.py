@@ -1,0 +1,95 @@
+"""Reserved messages."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from . import _operations as operations
+from . import _schemas as schemas
+from ._client import Client
+from ._io import ASYNCIO, BLOCKING, Io, run
+from ._request import Request
+from ._values import Duration, bytes_field, decode, milliseconds
+
+
+class Message:
+    """A reserved message. Its methods raise Rejected once the reservation is lost."""
+
+    def __init__(self, client: Client, queue: str, source: schemas.Message) -> None:
+        self.id = source["id"]
+        self.raw = bytes_field(source, "body")
+        self.body: Any = decode(self.raw)
+        """The JSON value, or else the text, or else the bytes."""
+        self.deliveries = source["reserved_count"]
+        """How often it has been reserved, including this time."""
+        self.attributes: dict[str, str | bytes] = {
+            name: one["value"] if "value" in one else bytes_field(one, "value")
+            for name, one in source.get("attributes", {}).items()
+        }
+        self.traceparent = source.get("traceparent")
+        self._client, self._queue, self._reservation = client, queue, source["reservation_id"]
+        self._is_settled = False
+
+    def __repr__(self) -> str:
+        return f"<Message {self.id} of {self._queue}>"
+
+    def ack(self) -> None:
+        """Deletes the message."""
+        run(self._ack(BLOCKING))
+
+    async def aack(self) -> None:
+        await self._ack(ASYNCIO)
+
+    def release(self, delay: Duration = 0) -> None:
+        """Returns the message to its queue."""
+        run(self._release(BLOCKING, delay))
+
+    async def arelease(self, delay: Duration = 0) -> None:
+        await self._release(ASYNCIO, delay)
+
+    def bury(self) -> None:
+        """Sets the message aside until it is kicked."""
+        run(self._bury(BLOCKING))
+
+    async def abury(self) -> None:
+        await self._bury(ASYNCIO)
+
+    def extend(self, reservation: Duration) -> None:
+        """Keeps the message reserved for this long from now."""
+        run(self._extend(BLOCKING, reservation))
+
+    async def aextend(self, reservation: Duration) -> None:
+        await self._extend(ASYNCIO, reservation)
+
+    async def _settle(self, io: Io, request: Request[Any]) -> None:
+        self._is_settled = True
+        await self._client._call(io, request)
+
+    async def _ack(self, io: Io) -> None:
+        handle: schemas.Handle = {"id": self.id, "reservation_id": self._reservation}
+        await self._settle(io, operations.ack_messages(self._queue, {"messages": [handle]}))
+
+    async def _release(self, io: Io, delay: Duration) -> None:
+        body: schemas.ReleaseMessageRequest = {"reservation_id": self._reservation}
+        body["delay_ms"] = milliseconds(delay, "delay")
+        await self._settle(io, operations.release_message(self._queue, self.id, body))
+
+    async def _bury(self, io: Io) -> None:
+        body: schemas.BuryMessageRequest = {"reservation_id": self._reservation}
+        await self._settle(io, operations.bury_message(self._queue, self.id, body))
+
+    async def _extend(self, io: Io, reservation: Duration) -> None:
+        body: schemas.ExtendMessageRequest = {"reservation_id": self._reservation}
+        body["timeout_ms"] = milliseconds(reservation, "reservation")
+        await self._client._call(io, operations.extend_message(self._queue, self.id, body))
+
+
+async def reserve(
+    io: Io, client: Client, queue: str, count: int, wait: Duration, reservation: Duration | None
+) -> list[Message]:
+    body: schemas.ReserveMessagesRequest = {"count": count, "wait_ms": milliseconds(wait, "wait")}
+    if reservation is not None:
+        body["timeout_ms"] = milliseconds(reservation, "reservation")
+    found = (await client._call(io, operations.reserve_messages(queue, body)))["messages"]
+    # A retried request has no body for a message that was deleted in the meantime.
+    return [Message(client, queue, one) for one in found if "body" in one or "body_base64" in one]

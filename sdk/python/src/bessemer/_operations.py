@@ -1,0 +1,306 @@
+# Generated from proto/ by `./dev fix`. Do not edit.
+# fmt: off
+"""Builds the requests of the HTTP API."""
+
+from __future__ import annotations
+
+from . import _schemas as schemas
+from ._request import Request, segment
+
+
+def submit_tasks(
+    body: schemas.SubmitTasksRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.SubmitTasksResponse]:
+    return Request(
+        "POST",
+        "/tasks",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def get_task(
+    task: str,
+    *,
+    wait_ms: int | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.Task]:
+    return Request(
+        "GET",
+        f"/tasks/{segment(task)}",
+        query={
+            "wait_ms": wait_ms,
+            "stale": stale,
+        },
+    )
+
+
+def get_task_result(
+    task: str,
+    *,
+    stale: bool | None = None,
+) -> Request[bytes]:
+    return Request(
+        "GET",
+        f"/tasks/{segment(task)}/result",
+        query={
+            "stale": stale,
+        },
+        raw=True,
+    )
+
+
+def invoke_code(
+    code: str,
+    body: bytes,
+    *,
+    wait_ms: int | None = None,
+    priority: str | None = None,
+    timeout_ms: int | None = None,
+    pool: str | None = None,
+    label: str | None = None,
+    traceparent: str | None = None,
+    tracestate: str | None = None,
+    key: str | None = None,
+    idempotency_key: str | None = None,
+) -> Request[bytes]:
+    return Request(
+        "POST",
+        f"/codes/{segment(code)}/invoke",
+        body=body,
+        query={
+            "wait_ms": wait_ms,
+            "priority": priority,
+            "timeout_ms": timeout_ms,
+            "pool": pool,
+            "label": label,
+            "traceparent": traceparent,
+            "tracestate": tracestate,
+            "key": key,
+        },
+        idempotency_key=idempotency_key,
+        raw=True,
+    )
+
+
+def get_invocation(
+    code: str,
+    invocation: str,
+    *,
+    wait_ms: int | None = None,
+) -> Request[bytes]:
+    return Request(
+        "GET",
+        f"/codes/{segment(code)}/invocations/{segment(invocation)}",
+        query={
+            "wait_ms": wait_ms,
+        },
+        raw=True,
+    )
+
+
+def cancel_task(
+    task: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.CancelTaskResponse]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/cancel",
+        idempotency_key=idempotency_key,
+    )
+
+
+def set_progress(
+    task: str,
+    body: schemas.SetProgressRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.SetProgressResponse]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/progress",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def create_task_group(
+    body: schemas.CreateTaskGroupRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.CreateTaskGroupResponse]:
+    return Request(
+        "POST",
+        "/task-groups",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def add_task_group_members(
+    group: str,
+    body: schemas.AddTaskGroupMembersRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.AddTaskGroupMembersResponse]:
+    return Request(
+        "POST",
+        f"/task-groups/{segment(group)}/members",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def get_task_group(
+    group: str,
+    *,
+    wait_ms: int | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.TaskGroup]:
+    return Request(
+        "GET",
+        f"/task-groups/{segment(group)}",
+        query={
+            "wait_ms": wait_ms,
+            "stale": stale,
+        },
+    )
+
+
+def list_task_group_members(
+    group: str,
+    *,
+    previous: str | None = None,
+    per_page: int | None = None,
+    state: str | None = None,
+    results: bool | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.ListTaskGroupMembersResponse]:
+    return Request(
+        "GET",
+        f"/task-groups/{segment(group)}/members",
+        query={
+            "previous": previous,
+            "per_page": per_page,
+            "state": state,
+            "results": results,
+            "stale": stale,
+        },
+    )
+
+
+def cancel_task_group(
+    group: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.TaskGroup]:
+    return Request(
+        "POST",
+        f"/task-groups/{segment(group)}/cancel",
+        idempotency_key=idempotency_key,
+    )
+
+
+def put_queue(
+    queue: str,
+    body: schemas.PutQueueRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.Queue]:
+    return Request(
+        "PUT",
+        f"/queues/{segment(queue)}",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def get_queue(
+    queue: str,
+    *,
+    stale: bool | None = None,
+) -> Request[schemas.Queue]:
+    return Request(
+        "GET",
+        f"/queues/{segment(queue)}",
+        query={
+            "stale": stale,
+        },
+    )
+
+
+def post_messages(
+    queue: str,
+    body: schemas.PostMessagesRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.PostMessagesResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/messages",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def reserve_messages(
+    queue: str,
+    body: schemas.ReserveMessagesRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.Messages]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/reservations",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def ack_messages(
+    queue: str,
+    body: schemas.AckMessagesRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.AckMessagesResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/acks",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def extend_message(
+    queue: str,
+    message: str,
+    body: schemas.ExtendMessageRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.ExtendMessageResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/messages/{segment(message)}/extend",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def release_message(
+    queue: str,
+    message: str,
+    body: schemas.ReleaseMessageRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.ReleaseMessageResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/messages/{segment(message)}/release",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def bury_message(
+    queue: str,
+    message: str,
+    body: schemas.BuryMessageRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.BuryMessageResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/messages/{segment(message)}/bury",
+        body=body,
+        idempotency_key=idempotency_key,
+    )

@@ -1,0 +1,37 @@
+"""A request that has not been sent, typed by its response."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+from urllib.parse import quote
+
+T = TypeVar("T")
+
+
+def segment(text: str) -> str:
+    return text if text.isascii() and text.isalnum() else quote(text, safe="")
+
+
+@dataclass
+class Request(Generic[T]):
+    method: str
+    path: str
+    body: Any = b""
+    query: dict[str, Any] = field(default_factory=dict)
+    idempotency_key: str | None = None
+    raw: bool = False
+    """Whether the response is bytes instead of JSON."""
+
+    def target(self) -> str:
+        pairs = [
+            f"{name}={str(value).lower() if isinstance(value, int) else segment(str(value))}"
+            for name, value in self.query.items()
+            if value is not None
+        ]
+        return f"{self.path}?{'&'.join(pairs)}" if pairs else self.path
+
+    def wait_seconds(self) -> float:
+        """How long the node may hold a long poll."""
+        fields = self.body if isinstance(self.body, dict) else self.query
+        return float(fields.get("wait_ms") or 0) / 1000

@@ -1,0 +1,474 @@
+# Generated from proto/ by `./dev fix`. Do not edit.
+# fmt: off
+"""The JSON objects of the HTTP API."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, TypedDict
+
+if TYPE_CHECKING:
+    from typing_extensions import NotRequired
+
+
+class SubmitTasksResponse(TypedDict):
+    ids: list[str]
+    existed: NotRequired[list[bool]]
+
+
+class NewTask(TypedDict):
+    code: str
+    payload: NotRequired[str | None]
+    payload_base64: NotRequired[str | None]
+    priority: NotRequired[Literal["low", "medium", "high"] | None]
+    timeout_ms: NotRequired[int | None]
+    delay_ms: NotRequired[int | None]
+    pool: NotRequired[str | None]
+    label: NotRequired[str | None]
+    traceparent: NotRequired[str | None]
+    tracestate: NotRequired[str | None]
+    unique: NotRequired[str | None]
+    replace: NotRequired[bool | None]
+    delay_max_ms: NotRequired[int | None]
+    key: NotRequired[str | None]
+
+
+class Attempt(TypedDict):
+    number: int
+    runner: str
+    assigned_at_ms: int
+    preparing_at_ms: NotRequired[int]
+    started_at_ms: NotRequired[int]
+    ended_at_ms: NotRequired[int]
+    lost: bool
+    lost_reason: NotRequired[str]
+    code_ms: int
+    create_ms: int
+    release_ms: int
+    run_ms: int
+    log_from: int
+    egress_address: NotRequired[str]
+    cold_start: NotRequired[bool]
+
+
+class HandedTo(TypedDict):
+    task: NotRequired[str]
+    queue: NotRequired[str]
+    message: NotRequired[str]
+
+
+class TaskBatch(TypedDict):
+    messages: int
+    failed: int
+
+
+class Task(TypedDict):
+    id: str
+    code: str
+    revision: int
+    state: NotRequired[Literal[
+        "delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"
+    ]]
+    message: str
+    percent: int
+    priority: NotRequired[Literal["low", "medium", "high"]]
+    timeout_ms: int
+    pool: str
+    label: str
+    created_at_ms: int
+    started_at_ms: NotRequired[int]
+    ended_at_ms: NotRequired[int]
+    schedule: NotRequired[str]
+    slot_at_ms: NotRequired[int]
+    original: NotRequired[str]
+    again: NotRequired[str]
+    payload: NotRequired[str]
+    payload_base64: NotRequired[str]
+    attempts: NotRequired[list[Attempt]]
+    warning: NotRequired[str]
+    result_bytes: NotRequired[int]
+    parent: NotRequired[str]
+    handed_to: NotRequired[HandedTo]
+    traceparent: NotRequired[str]
+    tracestate: NotRequired[str]
+    batch: NotRequired[TaskBatch]
+    unique: NotRequired[str]
+    after: NotRequired[str]
+    delayed_until_ms: NotRequired[int]
+    no_retry: NotRequired[bool]
+    retry_after_ms: NotRequired[int]
+    memory_mib: NotRequired[int]
+    key: NotRequired[str]
+    group: NotRequired[str]
+    group_index: NotRequired[int]
+
+
+class CancelTaskResponse(TypedDict):
+    pass
+
+
+class SetProgressResponse(TypedDict):
+    pass
+
+
+class TaskDestinationOutput(TypedDict):
+    queue: NotRequired[str]
+    code: NotRequired[str]
+    pool: NotRequired[str]
+
+
+class TaskGroup(TypedDict):
+    name: str
+    state: NotRequired[Literal[
+        "open", "sealed", "complete", "failed", "cancelled"
+    ]]
+    message: NotRequired[str]
+    total: int
+    pending: int
+    complete: int
+    failed: int
+    cancelled: int
+    results_dropped: int
+    then: NotRequired[TaskDestinationOutput]
+    callback: NotRequired[HandedTo]
+    codes: list[str]
+    created_at_ms: int
+    seal_by_ms: NotRequired[int]
+    ended_at_ms: NotRequired[int]
+
+
+class CreateTaskGroupResponse(TypedDict):
+    group: NotRequired[TaskGroup]
+    created: bool
+    ids: list[str]
+
+
+class TaskDestination(TypedDict):
+    queue: NotRequired[str | None]
+    code: NotRequired[str | None]
+    pool: NotRequired[str | None]
+
+
+class NewTaskGroupMember(TypedDict):
+    code: str
+    payload: NotRequired[str | None]
+    payload_base64: NotRequired[str | None]
+    priority: NotRequired[Literal["low", "medium", "high"] | None]
+    timeout_ms: NotRequired[int | None]
+    delay_ms: NotRequired[int | None]
+    pool: NotRequired[str | None]
+    label: NotRequired[str | None]
+    traceparent: NotRequired[str | None]
+    tracestate: NotRequired[str | None]
+    unique: NotRequired[str | None]
+    replace: NotRequired[bool | None]
+    delay_max_ms: NotRequired[int | None]
+    key: NotRequired[str | None]
+    name: NotRequired[str | None]
+
+
+class AddTaskGroupMembersResponse(TypedDict):
+    ids: list[str]
+
+
+class TaskGroupMember(TypedDict):
+    index: int
+    name: NotRequired[str]
+    task: str
+    code: str
+    state: NotRequired[Literal["pending", "complete", "failed", "cancelled"]]
+    message: NotRequired[str]
+    result: NotRequired[str]
+    result_base64: NotRequired[str]
+    result_dropped: NotRequired[bool]
+
+
+class ListTaskGroupMembersResponse(TypedDict):
+    members: list[TaskGroupMember]
+    next: NotRequired[str]
+
+
+class DeadLetter(TypedDict):
+    queue: str
+    max_reservations: int
+
+
+class QueueWorkerOutput(TypedDict):
+    code: str
+    pool: str
+    timeout_ms: NotRequired[int]
+    batch: NotRequired[int]
+
+
+class SubscriberOutput(TypedDict):
+    name: str
+    url: str
+    headers: NotRequired[dict[str, str]]
+    concurrency: NotRequired[int]
+    rate_per_s: int
+    signing_secret: NotRequired[str]
+    delivered_on_202: NotRequired[bool]
+    webhook_id: NotRequired[Literal["unique", "message_id"]]
+
+
+class PushSettings(TypedDict):
+    subscribers: list[SubscriberOutput]
+    retries: int
+    retries_delay_ms: int
+    retries_delay_max_ms: int
+    honor_retry_after: bool
+    timeout_ms: int
+    error_queue: NotRequired[str]
+
+
+class Alert(TypedDict):
+    id: str
+    type: NotRequired[Literal["fixed", "progressive"]]
+    direction: NotRequired[Literal["asc", "desc"]]
+    trigger: int
+    queue: str
+    snooze_ms: int
+    last_triggered_at_ms: NotRequired[int]
+
+
+class QueueActivity(TypedDict):
+    posted: int
+    acked: int
+    redelivered: int
+    expired: int
+    dead_lettered: int
+    push_delivered: int
+    push_failed: int
+    posted_per_minute: int
+    acked_per_minute: int
+    deduplicated: int
+
+
+class Queue(TypedDict):
+    name: str
+    type: NotRequired[Literal["pull", "unicast", "multicast"]]
+    message_timeout_ms: int
+    message_expiration_ms: int
+    never_expire: NotRequired[bool]
+    delay_ms: NotRequired[int]
+    message_bytes_max: NotRequired[int]
+    fifo: NotRequired[bool]
+    content_based_deduplication: NotRequired[bool]
+    deduplication_scope: NotRequired[Literal["queue", "ordering_key"]]
+    rotate_returned: NotRequired[bool]
+    tags: NotRequired[dict[str, str]]
+    paused: NotRequired[bool]
+    paused_until_ms: NotRequired[int]
+    dead_letter: NotRequired[DeadLetter]
+    worker: NotRequired[QueueWorkerOutput]
+    push: NotRequired[PushSettings]
+    alerts: NotRequired[list[Alert]]
+    created: NotRequired[bool]
+    size: NotRequired[int]
+    reserved: NotRequired[int]
+    delayed: NotRequired[int]
+    buried: NotRequired[int]
+    total: NotRequired[int]
+    ready: NotRequired[int]
+    oldest_age_ms: NotRequired[int]
+    activity: NotRequired[QueueActivity]
+
+
+class DeadLetterPatch(TypedDict):
+    queue: NotRequired[str | None]
+    max_reservations: NotRequired[int | None]
+
+
+class QueueWorker(TypedDict):
+    code: str
+    pool: NotRequired[str | None]
+    timeout_ms: NotRequired[int | None]
+    batch: NotRequired[int | None]
+
+
+class Subscriber(TypedDict):
+    name: str
+    url: str
+    headers: NotRequired[dict[str, str] | None]
+    concurrency: NotRequired[int | None]
+    rate_per_s: NotRequired[int | None]
+    signing_secret: NotRequired[str | None]
+    delivered_on_202: NotRequired[bool | None]
+    webhook_id: NotRequired[Literal["unique", "message_id"] | None]
+
+
+class PushPatch(TypedDict):
+    subscribers: NotRequired[list[Subscriber] | None]
+    retries: NotRequired[int | None]
+    retries_delay_ms: NotRequired[int | None]
+    retries_delay_max_ms: NotRequired[int | None]
+    honor_retry_after: NotRequired[bool | None]
+    timeout_ms: NotRequired[int | None]
+    error_queue: NotRequired[str | None]
+
+
+class AlertRule(TypedDict):
+    type: NotRequired[Literal["fixed", "progressive"] | None]
+    direction: NotRequired[Literal["asc", "desc"] | None]
+    trigger: int
+    queue: str
+    snooze_ms: NotRequired[int | None]
+
+
+class PostMessagesResponse(TypedDict):
+    ids: list[str]
+
+
+class MessageAttribute(TypedDict):
+    type: NotRequired[str | None]
+    value: NotRequired[str | None]
+    value_base64: NotRequired[str | None]
+
+
+class NewMessage(TypedDict):
+    body: NotRequired[str | None]
+    body_base64: NotRequired[str | None]
+    delay_ms: NotRequired[int | None]
+    expiration_ms: NotRequired[int | None]
+    ordering_key: NotRequired[str | None]
+    attributes: NotRequired[dict[str, MessageAttribute] | None]
+    push_headers: NotRequired[dict[str, str] | None]
+    traceparent: NotRequired[str | None]
+    tracestate: NotRequired[str | None]
+    priority: NotRequired[int | None]
+    deduplication_id: NotRequired[str | None]
+    timeout_ms: NotRequired[int | None]
+    never_expire: NotRequired[bool | None]
+
+
+class MessageAttributeOutput(TypedDict):
+    type: str
+    value: NotRequired[str]
+    value_base64: NotRequired[str]
+
+
+class DeadLetterOrigin(TypedDict):
+    queue: str
+    reason: NotRequired[Literal["max_reservations", "push_failed", "no_retry"]]
+    at_ms: int
+    source_id: NotRequired[str]
+    subscribers: NotRequired[list[str]]
+
+
+class Message(TypedDict):
+    id: str
+    body: NotRequired[str]
+    body_base64: NotRequired[str]
+    reserved_count: int
+    reservation_id: NotRequired[str]
+    attributes: NotRequired[dict[str, MessageAttributeOutput]]
+    push_headers: NotRequired[dict[str, str]]
+    posted_at_ms: NotRequired[int]
+    first_delivered_at_ms: NotRequired[int]
+    dead_letter: NotRequired[DeadLetterOrigin]
+    traceparent: NotRequired[str]
+    tracestate: NotRequired[str]
+    priority: NotRequired[int]
+    deduplication_id: NotRequired[str]
+    timeout_ms: NotRequired[int]
+    state: NotRequired[Literal[
+        "ready", "delayed", "reserved", "buried", "failed"
+    ]]
+    ordering_key: NotRequired[str]
+    expires_at_ms: NotRequired[int]
+
+
+class Messages(TypedDict):
+    messages: list[Message]
+
+
+class AckMessagesResponse(TypedDict):
+    deleted: int
+
+
+class Handle(TypedDict):
+    id: str
+    reservation_id: NotRequired[str | None]
+
+
+class ExtendMessageResponse(TypedDict):
+    pass
+
+
+class ReleaseMessageResponse(TypedDict):
+    pass
+
+
+class BuryMessageResponse(TypedDict):
+    pass
+
+
+class SubmitTasksRequest(TypedDict):
+    tasks: list[NewTask]
+
+
+class SetProgressRequest(TypedDict):
+    percent: NotRequired[int | None]
+    message: NotRequired[str | None]
+
+
+class CreateTaskGroupRequest(TypedDict):
+    name: NotRequired[str | None]
+    then: NotRequired[TaskDestination | None]
+    then_payload: NotRequired[str | None]
+    tasks: NotRequired[list[NewTaskGroupMember] | None]
+    seal: NotRequired[bool | None]
+    seal_within_ms: NotRequired[int | None]
+
+
+class AddTaskGroupMembersRequest(TypedDict):
+    tasks: list[NewTaskGroupMember]
+    seal: NotRequired[bool | None]
+
+
+class PutQueueRequest(TypedDict):
+    message_timeout_ms: NotRequired[int | None]
+    message_expiration_ms: NotRequired[int | None]
+    dead_letter: NotRequired[DeadLetterPatch | None]
+    worker: NotRequired[QueueWorker | None]
+    type: NotRequired[Literal["pull", "unicast", "multicast"] | None]
+    push: NotRequired[PushPatch | None]
+    alerts: NotRequired[list[AlertRule] | None]
+    fifo: NotRequired[bool | None]
+    content_based_deduplication: NotRequired[bool | None]
+    deduplication_scope: NotRequired[Literal["queue", "ordering_key"] | None]
+    delay_ms: NotRequired[int | None]
+    never_expire: NotRequired[bool | None]
+    message_bytes_max: NotRequired[int | None]
+    tags: NotRequired[dict[str, str] | None]
+    remove_tags: NotRequired[list[str] | None]
+    rotate_returned: NotRequired[bool | None]
+
+
+class PostMessagesRequest(TypedDict):
+    messages: list[NewMessage]
+
+
+class ReserveMessagesRequest(TypedDict):
+    count: NotRequired[int | None]
+    timeout_ms: NotRequired[int | None]
+    wait_ms: NotRequired[int | None]
+    delete: NotRequired[bool | None]
+
+
+class AckMessagesRequest(TypedDict):
+    messages: list[Handle]
+
+
+class ExtendMessageRequest(TypedDict):
+    reservation_id: str
+    timeout_ms: NotRequired[int | None]
+
+
+class ReleaseMessageRequest(TypedDict):
+    reservation_id: str
+    delay_ms: NotRequired[int | None]
+
+
+class BuryMessageRequest(TypedDict):
+    reservation_id: str
+    priority: NotRequired[int | None]

@@ -1,0 +1,53 @@
+"""The caller's timeout for a result, across long polls and outages."""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import Any, TypeVar, cast
+
+from ._client import Client
+from ._errors import ResultTimeout, Unavailable
+from ._http import Response
+from ._io import Io
+from ._request import Request
+from ._values import Duration, decode, milliseconds
+
+T = TypeVar("T")
+
+POLL_SECONDS_MAX = 20
+# For the last response, so that a timeout of 0 still gets a result that is ready.
+GRACE_SECONDS = 2
+PAUSE_SECONDS = 0.1
+
+
+class Wait:
+    def __init__(self, io: Io, client: Client, timeout: Duration | None) -> None:
+        self.io, self.client = io, client
+        self.seconds = math.inf if timeout is None else milliseconds(timeout, "timeout") / 1000
+        self.deadline = time.monotonic() + self.seconds
+
+    def poll_ms(self) -> int:
+        return math.ceil(1000 * max(0, min(POLL_SECONDS_MAX, self.deadline - time.monotonic())))
+
+    def request_deadline(self) -> float:
+        return max(self.deadline, time.monotonic()) + GRACE_SECONDS
+
+    async def pause(self, status: str) -> None:
+        """Call it between polls, which a draining node ends at once. Raises ResultTimeout."""
+        if time.monotonic() >= self.deadline:
+            raise ResultTimeout(f"No result after {self.seconds:g} s. {status}")
+        await self.io.sleep(PAUSE_SECONDS)
+
+    async def response(self, request: Request[Any]) -> Response:
+        while True:
+            try:
+                return await self.client._send(self.io, request, self.request_deadline())
+            except Unavailable as error:
+                if self.deadline == math.inf:
+                    raise
+                await self.pause(str(error))
+
+    async def read(self, request: Request[T]) -> T:
+        body = (await self.response(request)).body
+        return cast("T", body if request.raw else decode(body))

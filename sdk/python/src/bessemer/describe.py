@@ -1,0 +1,92 @@
+"""`python -m bessemer.describe MODULE...` prints the modules' functions for `bessemer deploy`."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import json
+import os
+import sys
+import traceback
+from types import FunctionType
+from typing import Any
+
+from . import __version__
+from ._functions import Function, deployed_elsewhere
+from ._worker import Handler
+
+SDK = os.path.dirname(os.path.abspath(__file__))
+
+
+def is_application_file(path: str) -> bool:
+    is_library = path.startswith(SDK + os.sep) or "site-packages" in path
+    return path.startswith(os.getcwd() + os.sep) and not is_library
+
+
+def load(module: str) -> dict[str, Any]:
+    """The module's attributes. Exits with the file and line of an error."""
+    try:
+        return dict(vars(importlib.import_module(module)))
+    except (Exception, SystemExit) as error:
+        frames = traceback.extract_tb(error.__traceback__)
+        places = [(one.filename, one.lineno) for one in frames if is_application_file(one.filename)]
+        if isinstance(error, SyntaxError) and error.filename:
+            places.append((error.filename, error.lineno))
+        *callers, place = [f"{os.path.relpath(path)}:{line}" for path, line in places] or [module]
+        trace = "".join(f"{caller}: called from here\n" for caller in callers)
+        sys.exit(f"{trace}{place}: {type(error).__name__}: {error}")
+
+
+def entry(function: Function[..., Any, Any], handler: str) -> dict[str, Any]:
+    code = inspect.unwrap(function).__code__
+    return {
+        "name": function.name,
+        "handler": handler,
+        "file": os.path.relpath(code.co_filename),
+        "line": code.co_firstlineno,
+        "settings": function._settings,
+    }
+
+
+def functions(modules: list[str]) -> list[dict[str, Any]]:
+    entries: dict[str, dict[str, Any]] = {}
+    handlers: dict[str, Handler] = {}
+    for module in modules:
+        for attribute, value in load(module).items():
+            # `isinstance` would evaluate lazy objects, such as Django's settings.
+            is_wrapper = type(value) is FunctionType and "_handler" in vars(value)
+            if is_wrapper and isinstance(value._handler, Handler):
+                place = "{file}:{line}".format_map(entry(value, ""))
+                sys.exit(f"{place}: put @bessemer.task above the other decorators of {attribute}")
+            if type(value) is not Function or value.__wrapped__ is deployed_elsewhere:
+                continue
+            found = entry(value, f"{module}.{attribute}")
+            first = entries.setdefault(value.name, found)
+            if handlers.setdefault(value.name, value._handler) is not value._handler:
+                sys.exit(
+                    f"{found['file']}:{found['line']}: the name {value.name} is also used at "
+                    f'{first["file"]}:{first["line"]}. Rename one with @bessemer.task(name="...").'
+                )
+    return list(entries.values())
+
+
+def main() -> None:
+    sys.dont_write_bytecode = True
+    sys.path.insert(0, os.getcwd())
+    paths = [os.path.normpath(word).removesuffix(".py") for word in sys.argv[1:]]
+    with os.fdopen(os.dup(1), "w") as output:
+        os.dup2(2, 1)  # What the modules print must not corrupt the JSON.
+        sys.stdout = sys.stderr
+        found = functions([path.replace(os.sep, ".") for path in paths])
+        sdk = {"version": __version__, "path": SDK}
+        json.dump({"version": 1, "runtime": "python", "sdk": sdk, "functions": found}, output)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except SystemExit as failure:
+        print(failure, file=sys.stderr, flush=True)
+        os._exit(1)
+    # A normal exit would wait for the threads that the modules started.
+    os._exit(0)

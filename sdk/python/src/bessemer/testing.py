@@ -1,0 +1,96 @@
+"""A real, temporary cluster for tests. `pytest_plugin` has fixtures for it."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import select
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from unittest import mock
+
+from . import _context
+from ._client import Client
+from ._errors import ConfigurationError, Error
+
+START_SECONDS_MAX = 90
+STOP_SECONDS_MAX = 40
+COMMAND_SECONDS_MAX = 600
+
+
+class LocalCluster:
+    """A running cluster, from `local_cluster`."""
+
+    def __init__(self, binary: str) -> None:
+        self._binary = binary
+        self.client = Client()
+
+    def run(self, *arguments: str, stdin: str = "") -> str:
+        """Runs a `bessemer` command, and returns its output. Raises Error if it fails."""
+        done = subprocess.run(
+            [self._binary, *arguments],
+            input=stdin,
+            capture_output=True,
+            encoding="utf-8",
+            timeout=COMMAND_SECONDS_MAX,
+        )
+        if done.returncode:
+            raise Error(f"`bessemer {' '.join(arguments)}` failed:\n{done.stdout}{done.stderr}")
+        return done.stdout
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    process.terminate()
+    try:
+        process.communicate(timeout=STOP_SECONDS_MAX)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
+
+
+@contextlib.contextmanager
+def local_cluster() -> Iterator[LocalCluster]:
+    """Runs one node of `bessemer dev`, and directs the SDK and child processes to it.
+
+    The program is `$BESSEMER_BINARY`, or is found beside this interpreter or on the PATH.
+    """
+    # Tasks then run on the tests' interpreter.
+    path = os.pathsep.join([os.path.dirname(sys.executable), *os.get_exec_path()])
+    binary = shutil.which(os.environ.get("BESSEMER_BINARY") or "bessemer", path=path)
+    if not binary:
+        raise ConfigurationError("The bessemer program is not on the PATH or at BESSEMER_BINARY.")
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("BESSEMER_")}
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(mock.patch.dict(os.environ, {**kept, "PATH": path}, clear=True))
+        stack.enter_context(mock.patch.object(_context, "configured", None))
+        directory = Path(tempfile.mkdtemp(prefix="bessemer-"))
+        stack.callback(shutil.rmtree, directory, ignore_errors=True)
+        os.environ["BESSEMER_DIR"] = str(directory / "cluster")
+        with open(directory / "log", "wb") as log:
+            process = subprocess.Popen(
+                [binary, "dev", "--json", "--nodes=1", f"--http-port={free_port()}"],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=log,
+            )
+        stack.callback(stop, process)
+        assert process.stdout
+        is_readable = select.select([process.stdout], [], [], START_SECONDS_MAX)[0]
+        if not (line := process.stdout.readline() if is_readable else b""):
+            raise Error(f"`bessemer dev` did not start:\n{(directory / 'log').read_text()}")
+        started = json.loads(line)
+        os.environ["BESSEMER_URL"] = started["nodes"][0]["http"]
+        os.environ["BESSEMER_PROJECT"] = started["project_id"]
+        os.environ["BESSEMER_TOKEN"] = started["token"]
+        yield LocalCluster(os.path.abspath(binary))
