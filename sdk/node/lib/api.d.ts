@@ -1,0 +1,336 @@
+// The public API. test/types.mts checks that index.js implements it.
+
+import type * as schemas from "./schemas.js";
+
+export type { schemas };
+export type Priority = "low" | "medium" | "high";
+
+/** Settings of a function's code package. `bessemer deploy` applies them. */
+export interface TaskSettings {
+  /** Retries after the first try, up to 100. Without a delay, they back off up to 10 minutes. */
+  retries?: number;
+  retryDelayMs?: number;
+  /** Limit of the exponential backoff. */
+  retryDelayMaxMs?: number;
+  timeoutMs?: number;
+  priority?: Priority;
+  pool?: string;
+  memoryMib?: number;
+  /** Instances that each runner keeps ready. */
+  warmMin?: number;
+  /** Maximum number of running tasks in the cluster. */
+  maxConcurrency?: number;
+  /** Maximum number of running tasks with the same `key`. */
+  keyConcurrency?: number;
+  /** Maximum rate of starts, such as `"100/s"`. */
+  rate?: string;
+  burst?: number;
+  keyRate?: string;
+  keyBurst?: number;
+  /** Names of secrets, which become environment variables. */
+  secrets?: readonly string[];
+  /** Further permissions of the task's token, such as `"post:emails"`. */
+  allow?: readonly string[];
+}
+
+export interface RequestOptions {
+  /** For 24 hours, a repeat with this key returns the first result. */
+  idempotencyKey?: string;
+  client?: Client;
+}
+
+export interface SubmitOptions extends RequestOptions {
+  /** What `keyConcurrency` and `keyRate` count by, such as a tenant. */
+  key?: string;
+  delayMs?: number;
+  /** While a task with this value is unfinished, a submit returns that task. */
+  unique?: string;
+  /** With `unique`: gives that task these arguments, or creates a successor if it is running. */
+  replace?: boolean;
+  /** How long `replace` can postpone a task in total. */
+  delayMaxMs?: number;
+  priority?: Priority;
+  pool?: string;
+  timeoutMs?: number;
+  label?: string;
+  /** The task's name in a group. */
+  member?: string;
+}
+
+export interface WaitOptions {
+  /** When to throw `ResultTimeout`. Without it, a lasting outage throws `Unavailable`. */
+  timeoutMs?: number;
+  /** Ends the wait, not the task. */
+  signal?: AbortSignal;
+}
+
+/** A return value as its receiver gets it: `undefined` becomes `null`. */
+export type Returned<R> = R extends void ? null : R;
+
+/** A promise of a handle, with a shortcut to the handle's result. */
+export type Submission<Handle, R> = Promise<Handle> & { result(options?: WaitOptions): Promise<R> };
+
+/** A function and its encoded arguments, for `group` and `submitAll`. */
+export interface Call<R = unknown> {
+  readonly task: schemas.NewTask;
+  readonly options: SubmitOptions;
+  submit(): Submission<TaskHandle<R>, R>;
+  /** As `submit().result(options)`, in one request where the options allow it. */
+  invoke(options?: WaitOptions): Promise<R>;
+}
+
+export interface RemoteTask<Args extends unknown[] = unknown[], R = unknown> {
+  /** The name of its code package. */
+  readonly name: string;
+  /** Returns a copy that submits with these options. */
+  options(options: SubmitOptions): RemoteTask<Args, R>;
+  /** Resolves when the task is durable. Rejects with a `TypeError` if an argument is not JSON. */
+  submit: (...args: Args) => Submission<TaskHandle<R>, R>;
+  /** Runs a task and waits for its result. */
+  invoke: (...args: Args) => Promise<R>;
+  prepare: (...args: Args) => Call<R>;
+}
+
+export interface Task<Args extends unknown[], R> extends RemoteTask<Args, Returned<Awaited<R>>> {
+  /** Calls the function in this process. */
+  (...args: Args): R;
+}
+
+/** Defines a function that runs on the cluster. Export it from a module of the manifest. */
+export function task<Args extends unknown[], R>(
+  name: string,
+  run: (...args: Args) => R,
+): Task<Args, R>;
+export function task<Args extends unknown[], R>(
+  name: string,
+  settings: TaskSettings,
+  run: (...args: Args) => R,
+): Task<Args, R>;
+
+/** Refers to a deployed function, in any language, without importing it. */
+export function remote<Args extends unknown[] = unknown[], R = unknown>(
+  name: string,
+): RemoteTask<Args, R>;
+
+export type ResultOf<C> = C extends Call<infer R> ? R : never;
+
+/** Submits in batches, each of which is atomic. Throws `PartlyApplied` if a later one fails. */
+export function submitAll<C extends Call>(
+  calls: Iterable<C>,
+  options?: RequestOptions,
+): Promise<TaskHandle<ResultOf<C>>[]>;
+
+/** A task and its retries. */
+export class TaskHandle<R = unknown> {
+  constructor(id: string, options?: { client?: Client });
+  readonly id: string;
+  /** Whether a submit with `unique` found this task instead of creating it. */
+  readonly existed: boolean;
+  /** Waits for the last try. Throws `TaskFailed` or `ResultTimeout`. */
+  result(options?: WaitOptions): Promise<R>;
+  /** The latest try. */
+  status(): Promise<schemas.Task>;
+  /** Cancels the latest try. Resolves to false if the task had already completed or failed. */
+  cancel(): Promise<boolean>;
+}
+
+/** The members' results in order, with a `TaskFailed` for each member that has none. */
+export type Results<R> = (R | TaskFailed)[];
+
+export interface Group<Member, R = Results<Member>> {
+  /** Returns a group that submits `next(results, ...args)` once, when all members have ended. */
+  callback<Args extends unknown[], Next>(
+    next: RemoteTask<[results: Results<Member>, ...args: Args], Next>,
+    ...args: NoInference<Args>
+  ): Group<Member, Next>;
+  /** Safe to repeat after any error: it creates only what is missing. */
+  submit(): Submission<GroupHandle<Member, R>, R>;
+}
+
+type NoInference<T> = [T][T extends unknown ? 0 : never];
+
+/** Inside a task, the default name is the same in each run that makes the same calls. */
+export function group<C extends Call>(
+  calls: Iterable<C>,
+  options?: { name?: string; client?: Client },
+): Group<ResultOf<C>>;
+
+export class GroupHandle<Member = unknown, R = unknown> {
+  constructor(name: string, options?: { client?: Client });
+  readonly name: string;
+  /** Waits for the callback's result. Without a callback, it is the same as `results`. */
+  result(options?: WaitOptions): Promise<R>;
+  /** Waits until all members have ended. Throws `GroupFailed` or `ResultTimeout`. */
+  results(options?: WaitOptions): Promise<Results<Member>>;
+  status(): Promise<schemas.TaskGroup>;
+  cancel(): Promise<void>;
+}
+
+export interface PostOptions {
+  delayMs?: number;
+  expirationMs?: number;
+  /** Messages with the same key are delivered one at a time, in order. */
+  orderingKey?: string;
+  /** Lower numbers are delivered first. Default: 1,024. */
+  priority?: number;
+  idempotencyKey?: string;
+}
+
+export interface Message<T = unknown> {
+  readonly id: string;
+  /** Parsed JSON. Any other body is a string or a `Buffer`. */
+  readonly body: T;
+  /** The number of deliveries, including this one. */
+  readonly deliveries: number;
+  readonly raw: schemas.Message;
+  ack(): Promise<void>;
+  release(options?: { delayMs?: number }): Promise<void>;
+  /** Moves the end of the reservation to this long from now. */
+  extend(options?: { reservationMs?: number }): Promise<void>;
+  /** Sets the message aside until it is kicked or deleted. */
+  bury(): Promise<void>;
+}
+
+export interface Delivery extends Pick<Message, "id" | "deliveries" | "raw"> {
+  /** Aborted when the cluster refuses to extend the reservation. */
+  readonly signal: AbortSignal;
+}
+
+export interface ReserveOptions {
+  /** 1 to 100. Default: 1. */
+  count?: number;
+  /** How long to wait for the first message, up to 30,000. Default: 0. */
+  waitMs?: number;
+  /** Default: the queue's message timeout. */
+  reservationMs?: number;
+}
+
+export interface ConsumeOptions {
+  /** Messages handled at once. Default: 1. */
+  concurrency?: number;
+  /** How long the messages of a dead consumer stay hidden. Default: 30,000. */
+  reservationMs?: number;
+  /** Stops the loop. Default: the first SIGINT or SIGTERM does. */
+  signal?: AbortSignal;
+  /** Gets the errors after which the loop continues. Default: prints them. */
+  onError?: (error: unknown, delivery?: Delivery) => void;
+}
+
+export class Queue<T = unknown> {
+  constructor(name: string, options?: { client?: Client });
+  readonly name: string;
+  /** Resolves to the message's id when it is durable. Creates the queue if necessary. */
+  post(body: T, options?: PostOptions & { deduplicationId?: string }): Promise<string>;
+  /** Posts in batches, each of which is atomic. Throws `PartlyApplied` if a later one fails. */
+  postAll(bodies: Iterable<T>, options?: PostOptions): Promise<string[]>;
+  reserve(options?: ReserveOptions): Promise<Message<T>[]>;
+  /**
+   * Calls `handler` for each message, and extends its reservation meanwhile. Acks it if the handler
+   * returns, and releases it if the handler throws. After a stop, waits for the running handlers.
+   */
+  consume(
+    handler: (body: T, delivery: Delivery) => unknown,
+    options?: ConsumeOptions,
+  ): Promise<void>;
+  info(): Promise<schemas.Queue>;
+}
+
+export interface Attempt {
+  readonly taskId: string;
+  /** The same in every run: the id of the first try, or of a queue worker's message. */
+  readonly originalId: string;
+  /** 1, or higher if an earlier attempt of this try was lost with its runner. */
+  readonly attempt: number;
+  /** Whether this work may have run before. */
+  readonly isRetry: boolean;
+  /** The group's name, in a member or a callback. */
+  readonly group: string | undefined;
+  /** Reports 0 to 100 percent. Outside a cluster it does nothing. */
+  progress(percent: number, message?: string): Promise<void>;
+}
+
+/** The attempt that started the calling code. In a unit test, its ids are empty. */
+export function current(): Attempt;
+
+export interface ClientOptions {
+  /** The nodes' URLs, as an array or separated by commas. Default: `BESSEMER_URL`. */
+  url?: string | readonly string[];
+  /** Default: `BESSEMER_TOKEN`, or the current attempt's token unless `url` is given. */
+  token?: string;
+  /** An id. Default: `BESSEMER_PROJECT`. */
+  project?: string;
+  /** Default: `BESSEMER_CA_FILE`, or Node's CAs. */
+  caFile?: string;
+  /** How long a request is retried, up to 240,000. Default: 30,000. */
+  timeoutMs?: number;
+}
+
+/** A cluster and a project. It reads its settings at the first request, and needs no closing. */
+export class Client {
+  constructor(options?: ClientOptions);
+  readonly timeoutMs: number;
+}
+
+/** Replaces the default client. */
+export function configure(options?: ClientOptions): void;
+
+/** Throw it to choose the delay before the next try. It uses up one retry. */
+export class Retry extends Error {
+  constructor(message?: string, options?: { afterMs?: number; cause?: unknown });
+}
+
+/** Throw it to fail without a retry. */
+export class PermanentError extends Error {}
+
+export class BessemerError extends Error {}
+
+/** A connection setting is missing or invalid. Nothing was sent. */
+export class ConfigurationError extends BessemerError {}
+
+/** The cluster refused the request, and did not apply it. */
+export class Rejected extends BessemerError {
+  constructor(status: number, code: string, detail: string);
+  readonly status: number;
+  /** A stable error code, such as `CodeMissing`. */
+  readonly code: string;
+}
+
+/** No node served the request in time. A write throws one of the two subclasses. */
+export class Unavailable extends BessemerError {}
+
+/** The cluster was unavailable, and did not apply the request. It is safe to repeat. */
+export class NotApplied extends Unavailable {}
+
+/** The request may or may not have been applied. */
+export class OutcomeUnknown extends Unavailable {
+  constructor(reason: string, idempotencyKey: string);
+  /** Makes a repeat safe. A generated key lasts 5 minutes from the first request. */
+  readonly idempotencyKey: string;
+}
+
+/** The first batches were applied. `cause` is the error of the next one. */
+export class PartlyApplied extends BessemerError {
+  constructor(ids: string[], idempotencyKey: string, cause: unknown);
+  /** The ids of the applied items, in order. */
+  readonly ids: string[];
+  /** Makes a repeat of the whole call safe. A generated key lasts 5 minutes. */
+  readonly idempotencyKey: string;
+}
+
+export class TaskFailed extends BessemerError {
+  constructor(taskId: string, state: string, detail?: string);
+  /** The id of the last try. */
+  readonly taskId: string;
+  /** `error`, `timed_out` or `cancelled`. Groups and `invoke` may report only `failed`. */
+  readonly state: string;
+}
+
+export class GroupFailed extends BessemerError {
+  constructor(group: string, state: string, detail?: string);
+  readonly group: string;
+  /** `failed` or `cancelled`. */
+  readonly state: string;
+}
+
+/** The wait is over. The task or group continues. */
+export class ResultTimeout extends BessemerError {}

@@ -1,0 +1,50 @@
+// Splits lists of tasks or messages into requests that a node accepts.
+
+const { generateKey } = require("./client.js");
+const { PartlyApplied } = require("./errors.js");
+
+const ITEMS_MAX = 1000;
+/** Just under the default `request_bytes_max`. */
+const BYTES_MAX = 250_000;
+
+/**
+ * `extraBytes` is the size of a request's other fields.
+ * @type {<T>(items: T[], extraBytes?: number) => T[][]}
+ */
+function split(items, extraBytes = 0) {
+  const batches = [];
+  let start = 0;
+  let bytes = extraBytes;
+  for (const [index, item] of items.entries()) {
+    const size = Buffer.byteLength(JSON.stringify(item)) + 1;
+    if (index > start && (index - start === ITEMS_MAX || bytes + size > BYTES_MAX)) {
+      batches.push(items.slice(start, index));
+      [start, bytes] = [index, extraBytes];
+    }
+    bytes += size;
+  }
+  return items.length > 0 ? [...batches, items.slice(start)] : [];
+}
+
+/**
+ * Sends the batches in order, with keys derived from `key`.
+ * @template T
+ * @template {{ ids: string[] }} R
+ * @param {T[]} items
+ * @param {(batch: T[], options: { idempotencyKey: string }) => Promise<R>} sendBatch
+ */
+async function sendInBatches(items, sendBatch, key = generateKey()) {
+  /** @type {R[]} */
+  const responses = [];
+  for (const [index, batch] of split(items).entries()) {
+    try {
+      responses.push(await sendBatch(batch, { idempotencyKey: index ? `${key}#${index}` : key }));
+    } catch (error) {
+      const applied = responses.flatMap(({ ids }) => ids);
+      throw index ? new PartlyApplied(applied, key, error) : error;
+    }
+  }
+  return responses;
+}
+
+module.exports = { sendInBatches, split };

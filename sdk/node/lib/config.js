@@ -1,0 +1,77 @@
+// Finds the cluster: options, the environment, then a development cluster.
+// Invariant: a saved token is used only with the URLs that it was saved with.
+
+const { existsSync, readFileSync } = require("node:fs");
+const { homedir } = require("node:os");
+const { join } = require("node:path");
+const { ConfigurationError } = require("./errors.js");
+const { decode } = require("./json.js");
+
+/** @import { ClientOptions } from "./api.js" */
+/** @typedef {{ urls: URL[], project: string, token?: string, ca?: string }} Config */
+
+/** `trim` also removes a byte order mark. @param {string} name */
+const variable = (name) => process.env[name]?.trim() || undefined;
+
+/** @param {string} path */
+function read(path) {
+  try {
+    return readFileSync(path, "utf8").trim();
+  } catch (cause) {
+    throw new ConfigurationError(`Cannot read ${path}: ${cause}`, { cause });
+  }
+}
+
+/** @returns {ClientOptions} */
+function developmentCluster() {
+  if (variable("BESSEMER_CONTEXT")) {
+    throw new ConfigurationError(
+      "BESSEMER_CONTEXT is for the CLI. Set BESSEMER_URL, BESSEMER_PROJECT and BESSEMER_TOKEN.",
+    );
+  }
+  const base = variable("XDG_DATA_HOME") ?? join(homedir(), ".local/share");
+  const file = join(variable("BESSEMER_DIR") ?? join(base, "bessemer/dev"), "cluster.json");
+  if (!existsSync(file)) return {};
+  const saved = decode(read(file));
+  if (!saved?.nodes) throw new ConfigurationError(`${file} is damaged. Restart \`bessemer dev\`.`);
+  const url = saved.nodes.map((/** @type {{ http: string }} */ node) => node.http);
+  return { url, project: saved.project_id, caFile: saved.ca_file, token: saved.token };
+}
+
+/** @param {string} text */
+function parseUrl(text) {
+  const full = text.includes("://") ? text : `http://${text}`;
+  if (/^https?:\/\/[^/?#@]+\/*$/i.test(full) && URL.canParse(full)) return new URL(full);
+  throw new ConfigurationError(
+    `${text} is not a node's URL. Use https://host:port or http://host:port.`,
+  );
+}
+
+/** @type {(options: ClientOptions) => Config} */
+function loadConfig(options) {
+  const given = options.url ?? variable("BESSEMER_URL");
+  const saved = given ? {} : developmentCluster();
+  const urls = `${given ?? saved.url ?? ""}`.match(/[^,\s]+/g)?.map(parseUrl);
+  if (!urls) {
+    throw new ConfigurationError(
+      "No cluster is selected. Set BESSEMER_URL, or start `bessemer dev`.",
+    );
+  }
+  const project = options.project ?? variable("BESSEMER_PROJECT") ?? saved.project;
+  if (!project)
+    throw new ConfigurationError("No project is selected. Set BESSEMER_PROJECT to its id.");
+  const token = (options.token ?? variable("BESSEMER_TOKEN") ?? saved.token)?.trim();
+  if (token && /[^ -~]/.test(token)) {
+    throw new ConfigurationError(
+      "The token has a control or non-ASCII character. Check BESSEMER_TOKEN.",
+    );
+  }
+  const caFile = options.caFile ?? variable("BESSEMER_CA_FILE") ?? saved.caFile;
+  const ca = caFile && urls.some((url) => url.protocol === "https:") ? read(caFile) : undefined;
+  if (ca !== undefined && !ca.includes("CERTIFICATE-----")) {
+    throw new ConfigurationError(`${caFile} has no PEM certificate. Check BESSEMER_CA_FILE.`);
+  }
+  return { urls, project, token, ca };
+}
+
+module.exports = { loadConfig };

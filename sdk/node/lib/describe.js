@@ -1,0 +1,132 @@
+// Prints the task functions that the given modules export, as JSON for `bessemer deploy`.
+// It runs in the application's root. On failure, standard error ends with `FILE:LINE: message`.
+
+const { spawnSync } = require("node:child_process");
+const { existsSync, readFileSync } = require("node:fs");
+const { join, relative } = require("node:path");
+const { fileURLToPath, pathToFileURL } = require("node:url");
+const { DEFINITION } = require("./task.js");
+
+/** @typedef {{ file: string, line: number }} Location */
+
+/** In the order in which the runner's loader tries them. */
+const EXTENSIONS = [".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", "/index.js"];
+const RETRY_DELAY_MAX_MS_DEFAULT = 600_000;
+
+/** @type {(at: Location, message: string) => Error} */
+const failure = ({ file, line }, message) => new Error(`${file}:${line}: ${message}`);
+
+/** The first place in a stack trace that is in the application. @returns {Location | undefined} */
+function locate(stack = "") {
+  for (const [, place, line] of stack.matchAll(
+    /(?:^|[( ])((?:file:)?\/.*?):(\d+)(?::\d+\)?)?$/gm,
+  )) {
+    const path = place.startsWith("file:") ? fileURLToPath(place) : place;
+    const file = relative(".", path);
+    if (!path.startsWith(__dirname) && !/^\.\.\/|node_modules\//.test(file)) {
+      return { file, line: Number(line) };
+    }
+  }
+}
+
+/** A handler names its module without the extension. @param {string} name */
+function findModule(name) {
+  const path = relative(".", name);
+  const base = path.replace(/\.[cm]?[jt]s$/, "");
+  const file = EXTENSIONS.map((extension) => base + extension).find(existsSync);
+  const at = { file: name, line: 1 };
+  if (!file || path.startsWith("../") || (path !== base && !existsSync(path))) {
+    throw failure(at, "The application has no such module. Check `modules` in the manifest.");
+  }
+  if (path !== base && path !== file) {
+    throw failure(at, `A runner would load ${file} instead. Name that module, or rename one.`);
+  }
+  return { base, file };
+}
+
+/** @param {string} file @returns {Promise<Record<string, any>>} */
+async function exportsOf(file) {
+  try {
+    const { "module.exports": _, ...exported } = await import(pathToFileURL(file).href);
+    return { ...exported.default, ...exported };
+  } catch (error) {
+    console.error(error);
+    let at = error instanceof Error ? locate(error.stack) : undefined;
+    if (!at && error instanceof SyntaxError) {
+      // Node shows where an ES module fails to parse only if the error is uncaught.
+      at = locate(
+        spawnSync(process.execPath, [file], { encoding: "utf8", timeout: 30_000 }).stderr,
+      );
+    }
+    throw failure(at ?? { file, line: 1 }, String(error).split("\n")[0]);
+  }
+}
+
+/** The JSON of PutCode. @param {import("./api.js").TaskSettings} given */
+function codeSettings(given) {
+  const backsOff = given.retries && given.retryDelayMs === undefined;
+  const limits = {
+    key_concurrency: given.keyConcurrency,
+    rate: given.rate,
+    burst: given.burst,
+    key_rate: given.keyRate,
+    key_burst: given.keyBurst,
+  };
+  return {
+    retries: given.retries,
+    retry_delay_ms: given.retryDelayMs,
+    retry_delay_max_ms:
+      given.retryDelayMaxMs ?? (backsOff ? RETRY_DELAY_MAX_MS_DEFAULT : undefined),
+    timeout_ms: given.timeoutMs,
+    priority: given.priority,
+    pool: given.pool,
+    memory_mib: given.memoryMib,
+    warm_min: given.warmMin,
+    concurrency_max: given.maxConcurrency,
+    secrets: given.secrets,
+    allow: given.allow,
+    limits: Object.values(limits).some((limit) => limit !== undefined) ? limits : undefined,
+  };
+}
+
+/** @param {string[]} modules */
+async function describe(modules) {
+  const seen = new Set();
+  /** @type {(Location & { name: string, handler: string, settings: object })[]} */
+  const functions = [];
+  for (const { base, file } of modules.map(findModule)) {
+    const tasks = Object.entries(await exportsOf(file)).filter(
+      ([, value]) => typeof value === "function" && Object.hasOwn(value, DEFINITION),
+    );
+    if (tasks.length === 0) {
+      throw failure({ file, line: 1 }, "The module exports no task. Export what task() returns.");
+    }
+    for (const [key, value] of tasks) {
+      if (seen.has(value)) continue;
+      seen.add(value);
+      /** @type {import("./task.js").Definition} */
+      const { name, settings, origin } = value[DEFINITION];
+      const at = locate(origin.stack) ?? { file, line: 1 };
+      const other = functions.find((one) => one.name === name);
+      if (other) {
+        throw failure(
+          at,
+          `The task at ${other.file}:${other.line} is also named ${name}. Rename one.`,
+        );
+      }
+      functions.push({ name, handler: `${base}.${key}`, ...at, settings: codeSettings(settings) });
+    }
+  }
+  const path = join(__dirname, "..");
+  const { version } = JSON.parse(readFileSync(join(path, "package.json"), "utf8"));
+  return { version: 1, runtime: "node", sdk: { version, path }, functions };
+}
+
+const { argv, stdout, stderr } = process;
+const print = stdout.write.bind(stdout);
+stdout.write = stderr.write.bind(stderr);
+// The exit ends what the modules have started.
+describe(argv.slice(2)).then(
+  (described) => print(`${JSON.stringify(described)}\n`, () => process.exit(0)),
+  (error) => stderr.write(`${error.message}\n`, () => process.exit(1)),
+);

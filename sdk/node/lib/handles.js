@@ -1,0 +1,221 @@
+// Submitted tasks and groups: their status and results.
+
+const { CLIENT, pause, send } = require("./client.js");
+const { GroupFailed, ResultTimeout, TaskFailed, Unavailable, isRejected } = require("./errors.js");
+const { decode, decodeField } = require("./json.js");
+const operations = require("./operations.js");
+const { DURATION, NAME, SIGNAL, check, expect } = require("./options.js");
+
+/** @import * as api from "./api.js" */
+/** @import { Request } from "./client.js" */
+
+const POLL_MS_MAX = 20_000;
+/** For the last response, so that a timeout of 0 still gets a result that is ready. */
+const GRACE_MS = 2000;
+const REPEAT_MS = 200;
+
+/** Reads under one deadline, across long polls and outages. */
+class Wait {
+  /** @param {string} subject @param {api.Client} [client] @param {api.WaitOptions} options */
+  constructor(subject, client, options = {}) {
+    check("result", options, { timeoutMs: DURATION, signal: SIGNAL });
+    this.subject = subject;
+    this.client = client;
+    this.signal = options.signal;
+    this.deadline = performance.now() + (options.timeoutMs ?? Infinity);
+  }
+
+  pollMs() {
+    return Math.min(POLL_MS_MAX, Math.max(0, Math.ceil(this.deadline - performance.now())));
+  }
+
+  /** Near the deadline, it replaces the client's timeout. @param {number} waitMs */
+  sendOptions(waitMs) {
+    const spareMs = Math.max(0, this.deadline - performance.now() - waitMs);
+    const timeoutMs = spareMs < POLL_MS_MAX ? spareMs + GRACE_MS : undefined;
+    return { waitMs, timeoutMs, signal: this.signal };
+  }
+
+  /**
+   * With `isDone`, repeats a long poll until that accepts the response.
+   * @template T
+   * @param {(waitMs: number) => Request<T>} request
+   * @param {(value: T) => boolean} [isDone]
+   */
+  async read(request, isDone) {
+    const { client, signal } = this;
+    for (;;) {
+      const waitMs = isDone ? this.pollMs() : 0;
+      let outage;
+      try {
+        const value = await send(client, request(waitMs), this.sendOptions(waitMs));
+        if (!isDone || isDone(value)) return value;
+      } catch (cause) {
+        if (!(cause instanceof Unavailable) || this.deadline === Infinity) throw cause;
+        outage = { cause };
+      }
+      if (performance.now() >= this.deadline) {
+        throw new ResultTimeout(
+          `Timed out waiting for ${this.subject}. It was not cancelled.`,
+          outage,
+        );
+      }
+      await pause(Math.min(REPEAT_MS, this.deadline - performance.now()), signal);
+    }
+  }
+}
+
+/** @param {{ ended_at_ms?: number }} taskOrGroup */
+const hasEnded = (taskOrGroup) => taskOrGroup.ended_at_ms !== undefined;
+
+/** @param {string} id @param {(id: string) => Promise<api.schemas.Task>} get */
+async function latestTry(id, get) {
+  let task = await get(id);
+  while (task.again && (task.state === "error" || task.state === "timed_out")) {
+    task = await get(task.again);
+  }
+  return task;
+}
+
+/** @param {Wait} wait @param {string} first */
+async function taskResult(wait, first) {
+  const task = await latestTry(first, (id) =>
+    wait.read((wait_ms) => operations.getTask(id, { wait_ms }), hasEnded),
+  );
+  if (task.state !== "complete") throw new TaskFailed(task.id, `${task.state}`, task.message);
+  if (!task.result_bytes) return null;
+  return decode((await wait.read(() => operations.getTaskResult(task.id))).body);
+}
+
+/** Submits and waits in one request. @param {api.Call} call @param {api.WaitOptions} [options] */
+async function invoke({ task, options: { client, idempotencyKey } }, options) {
+  const { code, payload, ...query } = task;
+  const wait = new Wait(`a task of ${code}`, client, options);
+  const waitMs = wait.pollMs();
+  const body = new TextEncoder().encode(payload ?? "");
+  const settings = /** @type {api.schemas.InvokeCodeQuery} */ (query);
+  const request = operations.invokeCode(code, body, { ...settings, wait_ms: waitMs });
+  let response = await send(client, request, { idempotencyKey, ...wait.sendOptions(waitMs) });
+  if (response.status === 202) {
+    const pending = decode(response.body);
+    wait.subject = `task ${pending.task}`;
+    response = await wait.read(
+      (wait_ms) => operations.getInvocation(code, pending.id, { wait_ms }),
+      ({ status }) => status !== 202,
+    );
+  }
+  const value = response.body.length > 0 ? decode(response.body) : null;
+  if (response.status === 200) return value;
+  throw new TaskFailed(`${response.headers["bessemer-task-id"]}`, "failed", value.detail);
+}
+
+/** @param {Wait} wait @param {api.schemas.TaskGroupMember} member */
+async function memberResult(wait, { task, state, message, ...member }) {
+  if (state !== "complete") return new TaskFailed(task, `${state}`, message);
+  if (!member.result_dropped) return decodeField(member.result || undefined, member.result_base64);
+  return taskResult(wait, task).catch((error) => {
+    if (!isRejected(error, "TaskMissing") && !isRejected(error, "Forbidden")) throw error;
+    return new TaskFailed(task, "result_dropped", "the group's results exceed their size limit");
+  });
+}
+
+/** @param {string} name @returns {Promise<any>} */
+async function memberResults(name, wait = new Wait(`group ${name}`)) {
+  const results = [];
+  /** @type {api.schemas.ListTaskGroupMembersQuery} */
+  const query = { results: true, per_page: 100 };
+  do {
+    const page = await wait.read(() => operations.listTaskGroupMembers(name, query));
+    for (const member of page.members) results.push(await memberResult(wait, member));
+    query.previous = page.next;
+  } while (query.previous);
+  return results;
+}
+
+class TaskHandle {
+  #client;
+  existed = false;
+
+  /** @param {string} id @param {{ client?: api.Client }} options */
+  constructor(id, options = {}) {
+    this.id = expect("A task's id", id, NAME);
+    this.#client = check("TaskHandle", options, { client: CLIENT }).client;
+  }
+
+  /** @param {api.WaitOptions} [options] */
+  async result(options) {
+    return taskResult(new Wait(`task ${this.id}`, this.#client, options), this.id);
+  }
+
+  status() {
+    return latestTry(this.id, (id) => send(this.#client, operations.getTask(id)));
+  }
+
+  async cancel() {
+    for (;;) {
+      const task = await this.status();
+      if (hasEnded(task)) return task.state === "cancelled";
+      try {
+        await send(this.#client, operations.cancelTask(task.id));
+        return true;
+      } catch (error) {
+        // It ended in between, and may have a retry now.
+        if (!isRejected(error, "TaskEnded")) throw error;
+      }
+    }
+  }
+}
+
+class GroupHandle {
+  #client;
+
+  /** @param {string} name @param {{ client?: api.Client }} options */
+  constructor(name, options = {}) {
+    this.name = expect("A group's name", name, NAME);
+    this.#client = check("GroupHandle", options, { client: CLIENT }).client;
+  }
+
+  /** @param {api.WaitOptions} [options] */
+  async result(options) {
+    const { wait, callback } = await this.#complete(options);
+    return callback ? taskResult(wait, callback) : memberResults(this.name, wait);
+  }
+
+  /** @param {api.WaitOptions} [options] */
+  async results(options) {
+    return memberResults(this.name, (await this.#complete(options)).wait);
+  }
+
+  status() {
+    return send(this.#client, operations.getTaskGroup(this.name));
+  }
+
+  async cancel() {
+    await send(this.#client, operations.cancelTaskGroup(this.name));
+  }
+
+  /** @param {api.WaitOptions} [options] */
+  async #complete(options) {
+    const { name } = this;
+    const wait = new Wait(`group ${name}`, this.#client, options);
+    const group = await wait.read(
+      (wait_ms) => operations.getTaskGroup(name, { wait_ms }),
+      hasEnded,
+    );
+    if (group.state !== "complete") throw new GroupFailed(name, `${group.state}`, group.message);
+    return { wait, callback: group.callback?.task };
+  }
+}
+
+/**
+ * @template {TaskHandle | GroupHandle} H
+ * @param {() => Promise<H>} submit
+ */
+function submission(submit) {
+  const handle = submit();
+  /** @param {api.WaitOptions} [options] */
+  const result = async (options) => (await handle).result(options);
+  return Object.assign(handle, { result });
+}
+
+module.exports = { GroupHandle, TaskHandle, invoke, memberResults, submission };

@@ -1,0 +1,70 @@
+// One HTTP exchange. `fetch` would neither take a CA nor tell whether a failed request was sent.
+
+const http = require("node:http");
+const https = require("node:https");
+
+/**
+ * @typedef {object} Outgoing
+ * @property {string} method
+ * @property {string} path
+ * @property {Record<string, string>} headers
+ * @property {string | Uint8Array} [body]
+ */
+/** @typedef {{ status: number, headers: http.Response["headers"], body: Uint8Array }} Response */
+/** @typedef {{ error: Error & { code?: string }, isSent: boolean }} Failure */
+
+const CONNECT_MS_MAX = 5000;
+const IDLE_MS_MAX = 20_000;
+
+/**
+ * By scheme and CA, for all clients. Idle sockets keep no process alive.
+ * @type {Map<string, http.Agent>}
+ */
+const agents = new Map();
+
+/**
+ * @param {URL} url
+ * @param {Outgoing} outgoing
+ * @param {{ ca?: string, timeoutMs: number, signal?: AbortSignal }} options
+ * @returns {Promise<Response | Failure>}
+ */
+function exchange(url, { body, ...head }, { ca, timeoutMs, signal }) {
+  const isTls = url.protocol === "https:";
+  const { Agent, request } = isTls ? https : http;
+  const key = isTls ? (ca ?? "https") : "http";
+  const agent = agents.get(key) ?? new Agent({ keepAlive: true, timeout: IDLE_MS_MAX, ca });
+  agents.set(key, agent);
+
+  return new Promise((resolve) => {
+    const sending = request(url, { ...head, agent, signal });
+    const expire = () => sending.destroy(new Error("timed out"));
+    const connectTimer = setTimeout(expire, CONNECT_MS_MAX);
+    const responseTimer = setTimeout(expire, timeoutMs);
+    let isSent = false;
+    const onConnect = () => {
+      isSent = true;
+      clearTimeout(connectTimer);
+    };
+    /** @param {Response | Failure} outcome */
+    const finish = (outcome) => {
+      clearTimeout(connectTimer);
+      clearTimeout(responseTimer);
+      resolve(outcome);
+    };
+    sending.on("socket", (socket) => {
+      if (sending.reusedSocket) onConnect();
+      else socket.once(isTls ? "secureConnect" : "connect", onConnect);
+    });
+    sending.on("response", (response) => {
+      const { statusCode: status, headers } = response;
+      /** @type {Uint8Array[]} */
+      const parts = [];
+      response.on("data", (part) => parts.push(part));
+      response.on("error", (error) => finish({ error, isSent }));
+      response.on("end", () => finish({ status, headers, body: Buffer.concat(parts) }));
+    });
+    sending.on("error", (error) => finish({ error, isSent })).end(body);
+  });
+}
+
+module.exports = { exchange };

@@ -1,0 +1,87 @@
+// Arguments, results and messages as JSON. A value that would not arrive unchanged is refused.
+
+/**
+ * Describes the first part of a value that is not JSON, such as `.at[0] is NaN`.
+ * @type {(value: any, parents: unknown[]) => string | undefined}
+ */
+function findProblem(value, parents) {
+  if (value === null || typeof value === "string" || typeof value === "boolean") return;
+  if (Number.isFinite(value)) return;
+  if (value === undefined || typeof value === "number") return ` is ${value}`;
+  if (typeof value !== "object") return ` is a ${typeof value}`;
+  if (parents.includes(value)) return " is a circular reference";
+  const isArray = Array.isArray(value);
+  // Not compared with Object.prototype, because Jest runs tests in another realm.
+  const prototype = Object.getPrototypeOf(value);
+  if (!isArray && prototype && Object.getPrototypeOf(prototype)) {
+    return ` is an instance of ${value.constructor?.name || "a class"}`;
+  }
+  parents.push(value);
+  for (const [key, item] of isArray ? value.entries() : Object.entries(value)) {
+    const problem = (isArray || item !== undefined) && findProblem(item, parents);
+    if (problem) return (isArray ? `[${key}]` : `.${key}`) + problem;
+  }
+  parents.pop();
+}
+
+/** @type {<T>(what: string, name: string, value: T) => T} */
+function expectJson(what, name, value) {
+  const problem = findProblem(value, []);
+  if (!problem) return value;
+  throw new TypeError(
+    `${what} is not JSON: ${name}${problem}. Use a string, number, array or plain object.`,
+  );
+}
+
+/** The leading parameters that are plain names, for error messages. @param {Function} run */
+function parameterNames(run) {
+  const [, single, list] =
+    /^(?:async\s+)?([\w$]+)\s*=>|^[^(]*\(([^()[{"'`/]*)/.exec(`${run}`) ?? [];
+  return (single ?? list ?? "").split(",").map((text) => /^\s*([\w$]+)/.exec(text)?.[1]);
+}
+
+/** @type {(code: string, names: (string | undefined)[], given: unknown[]) => string} */
+function encodeArguments(code, names, given) {
+  const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1);
+  for (const [index, value] of args.entries()) {
+    expectJson(`Argument ${index + 1} of ${code}`, names[index] ?? `arguments[${index}]`, value);
+  }
+  return JSON.stringify({ args });
+}
+
+/**
+ * The arguments in an SDK's payload, with Python's keyword arguments as a last object. Any other
+ * payload is the only argument.
+ * @type {(payload: any) => unknown[]}
+ */
+function decodeArguments(payload) {
+  if (!Array.isArray(payload?.args)) return [payload];
+  const { args, kwargs = {}, ...rest } = payload;
+  const isObject = kwargs !== null && typeof kwargs === "object" && !Array.isArray(kwargs);
+  if (!isObject || Object.keys(rest).length > 0) return [payload];
+  return Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
+}
+
+/** Parsed JSON, or else text, or else bytes. @type {(data: string | Uint8Array) => any} */
+function decode(data) {
+  let text = data;
+  try {
+    if (typeof text !== "string") text = new TextDecoder("utf-8", { fatal: true }).decode(text);
+    return JSON.parse(text.replace(/^\uFEFF/, ""));
+  } catch {
+    return text;
+  }
+}
+
+/** Decodes a `bytes` field of the API. @type {(text?: string, base64?: string) => any} */
+const decodeField = (text, base64) =>
+  base64 ? Buffer.from(base64, "base64") : decode(text ?? "null");
+
+module.exports = {
+  decode,
+  decodeArguments,
+  decodeField,
+  encodeArguments,
+  expectJson,
+  parameterNames,
+};

@@ -1,0 +1,79 @@
+// Validates option objects, so that a misspelled option is an error in plain JavaScript too.
+
+const { inspect } = require("node:util");
+
+/** @typedef {[description: string, accepts: (value: any) => boolean]} Kind */
+
+/** @type {(min: number, max: number) => Kind} */
+const between = (min, max) => [
+  `an integer from ${min} to ${max}`,
+  (value) => Number.isInteger(value) && value >= min && value <= max,
+];
+
+const COUNT = between(0, 2 ** 32 - 1);
+/** @type {Kind} */
+const DURATION = ["a number of milliseconds, 0 or more", (ms) => Number.isFinite(ms) && ms >= 0];
+/** @type {Kind} */
+const TEXT = ["a string", (value) => typeof value === "string"];
+/** @type {Kind} */
+const NAME = ["a non-empty string", (value) => typeof value === "string" && value !== ""];
+/** @type {Kind} */
+const NAMES = ["an array of strings", (value) => Array.isArray(value) && value.every(NAME[1])];
+/** @type {Kind} */
+const HEADER = ["a string of printable ASCII", (value) => NAME[1](value) && /^[ -~]+$/.test(value)];
+/** @type {Kind} */
+const FLAG = ["true or false", (value) => typeof value === "boolean"];
+/** @type {Kind} */
+const FUNCTION = ["a function", (value) => typeof value === "function"];
+/** @type {Kind} */
+const OBJECT = ["an object", (value) => typeof value === "object" && value !== null];
+/** @type {Kind} */
+const ITERABLE = ["an array or iterable", (value) => OBJECT[1](value) && Symbol.iterator in value];
+/** @type {Kind} */
+const SIGNAL = ["an AbortSignal", (value) => typeof value?.aborted === "boolean"];
+/** @type {Kind} */
+const PRIORITY = ["low, medium or high", (value) => ["low", "medium", "high"].includes(value)];
+
+/** @type {<T>(what: string, value: T, kind: Kind) => T} */
+function expect(what, value, [description, accepts]) {
+  if (!accepts(value)) throw new TypeError(`${what} must be ${description}, not ${inspect(value)}`);
+  return value;
+}
+
+/**
+ * Returns a copy without undefined values, and with durations rounded up to whole milliseconds.
+ * @template {object} T
+ * @param {string} owner
+ * @param {T} options
+ * @param {Record<keyof NoInfer<T>, Kind> & Record<string, Kind>} kinds
+ */
+function check(owner, options, kinds) {
+  /** @type {Record<string, unknown>} */
+  const checked = {};
+  for (const [name, value] of Object.entries(expect(`The options of ${owner}`, options, OBJECT))) {
+    if (!Object.hasOwn(kinds, name)) {
+      throw new TypeError(`${owner} has no option ${name}. Use ${Object.keys(kinds).join(", ")}.`);
+    }
+    if (value === undefined) continue;
+    expect(`Option ${name} of ${owner}`, value, kinds[name]);
+    checked[name] = kinds[name] === DURATION ? Math.ceil(value) : value;
+  }
+  return /** @type {T} */ (checked);
+}
+
+module.exports = {
+  COUNT,
+  DURATION,
+  FLAG,
+  FUNCTION,
+  HEADER,
+  ITERABLE,
+  NAME,
+  NAMES,
+  PRIORITY,
+  SIGNAL,
+  TEXT,
+  between,
+  check,
+  expect,
+};

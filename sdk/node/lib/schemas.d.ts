@@ -1,0 +1,495 @@
+// Generated from proto/ by `./dev fix`. Do not edit.
+
+export interface SubmitTasksResponse {
+  ids: Array<string>;
+  existed?: Array<boolean>;
+}
+
+export interface NewTask {
+  code: string;
+  payload?: string | null;
+  payload_base64?: string | null;
+  priority?: "low" | "medium" | "high" | null;
+  timeout_ms?: number | null;
+  delay_ms?: number | null;
+  pool?: string | null;
+  label?: string | null;
+  traceparent?: string | null;
+  tracestate?: string | null;
+  unique?: string | null;
+  replace?: boolean | null;
+  delay_max_ms?: number | null;
+  key?: string | null;
+}
+
+export interface Attempt {
+  number: number;
+  runner: string;
+  assigned_at_ms: number;
+  preparing_at_ms?: number;
+  started_at_ms?: number;
+  ended_at_ms?: number;
+  lost: boolean;
+  lost_reason?: string;
+  code_ms: number;
+  create_ms: number;
+  release_ms: number;
+  run_ms: number;
+  log_from: number;
+  egress_address?: string;
+  cold_start?: boolean;
+}
+
+export interface HandedTo {
+  task?: string;
+  queue?: string;
+  message?: string;
+}
+
+export interface TaskBatch {
+  messages: number;
+  failed: number;
+}
+
+export interface Task {
+  id: string;
+  code: string;
+  revision: number;
+  state?: "delayed" | "waiting" | "preparing" | "running" | "complete" | "error" | "timed_out" | "cancelled";
+  message: string;
+  percent: number;
+  priority?: "low" | "medium" | "high";
+  timeout_ms: number;
+  pool: string;
+  label: string;
+  created_at_ms: number;
+  started_at_ms?: number;
+  ended_at_ms?: number;
+  schedule?: string;
+  slot_at_ms?: number;
+  original?: string;
+  again?: string;
+  payload?: string;
+  payload_base64?: string;
+  attempts?: Array<Attempt>;
+  warning?: string;
+  result_bytes?: number;
+  parent?: string;
+  handed_to?: HandedTo;
+  traceparent?: string;
+  tracestate?: string;
+  batch?: TaskBatch;
+  unique?: string;
+  after?: string;
+  delayed_until_ms?: number;
+  no_retry?: boolean;
+  retry_after_ms?: number;
+  memory_mib?: number;
+  key?: string;
+  group?: string;
+  group_index?: number;
+}
+
+export interface CancelTaskResponse {
+}
+
+export interface SetProgressResponse {
+}
+
+export interface TaskDestinationOutput {
+  queue?: string;
+  code?: string;
+  pool?: string;
+}
+
+export interface TaskGroup {
+  name: string;
+  state?: "open" | "sealed" | "complete" | "failed" | "cancelled";
+  message?: string;
+  total: number;
+  pending: number;
+  complete: number;
+  failed: number;
+  cancelled: number;
+  results_dropped: number;
+  then?: TaskDestinationOutput;
+  callback?: HandedTo;
+  codes: Array<string>;
+  created_at_ms: number;
+  seal_by_ms?: number;
+  ended_at_ms?: number;
+}
+
+export interface CreateTaskGroupResponse {
+  group?: TaskGroup;
+  created: boolean;
+  ids: Array<string>;
+}
+
+export interface TaskDestination {
+  queue?: string | null;
+  code?: string | null;
+  pool?: string | null;
+}
+
+export interface NewTaskGroupMember {
+  code: string;
+  payload?: string | null;
+  payload_base64?: string | null;
+  priority?: "low" | "medium" | "high" | null;
+  timeout_ms?: number | null;
+  delay_ms?: number | null;
+  pool?: string | null;
+  label?: string | null;
+  traceparent?: string | null;
+  tracestate?: string | null;
+  unique?: string | null;
+  replace?: boolean | null;
+  delay_max_ms?: number | null;
+  key?: string | null;
+  name?: string | null;
+}
+
+export interface AddTaskGroupMembersResponse {
+  ids: Array<string>;
+}
+
+export interface TaskGroupMember {
+  index: number;
+  name?: string;
+  task: string;
+  code: string;
+  state?: "pending" | "complete" | "failed" | "cancelled";
+  message?: string;
+  result?: string;
+  result_base64?: string;
+  result_dropped?: boolean;
+}
+
+export interface ListTaskGroupMembersResponse {
+  members: Array<TaskGroupMember>;
+  next?: string;
+}
+
+export interface DeadLetter {
+  queue: string;
+  max_reservations: number;
+}
+
+export interface QueueWorkerOutput {
+  code: string;
+  pool: string;
+  timeout_ms?: number;
+  batch?: number;
+}
+
+export interface SubscriberOutput {
+  name: string;
+  url: string;
+  headers?: Record<string, string>;
+  concurrency?: number;
+  rate_per_s: number;
+  signing_secret?: string;
+  delivered_on_202?: boolean;
+  webhook_id?: "unique" | "message_id";
+}
+
+export interface PushSettings {
+  subscribers: Array<SubscriberOutput>;
+  retries: number;
+  retries_delay_ms: number;
+  retries_delay_max_ms: number;
+  honor_retry_after: boolean;
+  timeout_ms: number;
+  error_queue?: string;
+}
+
+export interface Alert {
+  id: string;
+  type?: "fixed" | "progressive";
+  direction?: "asc" | "desc";
+  trigger: number;
+  queue: string;
+  snooze_ms: number;
+  last_triggered_at_ms?: number;
+}
+
+export interface QueueActivity {
+  posted: number;
+  acked: number;
+  redelivered: number;
+  expired: number;
+  dead_lettered: number;
+  push_delivered: number;
+  push_failed: number;
+  posted_per_minute: number;
+  acked_per_minute: number;
+  deduplicated: number;
+}
+
+export interface Queue {
+  name: string;
+  type?: "pull" | "unicast" | "multicast";
+  message_timeout_ms: number;
+  message_expiration_ms: number;
+  never_expire?: boolean;
+  delay_ms?: number;
+  message_bytes_max?: number;
+  fifo?: boolean;
+  content_based_deduplication?: boolean;
+  deduplication_scope?: "queue" | "ordering_key";
+  rotate_returned?: boolean;
+  tags?: Record<string, string>;
+  paused?: boolean;
+  paused_until_ms?: number;
+  dead_letter?: DeadLetter;
+  worker?: QueueWorkerOutput;
+  push?: PushSettings;
+  alerts?: Array<Alert>;
+  created?: boolean;
+  size?: number;
+  reserved?: number;
+  delayed?: number;
+  buried?: number;
+  total?: number;
+  ready?: number;
+  oldest_age_ms?: number;
+  activity?: QueueActivity;
+}
+
+export interface DeadLetterPatch {
+  queue?: string | null;
+  max_reservations?: number | null;
+}
+
+export interface QueueWorker {
+  code: string;
+  pool?: string | null;
+  timeout_ms?: number | null;
+  batch?: number | null;
+}
+
+export interface Subscriber {
+  name: string;
+  url: string;
+  headers?: Record<string, string> | null;
+  concurrency?: number | null;
+  rate_per_s?: number | null;
+  signing_secret?: string | null;
+  delivered_on_202?: boolean | null;
+  webhook_id?: "unique" | "message_id" | null;
+}
+
+export interface PushPatch {
+  subscribers?: Array<Subscriber> | null;
+  retries?: number | null;
+  retries_delay_ms?: number | null;
+  retries_delay_max_ms?: number | null;
+  honor_retry_after?: boolean | null;
+  timeout_ms?: number | null;
+  error_queue?: string | null;
+}
+
+export interface AlertRule {
+  type?: "fixed" | "progressive" | null;
+  direction?: "asc" | "desc" | null;
+  trigger: number;
+  queue: string;
+  snooze_ms?: number | null;
+}
+
+export interface PostMessagesResponse {
+  ids: Array<string>;
+}
+
+export interface MessageAttribute {
+  type?: string | null;
+  value?: string | null;
+  value_base64?: string | null;
+}
+
+export interface NewMessage {
+  body?: string | null;
+  body_base64?: string | null;
+  delay_ms?: number | null;
+  expiration_ms?: number | null;
+  ordering_key?: string | null;
+  attributes?: Record<string, MessageAttribute> | null;
+  push_headers?: Record<string, string> | null;
+  traceparent?: string | null;
+  tracestate?: string | null;
+  priority?: number | null;
+  deduplication_id?: string | null;
+  timeout_ms?: number | null;
+  never_expire?: boolean | null;
+}
+
+export interface MessageAttributeOutput {
+  type: string;
+  value?: string;
+  value_base64?: string;
+}
+
+export interface DeadLetterOrigin {
+  queue: string;
+  reason?: "max_reservations" | "push_failed" | "no_retry";
+  at_ms: number;
+  source_id?: string;
+  subscribers?: Array<string>;
+}
+
+export interface Message {
+  id: string;
+  body?: string;
+  body_base64?: string;
+  reserved_count: number;
+  reservation_id?: string;
+  attributes?: Record<string, MessageAttributeOutput>;
+  push_headers?: Record<string, string>;
+  posted_at_ms?: number;
+  first_delivered_at_ms?: number;
+  dead_letter?: DeadLetterOrigin;
+  traceparent?: string;
+  tracestate?: string;
+  priority?: number;
+  deduplication_id?: string;
+  timeout_ms?: number;
+  state?: "ready" | "delayed" | "reserved" | "buried" | "failed";
+  ordering_key?: string;
+  expires_at_ms?: number;
+}
+
+export interface Messages {
+  messages: Array<Message>;
+}
+
+export interface AckMessagesResponse {
+  deleted: number;
+}
+
+export interface Handle {
+  id: string;
+  reservation_id?: string | null;
+}
+
+export interface ExtendMessageResponse {
+}
+
+export interface ReleaseMessageResponse {
+}
+
+export interface BuryMessageResponse {
+}
+
+export interface SubmitTasksRequest {
+  tasks: Array<NewTask>;
+}
+
+export interface GetTaskQuery {
+  wait_ms?: number;
+  stale?: boolean;
+}
+
+export interface GetTaskResultQuery {
+  stale?: boolean;
+}
+
+export interface InvokeCodeQuery {
+  wait_ms?: number;
+  priority?: "low" | "medium" | "high";
+  timeout_ms?: number;
+  pool?: string;
+  label?: string;
+  traceparent?: string;
+  tracestate?: string;
+  key?: string;
+}
+
+export interface GetInvocationQuery {
+  wait_ms?: number;
+}
+
+export interface SetProgressRequest {
+  percent?: number | null;
+  message?: string | null;
+}
+
+export interface CreateTaskGroupRequest {
+  name?: string | null;
+  then?: TaskDestination | null;
+  then_payload?: string | null;
+  tasks?: Array<NewTaskGroupMember> | null;
+  seal?: boolean | null;
+  seal_within_ms?: number | null;
+}
+
+export interface AddTaskGroupMembersRequest {
+  tasks: Array<NewTaskGroupMember>;
+  seal?: boolean | null;
+}
+
+export interface GetTaskGroupQuery {
+  wait_ms?: number;
+  stale?: boolean;
+}
+
+export interface ListTaskGroupMembersQuery {
+  previous?: string;
+  per_page?: number;
+  state?: "pending" | "complete" | "failed" | "cancelled";
+  results?: boolean;
+  stale?: boolean;
+}
+
+export interface PutQueueRequest {
+  message_timeout_ms?: number | null;
+  message_expiration_ms?: number | null;
+  dead_letter?: DeadLetterPatch | null;
+  worker?: QueueWorker | null;
+  type?: "pull" | "unicast" | "multicast" | null;
+  push?: PushPatch | null;
+  alerts?: Array<AlertRule> | null;
+  fifo?: boolean | null;
+  content_based_deduplication?: boolean | null;
+  deduplication_scope?: "queue" | "ordering_key" | null;
+  delay_ms?: number | null;
+  never_expire?: boolean | null;
+  message_bytes_max?: number | null;
+  tags?: Record<string, string> | null;
+  remove_tags?: Array<string> | null;
+  rotate_returned?: boolean | null;
+}
+
+export interface GetQueueQuery {
+  stale?: boolean;
+}
+
+export interface PostMessagesRequest {
+  messages: Array<NewMessage>;
+}
+
+export interface ReserveMessagesRequest {
+  count?: number | null;
+  timeout_ms?: number | null;
+  wait_ms?: number | null;
+  delete?: boolean | null;
+}
+
+export interface AckMessagesRequest {
+  messages: Array<Handle>;
+}
+
+export interface ExtendMessageRequest {
+  reservation_id: string;
+  timeout_ms?: number | null;
+}
+
+export interface ReleaseMessageRequest {
+  reservation_id: string;
+  delay_ms?: number | null;
+}
+
+export interface BuryMessageRequest {
+  reservation_id: string;
+  priority?: number | null;
+}

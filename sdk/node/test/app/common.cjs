@@ -1,0 +1,5 @@
+const { current, task } = require("bessemer");
+
+module.exports = {
+  whoami: task("whoami", () => current().taskId),
+};

@@ -1,0 +1,55 @@
+// Checked by tsc, and never run.
+
+import type * as api from "bessemer";
+import { group, Queue, remote, submitAll, TaskFailed, task } from "bessemer";
+import implementation from "../lib/index.js";
+
+implementation satisfies Omit<typeof api, "default">;
+
+type Same<A, B> =
+  (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+declare function typeOf<Actual>(value: Actual): {
+  is<Expected>(same: Same<Actual, Expected>): void;
+};
+
+const notify = task("notify", { retries: 5 }, async (id: number, text?: string) => `${id} ${text}`);
+const count = task("count", () => 7);
+const nothing = task("nothing", async () => {});
+const publish = task("publish", (results: api.Results<string>, album: number) => ({
+  album,
+  failed: results.some((result) => result instanceof TaskFailed),
+}));
+const careless = task("careless", (results: string[]) => results.length);
+const members = group([notify.prepare(1), notify.prepare(2, "b")]);
+
+typeOf(count()).is<number>(true);
+typeOf(await notify.options({ key: "a" }).submit(7).result()).is<string>(true);
+typeOf(await nothing.submit().result()).is<null>(true);
+typeOf(await remote<[string], boolean>("other").submit("a").result()).is<boolean>(true);
+typeOf(await submitAll([count.prepare()])).is<api.TaskHandle<number>[]>(true);
+typeOf(await members.callback(publish, 7).submit().result()).is<{ album: number; failed: boolean }>(
+  true,
+);
+typeOf(await members.callback(count).submit().result()).is<number>(true);
+typeOf(await members.callback(remote("other"), 1).submit().result()).is<unknown>(true);
+typeOf(
+  await group([notify.prepare(1), count.prepare()])
+    .submit()
+    .result(),
+).is<api.Results<string | number>>(true);
+new Queue<{ to: string }>("emails").consume((body) => typeOf(body.to).is<string>(true));
+
+// @ts-expect-error: wrong argument
+notify.submit("7");
+// @ts-expect-error: missing argument
+notify.prepare();
+// @ts-expect-error: misspelled setting
+task("a", { retry: 1 }, () => {});
+// @ts-expect-error: wrong argument of the callback
+members.callback(publish, "7");
+// @ts-expect-error: missing argument of the callback
+members.callback(publish);
+// @ts-expect-error: a member can fail
+members.callback(careless);
+// @ts-expect-error: wrong body
+new Queue<number>("numbers").post("1");
