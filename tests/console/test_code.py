@@ -115,10 +115,11 @@ class Code(WorkTest):
         self.assertEqual((found["revision"], found["command"]), (2, "sh run.sh"))
 
         self.link("Revisions").click()
+        expect(self.rows("Revisions").first.locator("td > code[title]")).to_have_count(1)
         self.assertEqual(self.download("Download revision 2"), archive)
         self.check_page()
         self.button("Roll back").click()
-        expect(self.dialog()).to_contain_text("package size, command, environment, concurrency")
+        expect(self.dialog()).to_contain_text("files, command, environment, concurrency")
         self.check_page()
         self.confirm("Roll back to revision 1")
         expect(self.rows("Revisions")).to_have_count(3)

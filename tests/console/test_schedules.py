@@ -22,6 +22,20 @@ class Schedules(WorkTest):
         preview = self.dialog().locator("tbody tr")
         expect(preview).to_have_text([re.compile(row) for row in rows])
 
+    def test_a_schedule_is_named_and_renamed(self) -> None:
+        self.put_code("report", "true")
+        page = self.open("schedules", role="member")
+        self.button("Create schedule").click()
+        self.field("Code package").fill("report")
+        self.field("Name").fill("first")
+        self.field("Cron expression").fill("@yearly")
+        self.confirm("Create")
+        self.assertEqual(self.opened("schedules"), self.read("first")["id"])
+        self.button("Edit").click()
+        self.field("Name").fill("second")
+        self.confirm("Save")
+        expect(page.get_by_role("heading", level=1)).to_have_text("second")
+
     def test_create_in_another_time_zone(self) -> None:
         self.put_code("report", "true")
         page = self.open("schedules", role="member", timezone_id="Asia/Tokyo")

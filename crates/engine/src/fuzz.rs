@@ -15,6 +15,7 @@ use crate::codec::{egress, queue_command, routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
 use crate::tables::annotations;
+use crate::tables::application::ApplicationRow;
 use crate::tables::attempt::AttemptRow;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
@@ -51,7 +52,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 50;
+const ROW_KINDS: u8 = 51;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -180,6 +181,7 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         47 => same(bytes, MemberRow::decode, MemberRow::encode),
         48 => same(bytes, Occurrences::decode, Occurrences::encode),
         49 => same(bytes, GroupUsage::decode, GroupUsage::encode),
+        50 => same(bytes, ApplicationRow::decode, ApplicationRow::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

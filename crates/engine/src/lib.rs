@@ -6,6 +6,7 @@
 //!
 //! Where to begin: `transcripts/post_reserve_ack.txt`, then `queue/ack.rs`, then `apply/mod.rs`.
 
+mod application;
 mod apply;
 mod code;
 mod codec;
@@ -47,6 +48,8 @@ pub use group::detach::{Detach, expiring_by, unshared_secret};
 pub use group::stopped::pause_stopped;
 pub use reads::explain;
 pub use reads::read;
+pub use reads::read_applications;
+pub use reads::read_dependents;
 pub use reads::read_egress;
 pub use reads::read_keys;
 pub use reads::read_log;

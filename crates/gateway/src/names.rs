@@ -4,8 +4,7 @@
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{
-    CodeName, MessageId, Millis, PoolName, QueueWorker, Quota, ReservationId, ScheduleId, TaskId,
-    WorkerPatch,
+    CodeName, MessageId, Millis, PoolName, QueueWorker, Quota, ReservationId, TaskId, WorkerPatch,
 };
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -29,10 +28,6 @@ pub(crate) fn reservation_id(text: &str) -> ReservationId {
 
 pub(crate) fn task_id(text: &str) -> TaskId {
     text.parse().unwrap_or(TaskId(0))
-}
-
-pub(crate) fn schedule_id(text: &str) -> ScheduleId {
-    text.parse().unwrap_or(ScheduleId(0))
 }
 
 /// The pool of this name; the inherited one for the empty name.

@@ -252,6 +252,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TaskMissing { .. }
         | Rejection::TaskGroupMissing { .. }
         | Rejection::ScheduleMissing { .. }
+        | Rejection::ApplicationMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
@@ -276,6 +277,11 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
+        | Rejection::ScheduleNameTaken { .. }
+        | Rejection::ApplicationLocked { .. }
+        | Rejection::ApplicationLockLost { .. }
+        | Rejection::ResourceOwned { .. }
+        | Rejection::QueueNotEmpty { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }

@@ -288,6 +288,21 @@ pub const QUOTED_BODY_BYTES_MAX: usize = 512 << 10;
 /// Bounds the search for loops.
 pub const DOWNSTREAM_MAX: usize = 500;
 
+// # Applications
+
+/// Maximum applications per project.
+pub const APPLICATIONS_MAX: usize = 100;
+/// Maximum resources that the applications of a project own together.
+pub const APPLICATION_RESOURCES_MAX: usize = 2_000;
+/// Maximum time that an application's lock lasts without a renewal.
+pub const APPLICATION_LOCK_MAX: Millis = Millis::from_secs(60);
+/// Maximum length of an application's environment name, and of its lock's holder.
+pub const APPLICATION_TEXT_BYTES_MAX: usize = 255;
+/// Maximum length of an application's or schedule's name, a lock id, or a git commit.
+pub const IDENTIFIER_BYTES_MAX: usize = 64;
+/// Maximum length of the name of a resource that an application owns.
+pub const RESOURCE_NAME_BYTES_MAX: usize = 511;
+
 // # Results and routes
 
 /// Maximum size of a task's result.

@@ -66,6 +66,9 @@ pub enum QueueCommand {
     /// `LONG_TIME_MAX`. → `Done`. `QueueMissing` with `must_exist`; otherwise a missing queue is
     /// created (`LengthOutOfRange`, `OverQuota`), unless `length` is 0.
     Pause { queue: QueueName, length: Millis, must_exist: bool },
+    /// `DeleteQueue` for a queue without messages, from cluster version 3. → `QueueDeleted`.
+    /// `QueueMissing`, `QueueNotEmpty`.
+    DeleteEmpty { queue: QueueName },
 }
 
 impl QueueCommand {
@@ -78,6 +81,7 @@ impl QueueCommand {
             | QueueCommand::ReserveById { queue, .. }
             | QueueCommand::Change { queue, .. }
             | QueueCommand::Kick { queue, .. }
+            | QueueCommand::DeleteEmpty { queue }
             | QueueCommand::Pause { queue, .. } => std::slice::from_ref(queue),
         }
     }

@@ -1,8 +1,181 @@
-//! How error messages name the lengths, counts, times and quotas that a rejection is about.
+//! The lengths, counts, times and quotas that a rejection is about, and their names in messages.
 
 use std::fmt;
 
-use crate::rejection::{Counted, Named, Quotum, Timed};
+/// What a length belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Named {
+    ProjectId,
+    ProjectName,
+    QueueName,
+    OrderingKey,
+    RetryKey,
+    TokenId,
+    TokenName,
+    Body,
+    CodeName,
+    Config,
+    Command,
+    Environment,
+    Payload,
+    Label,
+    PoolName,
+    RunnerId,
+    TaskMessage,
+    Package,
+    PackagePart,
+    Log,
+    Cron,
+    TimeZone,
+    Registry,
+    LoginUser,
+    LoginPassword,
+    WebhookBody,
+    Headers,
+    Stack,
+    Pattern,
+    Secret,
+    Result,
+    ContentType,
+    DeduplicationId,
+    MessageGroup,
+    Sender,
+    TraceHeader,
+    ReceiveAttempt,
+    TagName,
+    TagValue,
+    StoredAttributes,
+    TaskGroupName,
+    MemberName,
+}
+
+/// What a count belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Counted {
+    Messages,
+    Reservations,
+    Deletes,
+    Commands,
+    MaxReservations,
+    Tasks,
+    Schedules,
+    Retries,
+    Concurrency,
+    Weight,
+    Slots,
+    Pools,
+    PoolProjects,
+    Places,
+    Percent,
+    MemoryMib,
+    DiskMib,
+    Stacks,
+    RunTimeQuota,
+    WebhookQuota,
+    PackageQuota,
+    SchedulesQuota,
+    HistoryTasksQuota,
+    HistoryBytesQuota,
+    Permissions,
+    Secrets,
+    Queues,
+    Changes,
+    Kicks,
+    Tags,
+    MessageBytes,
+    MoveRate,
+    GroupMembers,
+    GroupCodes,
+}
+
+impl Counted {
+    /// The least that is allowed.
+    pub fn min(self) -> u64 {
+        match self {
+            Counted::Percent
+            | Counted::Slots
+            | Counted::Stacks
+            | Counted::GroupMembers
+            | Counted::GroupCodes
+            | Counted::SchedulesQuota
+            | Counted::Permissions
+            | Counted::Secrets
+            | Counted::Retries
+            | Counted::Tags => 0,
+            Counted::RunTimeQuota => crate::limits::TASK_TIMEOUT_MIN.0,
+            Counted::MemoryMib => crate::limits::TASK_MEMORY_MIB_MIN.into(),
+            Counted::Messages
+            | Counted::Reservations
+            | Counted::Deletes
+            | Counted::Commands
+            | Counted::MaxReservations
+            | Counted::Tasks
+            | Counted::Schedules
+            | Counted::Concurrency
+            | Counted::Weight
+            | Counted::Pools
+            | Counted::PoolProjects
+            | Counted::Places
+            | Counted::DiskMib
+            | Counted::Queues
+            | Counted::Changes
+            | Counted::Kicks
+            | Counted::MessageBytes
+            | Counted::MoveRate
+            | Counted::WebhookQuota
+            | Counted::HistoryTasksQuota
+            | Counted::HistoryBytesQuota
+            | Counted::PackageQuota => 1,
+        }
+    }
+}
+
+/// What a time belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Timed {
+    MessageTimeout,
+    MessageExpiration,
+    Delay,
+    TaskTimeout,
+    RetryDelay,
+    ScheduleEvery,
+    StartWithin,
+    Lease,
+    RetryDelayMax,
+    PushTimeout,
+    Snooze,
+    Wait,
+    TimeToRun,
+    Pause,
+    SealWithin,
+}
+
+/// What a quota limits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Quotum {
+    Bytes,
+    Messages,
+    Queues,
+    RetryKeys,
+    ShortKeys,
+    Tokens,
+    Codes,
+    Revisions,
+    Tasks,
+    Schedules,
+    PackageBytes,
+    Logins,
+    Pools,
+    PayloadBytes,
+    Secrets,
+    OperatorTokens,
+    Routes,
+    TaskGroups,
+    TaskGroupMembers,
+    TaskGroupBytes,
+    Applications,
+    ApplicationResources,
+}
 
 impl fmt::Display for Named {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -135,6 +308,8 @@ impl fmt::Display for Quotum {
             Quotum::TaskGroupMembers => "members of active task groups",
             Quotum::TaskGroupBytes => "bytes in active task groups",
             Quotum::Routes => "routes",
+            Quotum::Applications => "applications",
+            Quotum::ApplicationResources => "resources of applications",
             Quotum::PackageBytes => "bytes of packages",
             Quotum::Logins => "registry logins",
             Quotum::Pools => "pools with settings",

@@ -292,6 +292,7 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         limits: _,
         // The cluster schedules retries.
         retry_delay_max: _,
+        git_commit: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -355,6 +356,7 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         retries,
         retry_delay: Millis(retry_delay_ms),
         retry_delay_max: Millis::ZERO,
+        git_commit: Box::default(),
         priority: *priority,
         reuse,
         stack: stack.into(),

@@ -62,6 +62,10 @@ impl Service {
             WorkCommand::PauseCode { code, .. }
             | WorkCommand::SetCodeLimits { code, .. }
             | WorkCommand::DeleteCode { code } => (&[Deploy], Subject::Code(code)),
+            WorkCommand::UpdateApplication(update) => {
+                return self.authorize_application(caller, project, update).await;
+            }
+            WorkCommand::DeleteApplication { name } => return caller.may_do(Deploy, project, name),
             WorkCommand::PutLogin { .. } | WorkCommand::DeleteLogin { .. } => {
                 return caller.may(project, Role::Member);
             }
@@ -228,6 +232,9 @@ fn authorize_plain(
                 | QueueCommand::Change { .. }
                 | QueueCommand::Kick { .. } => Consume,
                 QueueCommand::Pause { .. } => Manage,
+                QueueCommand::DeleteEmpty { queue } => {
+                    return caller.may_delete_queue(project, queue.as_str());
+                }
             };
             caller.is_in(project)?;
             command.queues().iter().try_for_each(|queue| may(action, queue))
@@ -328,7 +335,7 @@ pub(crate) fn may_send(
 }
 
 /// A route can replace or shadow any other, so no narrower pattern than `manage:*` is enough.
-fn may_manage_routes(caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {
+pub(crate) fn may_manage_routes(caller: &Caller, project: &ProjectId) -> Result<(), ServiceError> {
     may_do_all(caller, project, Manage)
 }
 

@@ -63,6 +63,7 @@ pub use access_keys::MintedAccessKey;
 pub use audit::AuditCursor;
 pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
 pub use bessemer_duties::sqs::{self, account_number};
+pub use bessemer_engine::read_applications::ApplicationView;
 pub use bessemer_engine::read_keys::{KeyLimit, KeyView};
 pub use bessemer_engine::read_messages::{BuriedPage, MessageStatus, Peek, Stage};
 pub use bessemer_model::QuotaPatch;

@@ -162,6 +162,21 @@ impl Service {
         Ok(kicked)
     }
 
+    /// `delete_queue`, but refuses a queue with messages: `QueueNotEmpty`.
+    pub async fn delete_empty_queue(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: QueueName,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::Queue(QueueCommand::DeleteEmpty { queue });
+        match self.propose(caller, project, command, key).await? {
+            Outcome::QueueDeleted => Ok(()),
+            _ => mismatched("DeleteEmpty"),
+        }
+    }
+
     /// `QueueCommand::Pause`: a `length` of 0 resumes, and `Millis::NEVER` lasts until then. Needs
     /// manage.
     pub async fn pause_queue(

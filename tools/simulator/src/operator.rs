@@ -120,6 +120,7 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
     let group = group_of(&project(), workload.groups());
     let Some(now) = workload.doors.log_time(workload.doors.any(rng), group) else { return };
     let schedules = vec![NewSchedule {
+        name: "".into(),
         requested_start: None,
         task,
         start: now.after(Millis(rng.below(1_000))),

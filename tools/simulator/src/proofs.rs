@@ -105,16 +105,20 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries and task groups.
-pub const OF_FLOW: [&str; 12] = [
+pub const OF_FLOW: [&str; 16] = [
     "backoffs doubled",
     "callbacks after a retry",
+    "deploys locked out",
+    "deploys that lost their lock",
     "groups without a callback",
     "key limits reached",
     "key rates reached",
     "members added after sealing",
     "permits of lost runners",
     "rates reached",
+    "resources of another application",
     "runners' memory filled",
+    "schedule names in use",
     "successors of unique tasks",
     "unique tasks replaced",
     "unique tasks returned",

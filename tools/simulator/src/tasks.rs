@@ -363,6 +363,7 @@ async fn schedule(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
     let is_cron = matches!(timetable, Timetable::Cron { .. });
     let slots: Vec<Millis> = (0..runs).map(|slot| start.after(Millis(slot * EVERY.0))).collect();
     let asked = NewSchedule {
+        name: "".into(),
         requested_start: None,
         task: errand.task(Millis::ZERO, false),
         start,

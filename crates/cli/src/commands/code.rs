@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use bessemer_model::{Permission, work};
 use bessemer_wire::v1::{
     self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
-    ListCodesRequest, ListCodesResponse, ListRevisionsRequest, ListRevisionsResponse,
-    PauseCodeRequest, PutCodeRequest, ResumeCodeRequest, RollbackCodeRequest,
+    ListCodeDependentsRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
+    ListRevisionsResponse, PauseCodeRequest, PutCodeRequest, ResumeCodeRequest,
+    RollbackCodeRequest,
 };
 
 use super::code_limits::{self, KeysArgs, LimitFlags, LimitsArgs};
@@ -17,11 +18,14 @@ use super::stats::{self, CodeStatsArgs};
 use super::webhook::{self, WebhookArgs};
 use super::what::{Packed, Previous, What, warn};
 use crate::cli::examples;
-use crate::client::access::Access;
+use crate::client::access::{Access, Target};
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
 use crate::exit::{Exit, ended, has_code};
 use crate::text::whole_number;
+
+const MORE_DEPENDENTS: &str =
+    "there may be more dependents: the project is large, or this token may not read them";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum CodeCommand {
@@ -85,7 +89,9 @@ pub enum CodeCommand {
     Resume(Named),
     /// Cancel the package's waiting tasks. Running tasks continue.
     Cancel(Named),
-    /// Delete a code package. Existing tasks still run.
+    /// List the routes, schedules, queues and chains that start the package.
+    Dependents(Named),
+    /// Delete a code package, with a warning for each dependent. Existing tasks still run.
     Delete(Named),
 }
 
@@ -145,6 +151,9 @@ pub struct UploadArgs {
     allow: Vec<Permission>,
     #[command(flatten)]
     destinations: Destinations,
+    /// Git commit that the revision is built from, shown by `code revisions`.
+    #[arg(long, value_name = "COMMIT")]
+    git_commit: Option<String>,
     /// Keep the settings of the newest revision that are not given, including its command.
     #[arg(long)]
     keep_settings: bool,
@@ -220,11 +229,41 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
             let done = session.call(CancelTasksRequest { code, ..Default::default() }).await?;
             show(json, &done, format!("{} cancelled", done.cancelled));
         }
-        CodeCommand::Delete(Named { name: code }) => {
-            target.confirm(&format!("Delete code package {code:?}"))?;
-            let request = DeleteCodeRequest { code, ..Default::default() };
-            show(json, &session.call(request).await?, "deleted");
+        CodeCommand::Dependents(Named { name: code }) => {
+            let all =
+                session.call(ListCodeDependentsRequest { code, ..Default::default() }).await?;
+            let rows = all.dependents.iter().map(|one| row![one.kind, one.name]);
+            show(json, &all, table(["kind", "name"], rows));
+            if all.partial {
+                warn(MORE_DEPENDENTS);
+            }
         }
+        CodeCommand::Delete(Named { name }) => delete(&target, &mut session, name, json).await?,
+    }
+    Ok(())
+}
+
+async fn delete(
+    target: &Target,
+    session: &mut Session,
+    code: String,
+    json: bool,
+) -> anyhow::Result<()> {
+    // Deleting must also work on an older node, and with a token that may not read.
+    let request = ListCodeDependentsRequest { code: code.clone(), ..Default::default() };
+    let listed = session.call(request).await;
+    if let Ok(all) = &listed {
+        for one in &all.dependents {
+            warn(&format!("{} {:?} depends on code package {code:?}", one.kind, one.name));
+        }
+        if all.partial {
+            warn(MORE_DEPENDENTS);
+        }
+    }
+    target.confirm(&format!("Delete code package {code:?}"))?;
+    show(json, &session.call(DeleteCodeRequest { code, ..Default::default() }).await?, "deleted");
+    if let Err(error) = listed {
+        warn(&format!("could not list what depended on it: {error}"));
     }
     Ok(())
 }
@@ -254,9 +293,12 @@ async fn revisions(session: &mut Session, code: &str, json: bool) -> anyhow::Res
     let all = ListRevisionsResponse { revisions: all.await?.entries, next: None };
     let rows = all.revisions.iter().map(|revision| {
         let [file, command] = start(revision.settings.as_ref());
-        row![revision.revision, file, command, or_dash(revision.package_bytes)]
+        let checksum = format!("{:.12}", dash_if_empty(&revision.package_checksum));
+        let commit = dash_if_empty(&revision.git_commit);
+        row![revision.revision, file, command, or_dash(revision.package_bytes), checksum, commit]
     });
-    show(json, &all, table(["revision", "file_name", "command", "package_bytes"], rows));
+    let columns = ["revision", "file_name", "command", "package_bytes", "checksum", "git_commit"];
+    show(json, &all, table(columns, rows));
     Ok(())
 }
 
@@ -349,6 +391,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         code: args.name.clone(),
         settings: Some(settings),
         limits: args.limits.changes(None),
+        git_commit: args.git_commit.clone().unwrap_or_default(),
         keep_settings: args.keep_settings,
         drop_settings: args.drop_settings.iter().cloned().chain(reset).collect(),
         ..Default::default()

@@ -21,11 +21,12 @@ use base64::engine::general_purpose::STANDARD;
 use bessemer_wire::Message as _;
 use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
 use bessemer_wire::v1::{
-    AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteQueueRequest,
-    ExtendMessageRequest, GetMessageRequest, GetQueueRequest, Handle, ListQueuesRequest,
-    ListQueuesResponse, Message, NewMessage, PauseQueueRequest, PeekMessagesRequest,
-    PostMessagesRequest, PostMessagesResponse, PutQueueRequest, QueuePatch, QueueWorker,
-    ReleaseMessageRequest, ReserveMessagesRequest, ResumeQueueRequest, TouchMessageRequest,
+    AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteEmptyQueueRequest,
+    DeleteQueueRequest, ExtendMessageRequest, GetMessageRequest, GetQueueRequest, Handle,
+    ListQueuesRequest, ListQueuesResponse, Message, NewMessage, PauseQueueRequest,
+    PeekMessagesRequest, PostMessagesRequest, PostMessagesResponse, PutQueueRequest, QueuePatch,
+    QueueWorker, ReleaseMessageRequest, ReserveMessagesRequest, ResumeQueueRequest,
+    TouchMessageRequest,
 };
 
 use self::metadata::{ExtrasArgs, long_table};
@@ -201,7 +202,13 @@ pub enum QueueCommand {
     Clear(Named),
     /// Delete a queue and its messages.
     #[command(after_help = examples(&["queue delete jobs --yes"]))]
-    Delete(Named),
+    Delete {
+        #[command(flatten)]
+        named: Named,
+        /// Fail if the queue has messages, including reserved, delayed and buried ones.
+        #[arg(long)]
+        if_empty: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -436,7 +443,12 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             let request = ClearQueueRequest { queue, ..Default::default() };
             show(json, &session.call(request).await?, "cleared");
         }
-        QueueCommand::Delete(Named { queue }) => {
+        QueueCommand::Delete { named: Named { queue }, if_empty: true } => {
+            target.confirm(&format!("Delete queue {queue:?}"))?;
+            let request = DeleteEmptyQueueRequest { queue, ..Default::default() };
+            show(json, &session.call(request).await?, "deleted");
+        }
+        QueueCommand::Delete { named: Named { queue }, if_empty: false } => {
             target.confirm(&format!("Delete queue {queue:?} and its messages"))?;
             let request = DeleteQueueRequest { queue, ..Default::default() };
             show(json, &session.call(request).await?, "deleted");

@@ -7,11 +7,11 @@ use bessemer_wire::v1::{
     PatchScheduleRequest, PauseScheduleRequest, PreviewScheduleRequest, PreviewTimetableRequest,
     ResumeScheduleRequest, RunScheduleRequest, TaskPatch,
 };
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 
 use super::code::Priority;
 use super::ms;
-use super::output::{moment, or_dash, row, show, show_all, table};
+use super::output::{dash_if_empty, moment, or_dash, row, show, show_all, table};
 use super::task::{self, payload};
 use crate::cli::examples;
 use crate::client::access::Access;
@@ -25,7 +25,7 @@ pub enum ScheduleCommand {
     /// Create a schedule and print its id. Without --cron or --every-secs it runs once.
     #[command(after_help = examples(&[
         "schedule create report --cron \"30 3 * * mon-fri\" --time-zone Europe/Berlin",
-        "schedule create cleanup --every-secs 3600 --overlap skip",
+        "schedule create cleanup --name hourly --every-secs 3600 --overlap skip",
     ]))]
     Create {
         /// Name of the code package.
@@ -45,7 +45,7 @@ pub enum ScheduleCommand {
         "schedule update SCHEDULE --every-secs 600 --clear end-at",
     ]))]
     Update {
-        /// Schedule id.
+        /// Schedule id or name.
         schedule: String,
         /// Name of the code package.
         code: Option<String>,
@@ -67,7 +67,7 @@ pub enum ScheduleCommand {
     #[command(alias = "run-now")]
     #[command(after_help = examples(&["schedule run 736368640000000000000001 --wait"]))]
     Run {
-        /// Schedule id.
+        /// Schedule id or name.
         schedule: String,
         /// Wait for the task, print its log, and exit with its status.
         #[arg(long)]
@@ -79,7 +79,7 @@ pub enum ScheduleCommand {
     /// Show the next runs of a schedule, or of --cron or --every-secs without creating one.
     #[command(after_help = examples(&["schedule preview --cron \"0 9 * * mon\" -n 3"]))]
     Preview {
-        /// Schedule id.
+        /// Schedule id or name.
         #[arg(required_unless_present_any = ["cron", "every_secs"], conflicts_with = "Times")]
         schedule: Option<String>,
         #[command(flatten)]
@@ -95,7 +95,7 @@ pub enum ScheduleCommand {
 
 #[derive(Debug, clap::Args)]
 pub struct Named {
-    /// Schedule id.
+    /// Schedule id or name.
     schedule: String,
 }
 
@@ -124,6 +124,9 @@ pub struct Times {
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
+    /// Name to use in place of the id, unique among the project's active and paused schedules.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    name: Option<String>,
     #[command(flatten)]
     times: Times,
     /// What to do if a run is due before the previous one has ended. Default for a new schedule:
@@ -219,7 +222,17 @@ async fn list(session: &mut Session, json: bool) -> anyhow::Result<()> {
         let code = or_dash(one.asked.as_ref().and_then(|asked| Some(&asked.task.as_ref()?.code)));
         row![one.id, code, one.state().word(), one.runs, moment(one.next_at_ms), one.message]
     });
-    show(json, &all, table(["id", "code", "state", "runs", "next", "message"], rows));
+    let names = all.schedules.iter().map(|one| one.asked.as_ref().map_or("", |it| &*it.name));
+    // Scripts that predate names keep their columns.
+    let text = if names.clone().all(str::is_empty) {
+        table(["id", "code", "state", "runs", "next", "message"], rows)
+    } else {
+        let rows = rows.zip(names).map(|([id, code, state, runs, next, message], name)| {
+            [id, code, state, runs, next, dash_if_empty(name).to_owned(), message]
+        });
+        table(["id", "code", "state", "runs", "next", "name", "message"], rows)
+    };
+    show(json, &all, text);
     Ok(())
 }
 
@@ -256,6 +269,7 @@ impl Options {
             ..NewTask::default()
         };
         Ok(NewSchedule {
+            name: self.name.unwrap_or_default(),
             task: Some(task),
             start_at_ms: times.start_at,
             every_ms: ms(times.every_secs),
@@ -284,6 +298,7 @@ impl Options {
             key: self.key,
         };
         Ok(PatchScheduleRequest {
+            name: self.name.unwrap_or_default(),
             task: Some(task),
             start_at_ms: self.times.start_at,
             every_ms: ms(self.times.every_secs),

@@ -435,6 +435,7 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
     }
     let first = Millis(1_700_000_040_000);
     let schedule = NewSchedule {
+        name: "".into(),
         requested_start: None,
         task: World::task(),
         start: first,

@@ -31,7 +31,7 @@ pub(crate) fn apply(
     project: &ProjectId,
     command: WorkCommand,
 ) -> Result<Outcome, Refusal> {
-    use crate::{code, package, pool, runner, schedule, task};
+    use crate::{application, code, package, pool, runner, schedule, task};
     let outcome = match command {
         WorkCommand::BeginPackage { digest, bytes } => {
             package::begin::apply(state, project, digest, bytes)?
@@ -49,6 +49,12 @@ pub(crate) fn apply(
             return code::limits::apply(state, project, &code, &patch);
         }
         WorkCommand::DeleteCode { code } => return code::delete::apply(state, project, &code),
+        WorkCommand::UpdateApplication(update) => {
+            return application::update(state, project, *update);
+        }
+        WorkCommand::DeleteApplication { name } => {
+            return application::delete(state, project, &name);
+        }
         WorkCommand::SetShare { share } => {
             return crate::project::set_share::apply(state, project, share);
         }

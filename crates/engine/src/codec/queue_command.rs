@@ -21,6 +21,7 @@ const RESERVE_BY_ID: u8 = 4;
 const CHANGE: u8 = 5;
 const KICK: u8 = 6;
 const PAUSE: u8 = 7;
+const DELETE_EMPTY: u8 = 8;
 
 /// Numbers of the actions.
 const DELETE: u8 = 1;
@@ -91,6 +92,7 @@ pub(crate) fn put_command(writer: &mut Writer, command: &QueueCommand) {
             writer.var(u64::from(*count));
             writer.option(from.map(|from| index_of(&KICK_FROM, &from)), Writer::u8);
         }
+        QueueCommand::DeleteEmpty { queue } => begin(DELETE_EMPTY, queue),
         QueueCommand::Pause { queue, length, must_exist } => {
             begin(PAUSE, queue);
             writer.var(length.0);
@@ -130,6 +132,7 @@ pub(crate) fn take_command(
             count: reader.var32()?,
             from: reader.option(|reader| take_listed(reader, &KICK_FROM))?,
         },
+        DELETE_EMPTY => QueueCommand::DeleteEmpty { queue: take_queue(reader)? },
         PAUSE => QueueCommand::Pause {
             queue: take_queue(reader)?,
             length: Millis(reader.var()?),

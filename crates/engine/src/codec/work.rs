@@ -15,9 +15,9 @@ use bessemer_model::{
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::code_limits::{put_patch, take_patch};
 use crate::codec::report::{put_report, take_report};
-use crate::codec::task_group;
 use crate::codec::task_options::{put_options, take_options};
-use crate::codec::work_fields::{put_headers, take_headers};
+use crate::codec::work_fields::{put_headers, put_text_field, take_headers, take_text_field};
+use crate::codec::{application, task_group};
 use crate::fault::DecodeError;
 
 const PUT_CODE: u8 = 1;
@@ -50,6 +50,8 @@ const RUN_SCHEDULE: u8 = 27;
 const DRAIN_RUNNER: u8 = 28;
 const TASK_GROUP: u8 = 33;
 const SET_CODE_LIMITS: u8 = 29;
+const UPDATE_APPLICATION: u8 = 30;
+const DELETE_APPLICATION: u8 = 31;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -115,6 +117,14 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
         WorkCommand::DeleteCode { code } => {
             writer.u8(DELETE_CODE);
             put_code_ref(writer, code);
+        }
+        WorkCommand::UpdateApplication(update) => {
+            writer.u8(UPDATE_APPLICATION);
+            application::put_update(writer, update);
+        }
+        WorkCommand::DeleteApplication { name } => {
+            writer.u8(DELETE_APPLICATION);
+            writer.text(name);
         }
         WorkCommand::SetShare { share } => {
             writer.u8(SET_SHARE);
@@ -265,6 +275,10 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             WorkCommand::SetCodeLimits { code: take_code_ref(reader)?, patch: take_patch(reader)? }
         }
         DELETE_CODE => WorkCommand::DeleteCode { code: take_code_ref(reader)? },
+        UPDATE_APPLICATION => {
+            WorkCommand::UpdateApplication(application::take_update(reader)?.into())
+        }
+        DELETE_APPLICATION => WorkCommand::DeleteApplication { name: reader.text()?.into() },
         SET_SHARE => WorkCommand::SetShare { share: take_share(reader)? },
         PUT_LOGIN => WorkCommand::PutLogin { login: take_login(reader)? },
         DELETE_LOGIN => WorkCommand::DeleteLogin { registry: reader.text()?.into() },
@@ -581,12 +595,14 @@ pub(crate) fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError>
     })
 }
 
-/// Stands where the kind of timetable is expected, and is no such kind.
+/// These stand where the kind of timetable is expected, and are no such kind.
+const SCHEDULE_NAME: u8 = 254;
 const REQUESTED_START: u8 = 255;
 
 pub(crate) fn put_schedule(writer: &mut Writer, schedule: &NewSchedule) {
     put_task(writer, &schedule.task);
     writer.var(schedule.start.0);
+    put_text_field(writer, SCHEDULE_NAME, &schedule.name);
     writer.field(REQUESTED_START, schedule.requested_start.map(|start| start.0), Writer::var);
     match &schedule.timetable {
         Timetable::Once => writer.u8(0),
@@ -610,6 +626,7 @@ pub(crate) fn take_schedule(reader: &mut Reader<'_>) -> Result<NewSchedule, Deco
     Ok(NewSchedule {
         task: take_task(reader)?,
         start: Millis(reader.var()?),
+        name: take_text_field(reader, SCHEDULE_NAME)?,
         requested_start: reader.field(REQUESTED_START, Reader::var)?.map(Millis),
         timetable: match reader.u8()? {
             0 => Timetable::Once,

@@ -26,6 +26,7 @@ const POOL: u8 = 60;
 const TIMEOUT: u8 = 61;
 const MEMORY_MIB: u8 = 62;
 const RETRY_DELAY_MAX: u8 = 10;
+const GIT_COMMIT: u8 = 11;
 /// Only in a command.
 const LIMITS: u8 = 40;
 /// Tags of a webhook, and the second also of a submit.
@@ -100,6 +101,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.field(HANDLER, Some(&*settings.handler).filter(|name| !name.is_empty()), Writer::text);
     writer.number_field(WARM_MIN, settings.warm_min.into(), 0);
     writer.number_field(RETRY_DELAY_MAX, settings.retry_delay_max.0, 0);
+    put_text_field(writer, GIT_COMMIT, &settings.git_commit);
     let TaskDefaults { pool, timeout, memory_mib } = &settings.defaults;
     writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
     writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
@@ -121,6 +123,7 @@ pub(crate) fn take_settings_fields(
     settings.warm_min =
         u32::try_from(reader.number_field(WARM_MIN, 0)?).map_err(|_| reader.malformed())?;
     settings.retry_delay_max = Millis(reader.number_field(RETRY_DELAY_MAX, 0)?);
+    settings.git_commit = take_text_field(reader, GIT_COMMIT)?;
     settings.defaults = TaskDefaults {
         pool: reader.field(POOL, Reader::text)?.map(PoolName::new),
         timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),

@@ -23,7 +23,7 @@ use crate::tables::project::{self, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::Timer;
-use crate::tables::{end_of, number_at, number_key, read, route, secret};
+use crate::tables::{application, end_of, number_at, number_key, read, route, schedule, secret};
 
 /// Rows one message can have: itself, body, old id, head and place of its key, index, timer, run.
 /// Rows that format 2 added are counted on top.
@@ -185,6 +185,8 @@ fn sweep_project(state: &mut State, budget: usize) -> Result<usize, Fault> {
         && sweep_retries(state, &mut garbage, number, &mut left)?
         && sweep_prefix(state, &secret::prefix(number), &mut left)?
         && sweep_prefix(state, &route::prefix(number), &mut left)?
+        && sweep_prefix(state, &application::prefix(number), &mut left)?
+        && sweep_prefix(state, &schedule::name_key(number, ""), &mut left)?
         && sweep_work::sweep(state, number, &mut left)?;
     let key = garbage::project_key(number);
     if done {

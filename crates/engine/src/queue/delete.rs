@@ -2,7 +2,7 @@
 //!
 //! Not here: the removal of their rows (`group/sweep.rs`). Source: ironmq-v3.md 3.5.
 
-use bessemer_model::{Effect, Outcome, ProjectId, QueueName};
+use bessemer_model::{Effect, Outcome, ProjectId, QueueName, Rejection};
 
 use crate::fault::Refusal;
 use crate::push;
@@ -16,6 +16,19 @@ pub(crate) fn apply(
     name: &QueueName,
 ) -> Result<Outcome, Refusal> {
     let place = check(state, project, name)?;
+    change(state, place);
+    Ok(tell())
+}
+
+pub(crate) fn if_empty(
+    state: &mut State,
+    project: &ProjectId,
+    queue: QueueName,
+) -> Result<Outcome, Refusal> {
+    let place = check(state, project, &queue)?;
+    if place.queue.row.size > 0 {
+        return Err(Rejection::QueueNotEmpty { queue }.into());
+    }
     change(state, place);
     Ok(tell())
 }

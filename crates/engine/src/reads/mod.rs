@@ -2,6 +2,8 @@
 
 pub mod explain;
 pub mod read;
+pub mod read_applications;
+pub mod read_dependents;
 pub mod read_egress;
 mod read_job;
 pub mod read_keys;

@@ -1,11 +1,34 @@
-//! Reads what a revision is run from: its package, and its pinned image.
+//! Reads a revision and what it is run from: its package, and its pinned image.
 
-use bessemer_model::{CodeId, PackageId};
+use bessemer_model::work::CodeSettings;
+use bessemer_model::{CodeId, Millis, PackageId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::tables::code::RevisionRow;
 use crate::tables::package::{self, PackageRow};
 use crate::tables::{code, read};
+
+/// A revision of a code.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RevisionView {
+    /// From 1.
+    pub number: u32,
+    pub created_at: Millis,
+    pub settings: CodeSettings,
+    pub package_bytes: Option<u64>,
+    pub package_digest: Option<[u8; 32]>,
+}
+
+/// What a task of this revision runs; `None` when it is not kept any more.
+pub fn revision(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<RevisionView>, Fault> {
+    let row = read(view, Table::Row, &code::revision_key(id, number), RevisionRow::decode)?;
+    let Some(RevisionRow { created_at, settings, .. }) = row else { return Ok(None) };
+    let package = settings.package.map(|id| package(view, id)).transpose()?.flatten();
+    let package_bytes = package.map(|package| package.bytes);
+    let package_digest = package.map(|package| package.digest);
+    Ok(Some(RevisionView { number, created_at, settings, package_bytes, package_digest }))
+}
 
 /// A package as it was announced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,6 +11,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::{check_length, check_time};
+use crate::schedule::name;
 use crate::state::{OpenProject, State};
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::timer::Timer;
@@ -36,6 +37,7 @@ fn check(state: &State, project: &ProjectId, schedules: &[NewSchedule]) -> Resul
         return Err(Rejection::CountOutOfRange { what, count, count_max }.into());
     }
     schedules.iter().try_for_each(|schedule| check_asked(state, &project, schedule))?;
+    name::check(state, project.row.number, schedules.iter().map(|one| &*one.name), None)?;
     let limit = state.quota(&project).schedules_max;
     if state.work_usage(project.row.number)?.schedules + count > limit {
         return Err(Rejection::OverQuota { what: Quotum::Schedules, limit }.into());
@@ -102,6 +104,7 @@ fn change(
             missed: Default::default(),
         };
         state.rows.insert(Table::Row, schedule::listed_key(project, id), Vec::new());
+        name::take(state, id, &row);
         wait_for(state, id, row)?;
         usage.schedules += 1;
         ids.push(id);

@@ -10,7 +10,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
 use crate::schedule::next::go_on;
-use crate::schedule::overlap;
+use crate::schedule::{name, overlap};
 use crate::state::State;
 use crate::stats::tasks::runs_missed;
 use crate::tables::schedule::{self, ScheduleRow};
@@ -92,6 +92,7 @@ fn passed_over(row: &ScheduleRow, slot: Millis, from: Millis) -> u64 {
 }
 
 fn forget(state: &mut State, id: ScheduleId, row: &ScheduleRow) -> Result<(), Fault> {
+    name::release(state, id, row)?;
     state.rows.delete(Table::Row, schedule::listed_key(row.project, id));
     state.rows.delete(Table::Row, schedule::key(id));
     Ok(())

@@ -4,6 +4,7 @@
 pub(crate) mod cancel;
 pub(crate) mod create;
 pub(crate) mod fire;
+pub(crate) mod name;
 pub(crate) mod next;
 pub(crate) mod overlap;
 pub(crate) mod pause;

@@ -8,7 +8,7 @@ use bessemer_model::{Outcome, ProjectId, Rejection, ScheduleId};
 use crate::fault::{Fault, Refusal};
 use crate::schedule::create::{check_asked, wait_for};
 use crate::schedule::next::go_on;
-use crate::schedule::{cancel, next};
+use crate::schedule::{cancel, name, next};
 use crate::state::State;
 use crate::tables::schedule::ScheduleRow;
 
@@ -37,9 +37,14 @@ fn check(
     } else if asked.runs_max.is_some_and(|max| max <= runs) {
         format!("The schedule has already run {runs} times; raise its run limit, or cancel it")
     } else {
+        name::check(state, row.project, [name_after(&row, asked)], Some(schedule))?;
         return Ok(row);
     };
     Err(Rejection::TimetableInvalid { why: why.into() }.into())
+}
+
+fn name_after<'a>(row: &'a ScheduleRow, asked: &'a NewSchedule) -> &'a str {
+    if asked.name.is_empty() { &row.asked.name } else { &asked.name }
 }
 
 fn change(
@@ -50,7 +55,9 @@ fn change(
 ) -> Result<(), Fault> {
     next::stop(state, schedule, &mut row);
     (row.over, row.message) = (false, "".into());
-    row.asked = asked;
+    name::release(state, schedule, &row)?;
+    row.asked = NewSchedule { name: name_after(&row, &asked).into(), ..asked };
+    name::take(state, schedule, &row);
     if row.asked.overlap == Overlap::Allow {
         row.running = None;
     }

@@ -1,5 +1,5 @@
 //! Schedules. Table `Row`: `U` id → row; `u` project number, id → nothing. Table `Index`: `E` id → nothing:
-//! a cron expression of which too few slots are planned.
+//! a cron expression of which too few slots are planned. Table `Row`: `F` project number, name → id.
 //!
 //! Invariants: a schedule with a next slot has a timer at `next`; `over` ends `next` and the plan; once it
 //! is over and nothing is queued, it has ended, and a timer forgets it.
@@ -58,6 +58,11 @@ pub(crate) fn key(schedule: ScheduleId) -> Vec<u8> {
 
 pub(crate) fn listed_key(project: u64, schedule: ScheduleId) -> Vec<u8> {
     bytes_key(b'u', project, &schedule.0.to_be_bytes())
+}
+
+/// With an empty name, the prefix of the project's names.
+pub(crate) fn name_key(project: u64, name: &str) -> Vec<u8> {
+    bytes_key(b'F', project, name.as_bytes())
 }
 
 pub(crate) fn unplanned_key(schedule: ScheduleId) -> Vec<u8> {

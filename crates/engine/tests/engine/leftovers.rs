@@ -26,15 +26,17 @@ const CREATE: &str = "token t | operator o | secret DB key1:a | login r.io me ke
     put s subs=a retries=0 errors=e | post s x y z@k z@k | dispatch s a
     dispatch s m10:r4=200 m11:r5=500 | assign p 1 | source own";
 
-/// At cluster version 3: a shared package, and a protected failure in a full history.
+/// At cluster version 3: a shared package, a protected failure in a full history, an application
+/// and a named schedule.
 const SHARE_AND_EVICT: &str = "package 10 app | code twin package=k1 | package 10 app
     quota history=4 | source host | submit twin a*5 | place t5@a/1 | report t5.1@a/1 error
-    cancel t6 | cancel t7 | cancel t8 | cancel t9 | source own";
+    cancel t6 | cancel t7 | cancel t8 | cancel t9 | source own
+    lock shop ann 0s +code:hello | reschedule s1 hello a from 1h every 1h name=hourly";
 
 const DELETE: &str = "revoke t | revoke BSMK000000000000000A | drop-secret DB | logout r.io
     drop-route POST /a | unschedule s1 | unschedule s2 | report t2.1@a/1 complete
     cancel t3 | cancel t4 | delete w | delete q | delete d | delete f | delete s | delete e
-    drop-code c1 | drop-code =twin | source host";
+    drop-code c1 | drop-code =twin | source host | forget shop";
 
 /// What belongs to the cluster, and so outlives a project.
 const DELETE_SHARED: &str = "revoke-operator o | drop-pool gpu | unassign 1 | lose a 1 | lose g 1";

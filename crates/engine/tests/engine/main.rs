@@ -2,6 +2,7 @@
 //!
 //! `BESSEMER_TESTS=full` runs the random and the large ones at full size (in the release profile).
 
+mod applications;
 mod budget;
 mod caches;
 mod compat;

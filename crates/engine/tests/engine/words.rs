@@ -110,6 +110,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| crate::group_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
                 .or_else(|| crate::limit_words::look(world, words))
+                .or_else(|| crate::applications::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
                 None => Said::Request(Box::new(request(world, words))),
@@ -174,6 +175,9 @@ fn request(world: &World, words: &[&str]) -> Request {
 fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = work_words::command(world, words) {
         return Command::Work(command);
+    }
+    if let Some(command) = crate::applications::command(words) {
+        return command;
     }
     if let Some(command) = crate::limit_words::command(world, words) {
         return Command::Work(command);

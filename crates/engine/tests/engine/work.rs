@@ -71,6 +71,7 @@ impl Work {
 
     fn schedule(&mut self) -> NewSchedule {
         NewSchedule {
+            name: "".into(),
             requested_start: None,
             task: self.task(),
             start: self.now.after(Millis(self.chance.below(9_000))),

@@ -312,6 +312,7 @@ pub fn task(code: &str, word: &str) -> NewTask {
 
 fn schedule(code: &str, payload: &str, words: &[&str]) -> NewSchedule {
     NewSchedule {
+        name: crate::applications::given(words, "name=").unwrap_or_default(),
         requested_start: after_word(words, "requested"),
         task: task(code, payload),
         start: after_word(words, "from").unwrap_or(Millis::ZERO),

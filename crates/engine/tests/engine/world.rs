@@ -431,11 +431,17 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::TaskMissing { .. }
         | Rejection::TaskEnded { .. }
         | Rejection::ScheduleMissing { .. }
+        | Rejection::ApplicationMissing { .. }
         | Rejection::TaskGroupMissing { .. }
         | Rejection::TaskGroupExists { .. }
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
+        | Rejection::ScheduleNameTaken { .. }
+        | Rejection::ApplicationLocked { .. }
+        | Rejection::ApplicationLockLost { .. }
+        | Rejection::ResourceOwned { .. }
+        | Rejection::QueueNotEmpty { .. }
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }

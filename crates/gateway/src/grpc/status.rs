@@ -147,6 +147,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TaskMissing { .. }
         | Rejection::TaskGroupMissing { .. }
         | Rejection::ScheduleMissing { .. }
+        | Rejection::ApplicationMissing { .. }
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
@@ -163,6 +164,11 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
+        | Rejection::ScheduleNameTaken { .. }
+        | Rejection::ApplicationLocked { .. }
+        | Rejection::ApplicationLockLost { .. }
+        | Rejection::ResourceOwned { .. }
+        | Rejection::QueueNotEmpty { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
@@ -280,6 +286,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::OrderingKeyRequired { queue }
         | Rejection::DeduplicationIdRequired { queue }
         | Rejection::MoveRunning { queue, .. }
+        | Rejection::QueueNotEmpty { queue }
         | Rejection::DeadLetterLoop { queue } => vec![("queue", queue.to_string())],
         Rejection::MessageMissing { message }
         | Rejection::MessageUnavailable { message }
@@ -314,6 +321,13 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
             vec![("schedule", schedule.to_string()), ("task", task.to_string())]
         }
         Rejection::ScheduleMissing { schedule } => vec![("schedule", schedule.to_string())],
+        Rejection::ScheduleNameTaken { name } => vec![("schedule", name.to_string())],
+        Rejection::ApplicationMissing { application }
+        | Rejection::ApplicationLocked { application, .. }
+        | Rejection::ApplicationLockLost { application }
+        | Rejection::ResourceOwned { application, .. } => {
+            vec![("application", application.to_string())]
+        }
         Rejection::PoolMissing { pool } => vec![("pool", pool.to_string())],
         Rejection::RunnerMissing { runner } => vec![("runner", runner.to_string())],
         Rejection::PoolTooSmall { pool, slots, slots_max } => vec![

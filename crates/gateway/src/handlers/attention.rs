@@ -1,31 +1,51 @@
-//! Lists what needs attention in a project.
+//! Lists what needs attention in a project, and what depends on a code package.
 
 use bessemer_model::NotDone;
-use bessemer_service::{AttentionItem, AttentionKind, ServiceError};
-use bessemer_wire::v1::{self, ListAttentionRequest, ListAttentionResponse};
+use bessemer_service::{AttentionItem, AttentionKind, Examination, ServiceError};
+use bessemer_wire::v1::{
+    self, CodeDependent, ListAttentionRequest, ListAttentionResponse, ListCodeDependentsRequest,
+    ListCodeDependentsResponse,
+};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::{Handled, Handler};
 use crate::pipeline::Context;
+use crate::respond::Refusal;
 
 /// Examinations that run at once in this process; others wait. Each reads thousands of rows, so it
 /// gets a blocking thread, and the Raft log needs those too.
 static EXAMINATIONS: Semaphore = Semaphore::const_new(2);
 
+async fn examine<T: Send + 'static>(
+    cx: &Context,
+    run: impl FnOnce(Examination) -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, Refusal> {
+    // Outside the turn, so that a group without a leader does not delay the others.
+    let examination = cx.service.examine(&cx.caller, &cx.project, cx.freshness).await?;
+    let turn = tokio::time::timeout(cx.service.patience(), EXAMINATIONS.acquire()).await;
+    let Ok(Ok(permit)) = turn else {
+        return Err(ServiceError::NotDone(NotDone::Overloaded).into());
+    };
+    let found = spawn_blocking(move || {
+        let _permit = permit;
+        run(examination)
+    });
+    Ok(found.await.map_err(|_| ServiceError::NotDone(NotDone::ShuttingDown))??)
+}
+
+impl Handler for ListCodeDependentsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let all = examine(cx, move |project| project.dependents(&self.code)).await?;
+        let found = all.found.into_iter();
+        let dependents = found.map(|one| CodeDependent { kind: one.kind.into(), name: one.name });
+        Ok(ListCodeDependentsResponse { dependents: dependents.collect(), partial: all.is_partial })
+    }
+}
+
 impl Handler for ListAttentionRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        // Outside the turn, so that a group without a leader does not delay the others.
-        let examination = cx.service.examine(&cx.caller, &cx.project, cx.freshness).await?;
-        let turn = tokio::time::timeout(cx.service.patience(), EXAMINATIONS.acquire()).await;
-        let Ok(Ok(permit)) = turn else {
-            return Err(ServiceError::NotDone(NotDone::Overloaded).into());
-        };
-        let found = spawn_blocking(move || {
-            let _permit = permit;
-            examination.run()
-        });
-        let found = found.await.map_err(|_| ServiceError::NotDone(NotDone::ShuttingDown))??;
+        let found = examine(cx, Examination::run).await?;
         let items = found.items.into_iter().map(shown).collect();
         Ok(ListAttentionResponse { items, partial: found.is_partial })
     }
@@ -45,6 +65,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::QueuePaused => v1::AttentionKind::QueuePaused,
         AttentionKind::MultiplyingLoop => v1::AttentionKind::MultiplyingLoop,
         AttentionKind::TaskGroupFailed => v1::AttentionKind::TaskGroupFailed,
+        AttentionKind::CodeMissing => v1::AttentionKind::CodeMissing,
     };
     let AttentionItem { subject, count, age, detail, .. } = item;
     v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }

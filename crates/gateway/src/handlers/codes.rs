@@ -64,11 +64,17 @@ pub(super) fn shown_destination(destination: Destination) -> v1::TaskDestination
     v1::TaskDestination { queue, code, pool }
 }
 
+fn checksum(digest: Option<[u8; 32]>) -> String {
+    digest.map(|digest| blake3::Hash::from(digest).to_string()).unwrap_or_default()
+}
+
 fn code(cx: &Context, view: CodeView) -> Code {
     Code {
         limits: (view.limits != Default::default()).then(|| code_limits::shown(&view)),
         name: view.name.to_string(),
         revision: view.revision,
+        package_checksum: checksum(view.package_digest),
+        git_commit: view.settings.git_commit.to_string(),
         settings: Some(shown(cx, view.settings)),
         package_bytes: view.package_bytes,
         paused: view.paused,
@@ -114,6 +120,8 @@ impl Handler for ListRevisionsRequest {
             cx.service.revisions(&cx.caller, &cx.project, &code, &page, cx.freshness).await?;
         let revision = |view: RevisionView| Revision {
             revision: view.number,
+            package_checksum: checksum(view.package_digest),
+            git_commit: view.settings.git_commit.to_string(),
             settings: Some(shown(cx, view.settings)),
             package_bytes: view.package_bytes,
             created_at_ms: view.created_at.0,

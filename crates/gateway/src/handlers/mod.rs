@@ -5,6 +5,7 @@
 
 mod access_keys;
 mod alerts;
+mod applications;
 mod attention;
 mod audit;
 pub(crate) mod backups;

@@ -3,9 +3,9 @@
 use bessemer_model::{Millis, QueueName};
 use bessemer_service::{ListQueues, QueueStats};
 use bessemer_wire::v1::{
-    DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest, ListQueuesRequest,
-    ListQueuesResponse, PauseQueueRequest, PauseQueueResponse, PutQueueRequest, Queue,
-    QueueActivity, ResumeQueueRequest, ResumeQueueResponse, list_queues_response::Entry,
+    DeleteEmptyQueueRequest, DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest,
+    ListQueuesRequest, ListQueuesResponse, PauseQueueRequest, PauseQueueResponse, PutQueueRequest,
+    Queue, QueueActivity, ResumeQueueRequest, ResumeQueueResponse, list_queues_response::Entry,
 };
 
 use super::push::shown_type;
@@ -137,6 +137,14 @@ impl Handler for DeleteQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue);
         cx.service.delete_queue(&cx.caller, &cx.project, name, cx.key()).await?;
+        Ok(DeleteQueueResponse {})
+    }
+}
+
+impl Handler for DeleteEmptyQueueRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = QueueName::new(self.queue);
+        cx.service.delete_empty_queue(&cx.caller, &cx.project, name, cx.key()).await?;
         Ok(DeleteQueueResponse {})
     }
 }

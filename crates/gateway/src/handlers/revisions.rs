@@ -142,7 +142,11 @@ pub(crate) async fn put(
     spool: Option<Spool>,
 ) -> Result<PutCodeResponse, Refusal> {
     let settings = settings(body.settings.unwrap_or_default())?;
-    let settings = CodeSettings { limits: code_limits::patch(body.limits)?, ..settings };
+    let settings = CodeSettings {
+        limits: code_limits::patch(body.limits)?,
+        git_commit: body.git_commit.into(),
+        ..settings
+    };
     let name = CodeName::new(body.code.as_str());
     let keep = keep(body.keep_settings, body.drop_settings)?;
     let new = NewRevision { name, settings, package: PackageChange::Keep, keep };

@@ -17,9 +17,19 @@ use super::pages::cut;
 use super::tasks::{asked_task, new_task};
 use super::{Handled, Handler};
 use super::{last_of_full, listed, page, priority};
-use crate::names::{moment, number, pool, schedule_id};
+use crate::names::{moment, number, pool};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
+
+/// The schedule with this id or name.
+pub(crate) async fn resolve(cx: &Context, text: &str) -> Result<ScheduleId, Refusal> {
+    Ok(cx.service.resolve_schedule(&cx.project, text, cx.freshness).await?)
+}
+
+/// `None` for an empty text.
+pub(super) async fn resolve_given(cx: &Context, text: &str) -> Result<Option<ScheduleId>, Refusal> {
+    if text.is_empty() { Ok(None) } else { resolve(cx, text).await.map(Some) }
+}
 
 /// `time_zone` is empty if none is given.
 pub(crate) fn timetable(
@@ -89,6 +99,7 @@ fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Re
         return Err(Refusal::Bad(why.to_owned()));
     }
     Ok(NewSchedule {
+        name: given.name.into(),
         requested_start: None,
         task: new_task(task, quota)?,
         start: moment("start_at_ms", given.start_at_ms)?.unwrap_or(Millis::ZERO),
@@ -108,6 +119,7 @@ fn schedule_patch(
     let (task, every) = (given.task.unwrap_or_default(), given.every_ms.map(Millis));
     let (cron, time_zone) = (given.cron.as_deref(), given.time_zone.as_deref());
     let mut patch = SchedulePatch {
+        name: given.name.into(),
         code: task.code.map(CodeName::new),
         payload: task.payload.map(Into::into),
         priority: priority(task.priority)?.map(Some),
@@ -170,6 +182,7 @@ fn asked(schedule: NewSchedule) -> v1::NewSchedule {
         }
     };
     v1::NewSchedule {
+        name: schedule.name.into(),
         task: Some(asked_task(schedule.task)),
         start_at_ms: Some(schedule.start.0),
         every_ms,
@@ -219,7 +232,7 @@ impl Handler for CreateSchedulesRequest {
 
 impl Handler for ListSchedulesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let previous = (!self.previous.is_empty()).then(|| schedule_id(&self.previous));
+        let previous = resolve_given(cx, &self.previous).await?;
         let page = page(previous, self.per_page)?;
         let found = cx.service.schedules(&cx.caller, &cx.project, &page, cx.freshness).await?;
         let next = last_of_full(&page, &found).map(|last| last.id.to_string());
@@ -231,14 +244,14 @@ impl Handler for ListSchedulesRequest {
 
 impl Handler for GetScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let id = schedule_id(&self.schedule);
+        let id = resolve(cx, &self.schedule).await?;
         Ok(schedule(cx, cx.service.schedule(&cx.caller, &cx.project, id, cx.freshness).await?))
     }
 }
 
 impl Handler for UpdateScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (id, given) = (schedule_id(&self.schedule), self.asked.unwrap_or_default());
+        let (id, given) = (resolve(cx, &self.schedule).await?, self.asked.unwrap_or_default());
         let keeps_start = given.start_at_ms.is_none();
         let mut asked = new_schedule(given, &cx.service.quota(&cx.project)?)?;
         if keeps_start {
@@ -253,7 +266,7 @@ impl Handler for UpdateScheduleRequest {
 
 impl Handler for PatchScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let id = schedule_id(&self.schedule);
+        let id = resolve(cx, &self.schedule).await?;
         let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?;
         let patch = schedule_patch(self, &old, &cx.service.quota(&cx.project)?)?;
         let asked = patch.apply_to(old.asked);
@@ -264,28 +277,24 @@ impl Handler for PatchScheduleRequest {
 
 impl Handler for PauseScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        cx.service
-            .pause_schedule(&cx.caller, &cx.project, schedule_id(&self.schedule), true, cx.key())
-            .await?;
+        let id = resolve(cx, &self.schedule).await?;
+        cx.service.pause_schedule(&cx.caller, &cx.project, id, true, cx.key()).await?;
         Ok(PauseScheduleResponse {})
     }
 }
 
 impl Handler for ResumeScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        cx.service
-            .pause_schedule(&cx.caller, &cx.project, schedule_id(&self.schedule), false, cx.key())
-            .await?;
+        let id = resolve(cx, &self.schedule).await?;
+        cx.service.pause_schedule(&cx.caller, &cx.project, id, false, cx.key()).await?;
         Ok(ResumeScheduleResponse {})
     }
 }
 
 impl Handler for RunScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let task = cx
-            .service
-            .run_schedule(&cx.caller, &cx.project, schedule_id(&self.schedule), cx.key())
-            .await?;
+        let id = resolve(cx, &self.schedule).await?;
+        let task = cx.service.run_schedule(&cx.caller, &cx.project, id, cx.key()).await?;
         Ok(RunScheduleResponse { id: task.to_string() })
     }
 }
@@ -301,7 +310,7 @@ fn shown_preview(runs: Vec<UpcomingRun>) -> SchedulePreview {
 
 impl Handler for PreviewScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let id = schedule_id(&self.schedule);
+        let id = resolve(cx, &self.schedule).await?;
         let count = preview_count(self.count)?;
         Ok(shown_preview(
             cx.service.preview_schedule(&cx.caller, &cx.project, id, count, cx.freshness).await?,
@@ -328,9 +337,8 @@ impl Handler for PreviewTimetableRequest {
 
 impl Handler for CancelScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        cx.service
-            .cancel_schedule(&cx.caller, &cx.project, schedule_id(&self.schedule), cx.key())
-            .await?;
+        let id = resolve(cx, &self.schedule).await?;
+        cx.service.cancel_schedule(&cx.caller, &cx.project, id, cx.key()).await?;
         Ok(CancelScheduleResponse {})
     }
 }

@@ -7,16 +7,18 @@ use bessemer_wire::v1::{
     TaskFailureGroup,
 };
 
+use super::schedules::resolve_given;
 use super::tasks::{asked_state, shown_state, task};
 use super::{Handled, Handler, listed, page};
-use crate::names::{moment, number, schedule_id, task_id};
+use crate::names::{moment, number, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
 /// Tasks that one request for failures examines.
 const FAILURES_EXAMINE_MAX: u32 = 2_000;
 
-fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
+async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
+    let schedule = resolve_given(cx, &request.schedule).await?;
     let mut states = StateSet::default();
     for given in request.states {
         states = listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
@@ -38,7 +40,7 @@ fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
             page: page(given(request.previous).map(|id| task_id(&id)), request.per_page)?,
         },
         cause: cause.transpose()?,
-        schedule: given(request.schedule).map(|id| schedule_id(&id)),
+        schedule,
         key: given(request.key),
         not_retried: request.not_retried,
         examine_max: number("examine_max", request.examine_max, most, most)? as usize,
@@ -47,7 +49,7 @@ fn search(request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
 
 impl Handler for ListTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let search = search(self)?;
+        let search = search(cx, self).await?;
         let (tasks, next) =
             cx.service.search_tasks(&cx.caller, &cx.project, &search, cx.freshness).await?;
         let next = next.map(|id| id.to_string());
@@ -71,7 +73,7 @@ fn group(group: FailureGroup) -> TaskFailureGroup {
 
 impl Handler for ListTaskFailuresRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let search = search(ListTasksRequest {
+        let request = ListTasksRequest {
             previous: self.previous,
             code: self.code,
             pool: self.pool,
@@ -82,7 +84,8 @@ impl Handler for ListTaskFailuresRequest {
             not_retried: self.not_retried,
             examine_max: FAILURES_EXAMINE_MAX,
             ..Default::default()
-        })?;
+        };
+        let search = search(cx, request).await?;
         let found =
             cx.service.task_failures(&cx.caller, &cx.project, &search, cx.freshness).await?;
         Ok(ListTaskFailuresResponse {

@@ -87,6 +87,7 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         // The API has no words for these.
         reuse: false,
         retry_delay_max: Millis::ZERO,
+        git_commit: Box::default(),
         writable_root: false,
         secrets: Vec::new(),
         allow: Default::default(),

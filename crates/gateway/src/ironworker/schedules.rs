@@ -3,20 +3,19 @@
 use bessemer_model::limits::SCHEDULES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
-use bessemer_model::{Millis, ProjectId, ScheduleId};
+use bessemer_model::{Millis, ProjectId};
 use bessemer_service::{Freshness, ScheduleView};
 use serde::{Deserialize, Serialize};
 
 use super::tasks::{AskedTask, Timeouts};
 use super::{needed, page};
 use crate::call::Call;
-use crate::handlers::schedules::{changed_timetable, timetable};
+use crate::handlers::schedules::{changed_timetable, resolve, timetable};
 use crate::iron::errors::{Msg, seconds};
 use crate::iron::loose::{Number, Text, Time};
 use crate::iron::shapes::{Object, parse};
 use crate::iron::time;
 use crate::json::Capped;
-use crate::names::schedule_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
@@ -59,6 +58,7 @@ impl Asked {
         let mut task = self.task.read(timeouts)?;
         task.delay = self.task_delay.seconds().unwrap_or(Millis::ZERO);
         Ok(NewSchedule {
+            name: "".into(),
             requested_start: None,
             task,
             start,
@@ -214,12 +214,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     Ok(Reply::ok(&Listed { schedules }))
 }
 
-fn schedule(call: &Call) -> ScheduleId {
-    schedule_id(call.name("schedule"))
-}
-
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
-    let (project, id) = (call.project(), schedule(&call));
+    let (project, id) = (call.project(), resolve(&call, call.name("schedule")).await?);
     let found = call.service.schedule(&call.caller, &project, id, Freshness::Current).await?;
     Ok(Reply::ok(&show(&call, &project, &found)))
 }
@@ -227,7 +223,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
 pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
     let asked = Asked { task: parse(&call.body)?, ..parse(&call.body)? };
-    let (project, id) = (call.project(), schedule(&call));
+    let (project, id) = (call.project(), resolve(&call, call.name("schedule")).await?);
     let now = call.service.now(&project);
     let old = call.service.schedule_to_update(&call.caller, &project, id).await?.asked;
     let old = NewSchedule { start: old.requested_start.unwrap_or(old.start), ..old };
@@ -237,7 +233,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) async fn cancel(call: Call) -> Result<Reply, Refusal> {
-    let (project, id) = (call.project(), schedule(&call));
+    let (project, id) = (call.project(), resolve(&call, call.name("schedule")).await?);
     call.service.cancel_schedule(&call.caller, &project, id, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Cancelled" }))
 }

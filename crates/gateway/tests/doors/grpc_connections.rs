@@ -147,6 +147,7 @@ async fn reflection_shows_every_service() {
     let expected = [
         "bessemer.v1.AccessKeyService",
         "bessemer.v1.AlertService",
+        "bessemer.v1.ApplicationService",
         "bessemer.v1.AttentionService",
         "bessemer.v1.AuditService",
         "bessemer.v1.BackupService",

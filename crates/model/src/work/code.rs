@@ -78,6 +78,8 @@ pub struct CodeSettings {
     /// What an upload changes of the code package's limits. Empty in a stored revision.
     pub limits: LimitsPatch,
     pub defaults: TaskDefaults,
+    /// What the revision was built from. Only shown. Needs cluster version 3.
+    pub git_commit: Box<str>,
 }
 
 impl CodeSettings {

@@ -4,6 +4,7 @@ use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
 use crate::security::KeyId;
 use crate::units::Millis;
+use crate::work::application::ApplicationUpdate;
 use crate::work::capabilities::Capabilities;
 use crate::work::code::{CodeRef, CodeSettings};
 use crate::work::code_limits::LimitsPatch;
@@ -37,6 +38,12 @@ pub enum WorkCommand {
     /// The name is free; tasks that are there go on to their end. → `Done`. `CodeMissing`.
     DeleteCode { code: CodeRef },
 
+    /// → `Done`. `SettingInvalid`, `ApplicationLockLost`, `ApplicationLocked`, `ResourceOwned`,
+    /// `OverQuota`.
+    UpdateApplication(Box<ApplicationUpdate>),
+    /// Deletes only the record. → `Done`. `ApplicationMissing`, `ApplicationLocked`.
+    DeleteApplication { name: Box<str> },
+
     /// What the project may take of the runners from now on; what runs goes on. → `Done`.
     SetShare { share: Share },
     /// What runners tell a registry when they fetch an image for the project. → `Done`.
@@ -60,7 +67,7 @@ pub enum WorkCommand {
     /// → `TaskGroup`.
     TaskGroup(Box<TaskGroupCommand>),
 
-    /// 1..=`SCHEDULES_COUNT_MAX`, all or none. → `Scheduled`.
+    /// 1..=`SCHEDULES_COUNT_MAX`, all or none. → `Scheduled`. `ScheduleNameTaken`.
     CreateSchedules { schedules: Vec<NewSchedule> },
     /// → `Done`. `ScheduleMissing`.
     CancelSchedule { schedule: ScheduleId },
@@ -127,7 +134,20 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
-            WorkCommand::TaskGroup(_) => ClusterVersion::V3,
+            WorkCommand::TaskGroup(_)
+            | WorkCommand::UpdateApplication(_)
+            | WorkCommand::DeleteApplication { .. } => ClusterVersion::V3,
+            WorkCommand::PutCode { settings, .. } if !settings.git_commit.is_empty() => {
+                ClusterVersion::V3
+            }
+            WorkCommand::CreateSchedules { schedules }
+                if schedules.iter().any(|schedule| !schedule.name.is_empty()) =>
+            {
+                ClusterVersion::V3
+            }
+            WorkCommand::UpdateSchedule { asked, .. } if !asked.name.is_empty() => {
+                ClusterVersion::V3
+            }
             _ if self.has_task_options() => ClusterVersion::V3,
             WorkCommand::SetCodeLimits { .. } => ClusterVersion::V3,
             WorkCommand::PutCode { settings, .. } if !settings.limits.is_empty() => {
@@ -230,6 +250,8 @@ impl WorkCommand {
     pub fn grows(&self) -> bool {
         match self {
             WorkCommand::TaskGroup(command) => command.grows(),
+            // Small and bounded, and a prune that frees space needs the lock.
+            WorkCommand::UpdateApplication(_) | WorkCommand::DeleteApplication { .. } => false,
             WorkCommand::BeginPackage { .. }
             | WorkCommand::AppendPackage { .. }
             | WorkCommand::PutCode { .. }

@@ -2,6 +2,7 @@
 //!
 //! Not here: queues, but for their messages that become tasks. All of it is asked for through `Command::Work`.
 
+pub mod application;
 pub mod capabilities;
 pub mod code;
 pub mod code_limits;

@@ -1,12 +1,16 @@
 //! Schedules: tasks that are made at given times. Source: ironworker-v2.md section 5; decision 0019.
 
 use crate::ids::{CodeName, PoolName, ScheduleId};
+use crate::rejection::Rejection;
 use crate::units::Millis;
+use crate::work::application::check_identifier;
 use crate::work::task::{NewTask, Priority, TaskOptions};
 
 /// A schedule to be kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewSchedule {
+    /// Empty for none; an update then keeps the name. Needs cluster version 3.
+    pub name: Box<str>,
     /// What is made at each slot; its delay is that of each task.
     pub task: NewTask,
     /// The first slot, in log time. What is past begins now. Who asks for a cron expression says from when
@@ -24,9 +28,21 @@ pub struct NewSchedule {
     pub catch_up: CatchUp,
 }
 
+/// Refuses a name that cannot stand in a URL in place of a schedule's id: `SettingInvalid`.
+pub fn check_name(name: &str) -> Result<(), Rejection> {
+    check_identifier("schedule name", name)?;
+    if name == "preview" || name.parse::<ScheduleId>().is_ok() {
+        let why = format!("The schedule name {name} is reserved. Choose another");
+        return Err(Rejection::setting(why));
+    }
+    Ok(())
+}
+
 /// Changes to a schedule. `None` keeps a field; `Some(None)` clears an optional one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SchedulePatch {
+    /// Empty keeps the name.
+    pub name: Box<str>,
     pub code: Option<CodeName>,
     pub payload: Option<Vec<u8>>,
     pub priority: Option<Option<Priority>>,
@@ -50,6 +66,7 @@ impl SchedulePatch {
         let starts_to_repeat = old.timetable == Timetable::Once
             && self.timetable.as_ref().is_some_and(|new| *new != Timetable::Once);
         NewSchedule {
+            name: self.name,
             task: NewTask {
                 code: self.code.unwrap_or(old.task.code),
                 payload: self.payload.unwrap_or(old.task.payload),

@@ -134,6 +134,22 @@ fn work(command: &WorkCommand) -> Vec<Change> {
             limits(Change::new(Resources, "set_code_limits", code), patch)
         }
         WorkCommand::DeleteCode { code } => Change::new(Resources, "delete_code", code),
+        // A deploy renews its lock every few seconds.
+        WorkCommand::UpdateApplication(update)
+            if update.renew && update.own.is_empty() && update.disown.is_empty() =>
+        {
+            return Vec::new();
+        }
+        WorkCommand::UpdateApplication(update) => {
+            Change::new(Resources, "update_application", &update.name)
+                .with("holder", (!update.renew).then_some(&update.holder))
+                .with("environment", update.environment.as_deref().and_then(non_empty))
+                .with_list("own", &update.own)
+                .with_list("disown", &update.disown)
+        }
+        WorkCommand::DeleteApplication { name } => {
+            Change::new(Resources, "delete_application", name)
+        }
         WorkCommand::SetShare { share } => Change::new(Cluster, "set_share", "")
             .with("weight", Some(share.weight))
             .with("running_max", share.running_max),
@@ -154,14 +170,19 @@ fn work(command: &WorkCommand) -> Vec<Change> {
             TaskGroupCommand::Create { .. } | TaskGroupCommand::Add { .. } => return Vec::new(),
         },
         WorkCommand::CreateSchedules { schedules } => {
-            let codes = schedules.iter().map(|schedule| &schedule.task.code);
-            return codes.map(|code| Change::new(Resources, "create_schedules", code)).collect();
+            let created = schedules.iter().map(|one| {
+                Change::new(Resources, "create_schedules", &one.task.code)
+                    .with("name", non_empty(&one.name))
+            });
+            return created.collect();
         }
         WorkCommand::CancelSchedule { schedule } => {
             Change::new(Resources, "cancel_schedule", schedule)
         }
         WorkCommand::UpdateSchedule { schedule, asked } => {
-            Change::new(Resources, "update_schedule", schedule).with("code", Some(&asked.task.code))
+            Change::new(Resources, "update_schedule", schedule)
+                .with("code", Some(&asked.task.code))
+                .with("name", non_empty(&asked.name))
         }
         WorkCommand::PauseSchedule { schedule, paused } => {
             Change::new(Resources, either(paused, "pause_schedule", "resume_schedule"), schedule)
@@ -184,6 +205,10 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::AssignMessages { .. }
         | WorkCommand::ReportAttempts { .. } => return Vec::new(),
     }]
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }
 
 /// Without the `user:password@` that a pasted URL can have.
@@ -224,6 +249,7 @@ fn limits(change: Change, patch: &LimitsPatch) -> Change {
 
 fn code(change: Change, settings: &CodeSettings) -> Change {
     limits(change, &settings.limits)
+        .with("git_commit", non_empty(&settings.git_commit))
         .with_list("allow", settings.allow.iter())
         .with_list("secrets", &settings.secrets)
         .with("image", Some(&settings.image).filter(|image| !image.is_empty()))

@@ -17,6 +17,7 @@ pub(super) fn changes(command: &QueueCommand) -> Vec<Change> {
             let length_ms = (*length != Millis::NEVER).then_some(length.0);
             vec![change("pause_queue", queue).with("length_ms", length_ms)]
         }
+        QueueCommand::DeleteEmpty { queue } => vec![change("delete_empty_queue", queue)],
         QueueCommand::Post { .. }
         | QueueCommand::Receive { .. }
         | QueueCommand::ReserveAny { .. }

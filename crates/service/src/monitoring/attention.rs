@@ -1,7 +1,7 @@
 //! What needs attention in a project. `docs/attention.md` lists the thresholds.
 //!
-//! Invariants: one request reads at most 1,000 queues, code packages and schedules each; an item
-//! names nothing that its caller may not read.
+//! Invariants: one request reads at most 1,000 queues, code packages and schedules each, and what
+//! `read_dependents` reads; an item names nothing that its caller may not read.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bessemer_engine::Fault;
 use bessemer_engine::read::{self, ProjectInfo};
+use bessemer_engine::read_dependents::{self, Dependent, Dependents};
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
 use bessemer_engine::read_stats::{self, CodeStats};
 use bessemer_engine::read_task_groups;
@@ -36,6 +37,9 @@ const MISSED_RUN_AGE_MAX: Millis = Millis::from_secs(86_400);
 const FAILED_GROUP_AGE_MAX: Millis = Millis::from_secs(86_400);
 
 const ITEMS_PER_KIND_MAX: usize = 20;
+/// Dependents that a response lists, and that the detail of an item names.
+const DEPENDENTS_MAX: usize = 1_000;
+const DEPENDENTS_NAMED_MAX: usize = 5;
 const GROUPS_EXAMINED_MAX: usize = 1_000;
 const SCHEDULES_EXAMINED_MAX: usize = 1_000;
 /// A schedule's row holds its payload, so they are read in pages.
@@ -58,6 +62,7 @@ pub enum AttentionKind {
     QueuePaused,
     MultiplyingLoop,
     TaskGroupFailed,
+    CodeMissing,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,7 +120,28 @@ impl Examination {
         }
         search.schedules()?;
         search.task_groups()?;
+        search.missing_codes()?;
         Ok(search.finish())
+    }
+
+    /// What starts the code package `code`, as far as the caller may read it. Blocks on the disk.
+    pub fn dependents(self, code: &str) -> Result<Dependents, ServiceError> {
+        self.service.project_exists(self.view.as_ref(), &self.project)?;
+        let mut all = read_dependents::all(self.view.as_ref(), &self.project)?;
+        all.found.retain(|one| one.code.as_str() == code);
+        let count = all.found.len();
+        all.found.retain(|one| self.sees(one));
+        all.found.truncate(DEPENDENTS_MAX);
+        all.is_partial |= all.found.len() < count;
+        Ok(all)
+    }
+
+    fn sees(&self, dependent: &Dependent) -> bool {
+        let sees_setting = match &dependent.scope {
+            Some(name) => self.caller.sees(name),
+            None => self.caller.may_read_cluster().is_ok(),
+        };
+        sees_setting && self.caller.sees(dependent.code.as_str())
     }
 }
 
@@ -327,6 +353,28 @@ impl Search<'_> {
                 let (count, detail) = (group.counts.total().into(), format!("{}.", group.message));
                 self.add((AttentionKind::TaskGroupFailed, &group.name), count, age, detail);
             }
+        }
+        Ok(())
+    }
+
+    fn missing_codes(&mut self) -> Result<(), Fault> {
+        let all = read_dependents::all(self.view, &self.of.project)?;
+        self.found.is_partial |= all.is_partial;
+        let mut missing = BTreeMap::<&str, Vec<&Dependent>>::new();
+        for one in &all.found {
+            if !all.codes.contains(&one.code) && self.of.sees(one) {
+                missing.entry(one.code.as_str()).or_default().push(one);
+            }
+        }
+        for (code, dependents) in missing {
+            let named = dependents.iter().take(DEPENDENTS_NAMED_MAX);
+            let named: Vec<_> = named.map(|one| format!("{} {}", one.kind, one.name)).collect();
+            let more = if named.len() < dependents.len() { " and more" } else { "" };
+            let detail = format!(
+                "Does not exist, but is used by {}{more}. Upload it, or remove those settings.",
+                named.join(", ")
+            );
+            self.add((AttentionKind::CodeMissing, code), dependents.len() as u64, None, detail);
         }
         Ok(())
     }

@@ -194,6 +194,7 @@ mod tests {
             retries: 3,
             retry_delay: Millis(4),
             retry_delay_max: Millis(8),
+            git_commit: Box::default(),
             priority: Priority::High,
             reuse: true,
             writable_root: true,

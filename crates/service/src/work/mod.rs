@@ -2,6 +2,7 @@
 //!
 //! Not here: running (`runner`), placing (`duties`).
 
+mod applications;
 mod cause;
 mod code_limits;
 mod code_settings;

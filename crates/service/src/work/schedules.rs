@@ -119,6 +119,22 @@ impl Service {
         Ok(submitted(outcome)?.remove(0))
     }
 
+    /// The id that `text` is or names. An unknown name gives an id that no schedule has. The use
+    /// case that gets the id authorizes the caller.
+    pub async fn resolve_schedule(
+        &self,
+        project: &ProjectId,
+        text: &str,
+        freshness: Freshness,
+    ) -> Result<ScheduleId, ServiceError> {
+        if let Ok(id) = text.parse() {
+            return Ok(id);
+        }
+        self.catch_up_for(project, freshness).await?;
+        let found = self.look(project, |rows| read_work::named_schedule(rows, project, text))?;
+        Ok(found.unwrap_or(ScheduleId(0)))
+    }
+
     pub async fn schedule(
         &self,
         caller: &Caller,

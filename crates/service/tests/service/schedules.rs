@@ -33,8 +33,10 @@ fn cron(expression: &str, time_zone: &str) -> NewSchedule {
         pool: PoolName::new("default"),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     NewSchedule {
+        name: "".into(),
         requested_start: None,
         task,
         start: Millis::ZERO,

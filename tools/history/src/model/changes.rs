@@ -50,6 +50,13 @@ impl Counters {
             QueueCommand::Kick { queue, count, from } => {
                 Ok(self.kick(of.queue_mut(queue)?, *count as usize, *from))
             }
+            QueueCommand::DeleteEmpty { queue } => {
+                if !of.queue_mut(queue)?.messages.is_empty() {
+                    return Err(bessemer_model::Rejection::QueueNotEmpty { queue: queue.clone() });
+                }
+                of.queues.remove(queue);
+                Ok(Outcome::QueueDeleted)
+            }
             QueueCommand::Pause { queue, length, must_exist } => {
                 self.pause(of, queue, *length, *must_exist)
             }

@@ -6,6 +6,7 @@
 
 pub mod check;
 mod clients;
+pub mod deploys;
 mod groups;
 pub mod history;
 mod runners;
@@ -24,7 +25,7 @@ use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_service::group_of;
-use futures_util::future::{join_all, select};
+use futures_util::future::{join, join_all, select};
 use serde_json::Value;
 
 use self::check::Findings;
@@ -134,8 +135,9 @@ impl Client {
     pub(crate) async fn run(mut self, until: Duration) {
         let runners = join_all((0..RUNNERS).map(|number| self.fork().serve(number, until)));
         let clients = join_all((0..CLIENTS).map(|_| self.fork().add_work(until)));
+        let deploys = join_all((0..CLIENTS).map(|_| self.fork().deploy(until)));
         let finished = async {
-            clients.await;
+            join(clients, deploys).await;
             while self.read(true, is_idle).await != Some(true) {
                 self.sleep(1_000).await;
             }
@@ -216,13 +218,16 @@ pub(crate) fn raft_group(groups: usize) -> usize {
 
 /// Checks the log of Raft group `group` and its final `rows`.
 pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findings {
-    let history = History::of(log, rows).and_then(|history| {
-        Ok(History { leftovers: leftovers(MemoryKv::load(rows.dump()), group)?, ..history })
+    let findings = History::of(log, rows).and_then(|history| {
+        let leftovers = leftovers(MemoryKv::load(rows.dump()), group)?;
+        let mut findings = check::check(&History { leftovers, ..history });
+        deploys::check(log, rows, &mut findings)?;
+        Ok(findings)
     });
-    match history {
-        Ok(history) => check::check(&history),
-        Err(fault) => Findings { violations: vec![fault.to_string()], ..Findings::default() },
-    }
+    findings.unwrap_or_else(|fault| Findings {
+        violations: vec![fault.to_string()],
+        ..Findings::default()
+    })
 }
 
 /// What an idle project still holds once its timers have fired.

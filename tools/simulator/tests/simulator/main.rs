@@ -1,5 +1,6 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
+mod deploy_locks;
 mod egress_addresses;
 mod flow_control;
 mod groups;

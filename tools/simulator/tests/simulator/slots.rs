@@ -43,6 +43,7 @@ fn schedule(number: u64, start: Millis) -> NewSchedule {
         time_zone: zones[number as usize % zones.len()].into(),
     };
     NewSchedule {
+        name: "".into(),
         requested_start: None,
         task: NewTask {
             code: CodeName::new("code-0"),

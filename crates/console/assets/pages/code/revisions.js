@@ -28,6 +28,12 @@ import { announce } from "./upload.js";
  * @typedef {import("./settings.js").Revision} Revision
  */
 
+/** Keeps a suffix such as `-dirty`. @param {string} [hash] */
+const shortHash = (hash) =>
+  hash
+    ? h("code", { className: "nowrap", title: hash }, hash.replace(/^([\da-f]{12})[\da-f]+/, "$1"))
+    : h("span", { className: "muted" }, "–");
+
 /** @param {Props & {target: Revision, onClose: () => void}} props */
 function RollbackDialog({ project, code, target, onClose }) {
   const { revision } = target;
@@ -46,13 +52,7 @@ function RollbackDialog({ project, code, target, onClose }) {
       onConfirm,
     },
     h("p", null, `A new revision gets the files and the settings of revision ${revision}.`),
-    differing.length > 0 &&
-      h(
-        "p",
-        null,
-        "Apart from the contents of files, this changes: ",
-        h("strong", null, differing.join(", ")),
-      ),
+    differing.length > 0 && h("p", null, "This changes: ", h("strong", null, differing.join(", "))),
     h(
       "p",
       null,
@@ -114,6 +114,8 @@ function RevisionTable({ project, code, revisions }) {
       { label: "Revision", cell: title },
       { label: "Command", wide: true, cell: contents },
       { label: "Package", numeric: true, cell: (row) => formatBytes(row.package_bytes) },
+      { label: "Checksum", cell: (row) => shortHash(row.package_checksum) },
+      { label: "Git commit", cell: (row) => shortHash(row.git_commit) },
       { label: "Created", cell: (row) => h(Time, { ms: row.created_at_ms }) },
       { label: "Actions", actions: true, cell: actions },
     ],

@@ -42,7 +42,8 @@ import { DestinationLink, formatMib } from "../tasks/common.js";
  * @property {Destination} [on_success]
  * @property {Destination} [on_failure]
  *
- * @typedef {Settings & {revision: number, package_bytes?: number, created_at_ms: number}} Revision
+ * @typedef {Settings & {revision: number, package_bytes?: number, package_checksum?: string,
+ *   git_commit?: string, created_at_ms: number}} Revision
  * @typedef {Revision & {name: string, paused: boolean, changed_at_ms: number, waiting: number,
  *   running: number, limits?: import("./limits.js").Limits}} Code
  * @typedef {{project: string, code: Code}} CodeProps
@@ -50,7 +51,7 @@ import { DestinationLink, formatMib } from "../tasks/common.js";
 
 /** @type {[keyof Revision, string][]} */
 const COMPARED = [
-  ["package_bytes", "package size"],
+  ["package_checksum", "files"],
   ["command", "command"],
   ["file_name", "file to run"],
   ["handler", "handler"],
@@ -77,7 +78,7 @@ const COMPARED = [
   ["on_failure", "on failure"],
 ];
 
-/** What is known to differ. Two packages of the same size may differ too. @param {Revision} a @param {Revision} b */
+/** The names of what differs. @param {Revision} a @param {Revision} b */
 export function differences(a, b) {
   const differing = COMPARED.filter(([key]) => JSON.stringify(a[key]) !== JSON.stringify(b[key]));
   return differing.map(([, label]) => label);
@@ -111,6 +112,8 @@ export function SettingsView({ project, code }) {
       ["Stack", code.stack],
       ["Image", mono(code.image)],
       ["Package", code.package_bytes === undefined ? "None" : formatBytes(code.package_bytes)],
+      ["Checksum", mono(code.package_checksum)],
+      ["Git commit", mono(code.git_commit)],
       ["Root file system", code.writable_root && "Writable"],
       ["Permissions", mono(code.allow?.join(" "))],
       ["Changed", h(Time, { ms: code.changed_at_ms, absolute: true })],

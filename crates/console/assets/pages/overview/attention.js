@@ -27,6 +27,7 @@ const KINDS = {
   subscriber_failing: ["bad", "Subscriber failing", (queue) => ["queues", [queue, "subscribers"]]],
   tasks_failing: ["bad", "Tasks failing", (code) => ["tasks", ["failures"], { code }]],
   task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],
+  code_missing: ["bad", "Code package missing", () => ["code", []]],
   schedule_missed: ["warn", "Schedule missed", (id) => ["schedules", [id]]],
   old_messages: ["warn", "Old messages", (queue) => ["queues", [queue]]],
   tasks_waiting: ["warn", "Tasks waiting", (code) => ["tasks", [], { code, state: "waiting" }]],

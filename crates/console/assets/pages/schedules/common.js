@@ -5,6 +5,7 @@ import { Badge, exactDuration, h, Table, Text, Time, timeZone } from "../../kit.
 /**
  * @typedef {object} Schedule
  * @property {string} id
+ * @property {string} [name]
  * @property {import("../tasks/common.js").TaskSettings & {code: string}} task
  * @property {number} start_at_ms
  * @property {number} [requested_start_at_ms]
@@ -69,7 +70,7 @@ export function formatRun(ms, zone) {
 }
 
 /** @param {Schedule} schedule */
-export const nameOf = ({ task }) => task.label || task.code;
+export const nameOf = ({ name, task }) => name || task.label || task.code;
 
 /** The start that an update keeps. `start_at_ms` of a cron schedule is its first run. @param {Schedule} schedule */
 export const startOf = (schedule) => schedule.requested_start_at_ms ?? schedule.start_at_ms;

@@ -71,7 +71,8 @@ function Preview({ project, schedule, before, timing }) {
 async function create(project, values, key) {
   const { code, overlap, catch_up } = values;
   const task = { code, ...(await taskChanges({}, values)) };
-  const schedules = [{ task, overlap, catch_up, ...newTiming(/** @type {Timing} */ (values)) }];
+  const timing = newTiming(/** @type {Timing} */ (values));
+  const schedules = [{ name: values.name || undefined, task, overlap, catch_up, ...timing }];
   const { ids } = await api.post(path`/v1/projects/${project}/schedules`, { schedules }, { key });
   navigate(href(project, "schedules", ids));
 }
@@ -93,6 +94,7 @@ async function update(project, schedule, before, values, key) {
   const code = isSameLine(schedule.task.code, values.code) ? undefined : values.code;
   const body = {
     ...patch,
+    name: values.name === (schedule.name ?? "") ? undefined : values.name,
     task: { ...task, code, priority: priority || undefined, pool: pool || undefined },
     overlap: values.overlap === schedule.overlap ? undefined : values.overlap,
     catch_up: values.catch_up === schedule.catch_up ? undefined : values.catch_up,
@@ -156,6 +158,13 @@ export function ScheduleDialog({ project, schedule, onClose }) {
         required: true,
         options: known.map(({ name }) => name),
         defaultValue: schedule?.task.code,
+      }),
+      h(Field, {
+        name: "name",
+        label: "Name",
+        required: Boolean(schedule?.name),
+        placeholder: schedule?.name ? undefined : "Optional",
+        defaultValue: schedule?.name,
       }),
       field("kind", "Runs", { type: "select", options: optionsOf(KINDS) }),
     ),

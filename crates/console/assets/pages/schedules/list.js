@@ -75,7 +75,7 @@ function ScheduleTable({ project, schedules }) {
         { href: href(project, "schedules", [schedule.id]) },
         h(Text, { value: nameOf(schedule), max: 60 }),
       ),
-      schedule.task.label && h(Text, { value: schedule.task.code, max: 60 }),
+      (schedule.name || schedule.task.label) && h(Text, { value: schedule.task.code, max: 60 }),
     );
   /** @param {Schedule} schedule */
   const next = ({ next_at_ms: ms }) =>

@@ -98,6 +98,7 @@ function Definition({ project, schedule }) {
         end_at_ms && ["Ends", h(Time, { ms: end_at_ms, absolute: true })],
         ["If runs overlap", OVERLAP[schedule.overlap]],
         ["Missed runs", CATCH_UP[schedule.catch_up]],
+        schedule.name && ["Label", task.label],
         ["Key", task.key],
         ["Pool", task.pool || INHERITED],
         ["Priority", task.priority],

@@ -136,6 +136,7 @@ impl Fixture {
         let schedules = vec![NewSchedule {
             task: new_task(code),
             start: Millis(NOW_MS + 60_000),
+            name: "".into(),
             requested_start: None,
             timetable: Timetable::Every(Millis::from_secs(60)),
             end: None,

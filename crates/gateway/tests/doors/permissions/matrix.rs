@@ -5,6 +5,7 @@
 
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
+use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, ResourceKind};
 use bessemer_model::work::{Login, PoolSettings};
 use bessemer_model::{
     AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
@@ -194,6 +195,13 @@ impl Objects {
                 super::task_groups::create(fixture, &code, name == "delete_task_group").await;
                 names.push(("group", code));
             }
+            "update_application" | "delete_application" => {
+                let own = vec![OwnedResource { kind: ResourceKind::Code, name: code[..].into() }];
+                let (name, lock_id) = (code[..].into(), "first".into());
+                let update = ApplicationUpdate { name, lock_id, own, ..Default::default() };
+                service.update_application(admin, project, update, None).await.unwrap();
+                names.push(("application", code));
+            }
             "get_invocation" => names.push(("invocation", fixture.invocation(&code).await)),
             "invoke_code" | "delete_route" => names.push(("path", fixture.route(&code).await)),
             _ => {}
@@ -242,6 +250,9 @@ impl Objects {
             snooze: Millis::ZERO,
         }]));
         let put = service.put_queue(admin, project, name.clone(), patch, None).await.unwrap();
+        if case.name() == "delete_empty_queue" {
+            return Vec::new();
+        }
         fixture.server.world.node.post(project, queue, &["reserved", "ready"]);
         let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
         let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();

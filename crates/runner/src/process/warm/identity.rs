@@ -80,6 +80,7 @@ impl Identity {
             retries: 0,
             retry_delay: Default::default(),
             retry_delay_max: Default::default(),
+            git_commit: Box::default(),
             priority: Default::default(),
             on_success: None,
             on_failure: None,

@@ -1,0 +1,44 @@
+//! Reads the application records of a project.
+
+use bessemer_model::ProjectId;
+use bessemer_model::limits::{APPLICATION_RESOURCES_MAX, APPLICATIONS_MAX};
+use bessemer_model::work::application::OwnedResource;
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read_work::{Page, each, number_of};
+use crate::tables::application;
+pub use crate::tables::application::ApplicationRow;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ApplicationView {
+    pub row: ApplicationRow,
+    /// By kind and name.
+    pub resources: Vec<OwnedResource>,
+}
+
+/// All of them, by name; none if the project is missing. Needs a frozen view.
+pub fn list(view: &dyn KvRead, project: &ProjectId) -> Result<Vec<ApplicationView>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(Vec::new()) };
+    let empty = |row| ApplicationView { row, resources: Vec::new() };
+    let mut all: Vec<_> = rows(view, project)?.into_iter().map(empty).collect();
+    let (prefix, mut owned) = (application::owners_prefix(project), Vec::new());
+    each(view, Table::Row, &prefix, &Page::first(APPLICATION_RESOURCES_MAX), &mut |key, owner| {
+        let place = all.binary_search_by(|one| one.row.name.as_bytes().cmp(owner));
+        let place = place.map_err(|_| Fault::corrupt("a resource's owner is missing", key));
+        owned.push((place, application::resource_of(&key[prefix.len()..])));
+    })?;
+    for (place, resource) in owned {
+        all[place?].resources.push(resource?);
+    }
+    all.iter_mut().for_each(|one| one.resources.sort());
+    Ok(all)
+}
+
+pub(crate) fn rows(view: &dyn KvRead, project: u64) -> Result<Vec<ApplicationRow>, Fault> {
+    let (prefix, mut rows) = (application::key(project, ""), Vec::new());
+    each(view, Table::Row, &prefix, &Page::first(APPLICATIONS_MAX), &mut |_, value| {
+        rows.push(ApplicationRow::decode(value));
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
