@@ -44,11 +44,11 @@ function findModule(name) {
   return { base, file };
 }
 
-/** @param {string} file @returns {Promise<Record<string, any>>} */
+/** @param {string} file @returns {Promise<[string, any][]>} */
 async function exportsOf(file) {
   try {
     const { "module.exports": _, ...exported } = await import(pathToFileURL(file).href);
-    return { ...exported.default, ...exported };
+    return [...Object.entries(exported), ...Object.entries(exported.default ?? {})];
   } catch (error) {
     console.error(error);
     let at = error instanceof Error ? locate(error.stack) : undefined;
@@ -95,7 +95,7 @@ async function describe(modules) {
   /** @type {(Location & { name: string, handler: string, settings: object })[]} */
   const functions = [];
   for (const { base, file } of modules.map(findModule)) {
-    const tasks = Object.entries(await exportsOf(file)).filter(
+    const tasks = (await exportsOf(file)).filter(
       ([, value]) => typeof value === "function" && Object.hasOwn(value, DEFINITION),
     );
     if (tasks.length === 0) {

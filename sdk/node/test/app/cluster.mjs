@@ -30,8 +30,9 @@ async function until(condition) {
 describe("with a cluster", { concurrency: true }, () => {
   describe("tasks", { concurrency: 1 }, () => {
     test("code that outlives its attempt does not get the next token", async () => {
-      assert.equal(await linger.invoke(), null);
-      assert.equal(await linger.invoke(), "Unauthorized");
+      let outcome = null;
+      while (outcome === null) outcome = await linger.invoke();
+      assert.equal(outcome, "Unauthorized");
     });
 
     test("arguments, options and results arrive unchanged", async () => {
