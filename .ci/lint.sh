@@ -32,12 +32,13 @@ lint_ruff() { new_python | xargs -r -d '\n' "$LINT_VENV/bin/ruff" check --no-cac
 
 # One file at a time: scripts in different folders may have the same name.
 lint_mypy() {
-  new_python_tools | xargs -r -d '\n' -n 1 "$LINT_VENV/bin/mypy" --cache-dir "$CACHE/mypy"
+  { new_python_tools | sed '\#^sdk/python/src/#d'; echo sdk/python/src/bessemer; } |
+    xargs -d '\n' -n 1 "$LINT_VENV/bin/mypy" --cache-dir "$CACHE/mypy"
 }
 
 lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
 
-# Format, lint and types of the console and of Node's loader, with tools from conda-forge.
+# Format, lint and types of the console, Node's loader and SDK, with tools from conda-forge.
 lint_javascript() {
   local prefix=$CACHE/console-tools
   if [ "$(cat "$prefix/packages.txt" 2>/dev/null)" != "${CONSOLE_TOOLS[*]}" ]; then
@@ -53,6 +54,8 @@ lint_javascript() {
     cd "$ROOT/crates/console" || exit
     export CONDA_PREFIX=$prefix PATH=$prefix/bin:$PATH
     biome ci --error-on-warnings && tsc --project . || exit
+    cd "$ROOT/sdk/node" || exit
+    biome ci --error-on-warnings && tsc --project . || exit
     cd "$ROOT/crates/runner/src/process/warm" || exit
     biome ci --error-on-warnings &&
       tsc --allowJs --checkJs --noEmit --strict --lib es2020 --module node16 node.d.ts loader.cjs
@@ -63,6 +66,7 @@ lint() {
   must_step "linters" 20 make_venv "$LINT_VENV" "$ROOT/.ci/requirements-lint.txt"
   step "ruff" 2 lint_ruff
   step "mypy" 15 lint_mypy
+  step "generated SDK files" 1 python3 -B "$ROOT/sdk/generate" --check
   step "shellcheck" 5 lint_shell
   step "biome and tsc" 20 lint_javascript
 }
