@@ -1,51 +1,30 @@
-"""Three handlers: `album` starts a `thumbnail` for each photo, and `publish` collects them."""
+"""`album` starts a `thumbnail` for each photo, and `publish` collects them."""
 
-import json
-import os
-import ssl
-import urllib.request
+from __future__ import annotations
+
 from typing import Any
 
-API = "{BESSEMER_URL}/v1/projects/{BESSEMER_PROJECT}".format_map(os.environ)
-TLS = ssl.create_default_context(cafile=os.environ.get("BESSEMER_CA_FILE"))
+import bessemer
 
 
-class UnsupportedFormat(Exception):
-    bessemer_retry = False
+@bessemer.task(retries=3)
+def album(upload: dict[str, Any]) -> None:
+    name, photos = upload["album"], upload["photos"]
+    thumbnails = bessemer.group((thumbnail.call(photo) for photo in photos), name=name)
+    thumbnails.then(publish, name, photos).submit()
 
 
-def call(context: Any, path: str, body: object = None) -> Any:
-    """A GET, or with a body a POST, with the task's own token."""
-    data = None if body is None else json.dumps(body).encode()
-    headers = {"Authorization": f"Bearer {context.token}", "Content-Type": "application/json"}
-    request = urllib.request.Request(API + path, data, headers)
-    with urllib.request.urlopen(request, timeout=30, context=TLS) as response:
-        return json.load(response)
-
-
-def album(event: dict[str, Any], context: Any) -> None:
-    tasks = [
-        {"code": "thumbnail", "name": photo, "payload": json.dumps({"photo": photo})}
-        for photo in event["photos"]
-    ]
-    group = {"name": event["album"], "then": {"code": "publish"}, "tasks": tasks, "seal": True}
-    call(context, "/task-groups", group)
-
-
-def thumbnail(event: dict[str, str], _context: Any) -> dict[str, str]:
+@bessemer.task(retries=3, timeout=60, memory_mib=256)
+def thumbnail(photo: str) -> str:
     """Stands in for resizing a photo and storing the copy."""
-    if not event["photo"].endswith(".jpg"):
-        raise UnsupportedFormat(event["photo"])
-    return {"url": f"/thumbnails/{event['photo']}"}
+    if not photo.endswith(".jpg"):
+        raise bessemer.PermanentError(f"unsupported format: {photo}")
+    return f"/thumbnails/{photo}"
 
 
-def publish(event: dict[str, Any], context: Any) -> None:
-    print("{group}: {complete} of {total} thumbnails".format_map(event))
-    cursor: str | None = ""
-    while cursor is not None:
-        page = call(context, f"/task-groups/@own/members?results=true&previous={cursor}")
-        for member in page["members"]:
-            succeeded = member["state"] == "complete"
-            url = json.loads(member["result"])["url"] if succeeded else "/placeholder.jpg"
-            print(member["name"], url)
-        cursor = page.get("next")
+@bessemer.task(retries=3)
+def publish(results: list[str | bessemer.TaskFailed], name: str, photos: list[str]) -> None:
+    urls = {photos[index]: url for index, url in enumerate(results) if isinstance(url, str)}
+    print(f"{name}: {len(urls)} of {len(photos)} thumbnails")
+    for photo in photos:
+        print(photo, urls.get(photo, "/placeholder.jpg"))

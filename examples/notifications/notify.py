@@ -4,21 +4,17 @@ import os
 import urllib.error
 import urllib.request
 
-
-class NotSent(Exception):
-    def __init__(self, status: int, retry: bool | int) -> None:
-        super().__init__(f"status {status}")
-        # False for no retry, or the seconds until the next try.
-        self.bessemer_retry = retry
+import bessemer
 
 
-def send(text: object, _context: object) -> None:
+@bessemer.task(retries=20, rate="100/s", key_rate="5/s", key_concurrency=2)
+def notify(text: str) -> None:
     try:
-        urllib.request.urlopen(os.environ["PROVIDER_URL"], str(text).encode(), timeout=10).close()
+        urllib.request.urlopen(os.environ["PROVIDER_URL"], text.encode(), timeout=10).close()
     except urllib.error.HTTPError as error:
         if error.code == 429:
-            raise NotSent(error.code, retry=int(error.headers.get("Retry-After", 60))) from None
+            raise bessemer.Retry(after=int(error.headers.get("Retry-After", 60))) from None
         if error.code < 500:
-            raise NotSent(error.code, retry=False) from None
+            raise bessemer.PermanentError(f"status {error.code}") from None
         raise
     print("sent", text)

@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 
 import pytest
@@ -35,10 +36,11 @@ class Applications(ClusterTest):
 
     def follow(self, name, commands):
         """Runs the commands in one shell, and compares all of their output with the README."""
-        folder = pathlib.Path(binary()).resolve().parent
+        folders = [str(pathlib.Path(binary()).resolve().parent), os.path.dirname(sys.executable)]
         environment = {
             **own_environment(),
-            "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
+            "PATH": os.pathsep.join([*folders, *os.get_exec_path()]),
+            "PYTHONPATH": str(EXAMPLES.parent / "sdk/python/src"),
             "TMPDIR": str(self.work),
             "BESSEMER_URL": ",".join(node.url for node in self.nodes),
             "BESSEMER_PROJECT": "p",

@@ -1,0 +1,12 @@
+from django.contrib.auth.models import User
+from django.db import transaction
+from django.http import HttpRequest, JsonResponse
+
+from shop.tasks import welcome
+
+
+def signup(request: HttpRequest) -> JsonResponse:
+    with transaction.atomic():
+        user = User.objects.create_user(request.POST["username"], request.POST["email"])
+        transaction.on_commit(welcome.call(user.pk).submit)
+    return JsonResponse({"id": user.pk}, status=201)
