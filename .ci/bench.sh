@@ -50,7 +50,7 @@ run_bench() {
   esac
   mkdir -p "$WORK" "$FIGURES"
   # With --foreground, Ctrl-C reaches the script.
-  PATH=$VENV/bin:$PATH PYTHONPATH=$ROOT/tests:$ROOT/jepsen:$ROOT/tests/console \
+  PATH=$VENV/bin:$PATH PYTHONPATH=$ROOT/tests:$ROOT/jepsen:$ROOT/tests/console:$ROOT/sdk/python/src \
     timeout --foreground --kill-after=60 "$limit" python3 "${script[@]}" \
     --binary "$BINARY" --dir "$WORK/bench-$name" --result "$FIGURES/$name.json" "$@"
 }

@@ -16,18 +16,19 @@ import zipfile
 from collections.abc import Callable
 
 import bench
+import bessemer
 import driver
 import jobs_celery
 import jobs_cluster
 import testkit as clusters
 from driver import positive
 from jobs_cluster import BATCH, POST_MAX, Bessemer
-from jobs_load import SLOTS, TIMEOUT_S, Round, backlog, closed_loop, event, metered, processes
+from jobs_load import SLOTS, TIMEOUT_S, Call, Round, backlog, closed_loop, event, metered, processes
 from loads import Api
 from testkit import engine as containers
 from testkit import skips
 
-PARTS = ("callers", "lone", "backlog", "fresh", "package", "containers", "memory")
+PARTS = ("callers", "sdk", "lone", "backlog", "fresh", "package", "containers", "memory")
 ROLES = ("servers", "shims", "workers", "callers", "other", "idle")
 CALLERS = 16
 # Between lone jobs, so that each finds the system idle.
@@ -107,6 +108,21 @@ class Benchmark:
     def callers(self) -> None:
         sides = {"Bessemer": self.busy(self.ours), "Celery": self.busy(self.celery)}
         self.compare(f"{CALLERS} callers", rate, "at least 200%", sides)
+
+    def connect_sdk(self, caller: int, invoke: bool) -> list[Call]:
+        url, project = self.ours.cluster.urls[caller % 3], self.ours.project
+        bessemer.configure(bessemer.Client(url, project=project.id, token=project.token))
+        job = bessemer.function("sdk")
+        return [job.invoke if invoke else lambda given: job.submit(given).result()]
+
+    def sdk(self) -> None:
+        ours, secs = self.ours, self.options.secs
+        ours.upload_job("sdk", "--runtime", "python", "--handler", "jobs_sdk.job")
+        for form in "invoke", "submit and result":
+            connect = functools.partial(self.connect_sdk, invoke=form == "invoke")
+            closed_loop(ours, connect, CALLERS, 1, 0)
+            measure = functools.partial(closed_loop, ours, connect, CALLERS, secs, 0)
+            self.compare(form, rate, "at least 80%", {"SDK": measure, "HTTP": self.busy(ours)})
 
     def lone(self) -> None:
         ours, celery, secs = self.ours, self.celery, self.options.secs / 2

@@ -34,7 +34,10 @@ def job_package(directory: pathlib.Path) -> pathlib.Path:
     path = directory / "job.zip"
     if not path.exists():
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as package:
-            package.write(pathlib.Path(__file__).with_name("jobs_task.py"), "jobs_task.py")
+            for name in "jobs_task.py", "jobs_sdk.py":
+                package.write(pathlib.Path(__file__).with_name(name), name)
+            for module in (clusters.ROOT / "sdk/python/src/bessemer").glob("*.py"):
+                package.write(module, f"bessemer/{module.name}")
             for library in LIBRARIES:
                 for file in importlib.metadata.files(library) or []:
                     if ".." not in file.parts and os.path.exists(file.locate()):

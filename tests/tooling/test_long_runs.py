@@ -177,6 +177,7 @@ class LongRunsTest(unittest.TestCase):
                 self.assertIn(str(path), [script[0] for script in scripts], "nothing runs it")
         for script in scripts:
             with self.subTest(" ".join(script)):
-                path = "tests:jepsen:tests/console" if "/tests/bench/" in script[0] else "tests"
+                bench_path = "tests:jepsen:tests/console:sdk/python/src"
+                path = bench_path if "/tests/bench/" in script[0] else "tests"
                 output = self.execute(sys.executable, "-c", PARSE_ONLY, *script, PYTHONPATH=path)
                 self.assertEqual(output, ["parsed"])
