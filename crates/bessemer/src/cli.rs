@@ -1,15 +1,11 @@
-//! The command line, whole: every command and where it goes.
+//! The command line: the commands that need server code, and those of `bessemer_cli::tree`.
 //!
 //! Not here: what a command does (`commands`). Help, completions and manual come from this tree.
 
 use bessemer_cli::cli::With;
 pub use bessemer_cli::cli::examples;
-use bessemer_cli::commands::{
-    access_key::AccessKeyCommand, audit::AuditCommand, code::CodeCommand, context::ContextArgs,
-    egress::EgressCommand, pool::PoolCommand, project::ProjectCommand, queue::QueueCommand,
-    registry::RegistryCommand, route::RouteCommand, schedule::ScheduleCommand,
-    secret::SecretCommand, task::TaskCommand, token::TokenCommand,
-};
+use bessemer_cli::commands::manual::{CompletionsArgs, ManArgs};
+use bessemer_cli::tree::ClientCommand;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
@@ -43,40 +39,10 @@ pub enum Command {
     Runner(Box<RunnerArgs>),
     /// Run a whole cluster on this machine, for development and tests.
     Dev(DevArgs),
-    /// Print a link that signs in to the web console.
-    ///
-    /// The link contains the token, so treat it as a secret.
-    Console(bessemer_cli::commands::console::ConsoleArgs),
-    /// Post, reserve and acknowledge messages, and manage queues.
-    #[command(after_help = examples(&[
-        "queue post jobs hello",
-        "queue reserve jobs",
-        "queue list --all",
-    ]))]
-    Queue(With<QueueCommand>),
-    /// Upload and manage the code packages that tasks run.
-    #[command(after_help = examples(&["code upload resize resize.py", "code list"]))]
-    Code(With<CodeCommand>),
     /// Run a task locally, without a cluster, and exit with its status.
     Run(RunArgs),
-    /// Submit tasks, and show their state and logs.
-    #[command(after_help = examples(&[
-        "task submit resize photo.jpg --wait",
-        "task list --state error",
-    ]))]
-    Task(With<TaskCommand>),
-    /// Run tasks on a cron schedule, at an interval, or at a given time.
-    #[command(after_help = examples(&["schedule create report --cron @daily", "schedule list"]))]
-    Schedule(With<ScheduleCommand>),
-    /// Serve HTTP requests with a code package or a queue.
-    #[command(after_help = examples(&["route add GET /report --code report", "route list"]))]
-    Route(With<RouteCommand>),
-    /// Show the backlog of a project and its recent throughput.
-    Stats(bessemer_cli::commands::stats::StatsArgs),
-    /// Show the tasks of a project and their run time, by day and code package.
-    Usage(bessemer_cli::commands::stats::UsageArgs),
-    /// List what needs attention in a project: dead letters, old backlogs, failures and quotas.
-    Attention(bessemer_cli::commands::attention::AttentionArgs),
+    #[command(flatten)]
+    Client(Box<ClientCommand>),
     /// Set up a cluster and, with an operator token, show its health and change it.
     #[command(after_help = examples(&["cluster init mq1 mq2 mq3", "cluster status", "cluster transfer 2"]))]
     Cluster(With<ClusterCommand>),
@@ -92,52 +58,15 @@ pub enum Command {
     /// the node or runner on this machine, which need not be running. It changes no data. Exits
     /// with 1 if a check fails, and with 8 if no node is reachable.
     Doctor(crate::commands::doctor::DoctorArgs),
-    /// Manage projects and their quotas. Requires an operator token.
-    #[command(after_help = examples(&["project create shop", "project quota shop"]))]
-    Project(With<ProjectCommand>),
-    /// List runner pools, and set their reservations and limits.
-    #[command(after_help = examples(&["pool list", "pool set gpu --reserve shop=2"]))]
-    Pool(With<PoolCommand>),
-    /// Give projects fixed source addresses, and limit where they can connect.
-    ///
-    /// Changes require an operator token. They apply to a project only if --project is on the
-    /// command line: BESSEMER_PROJECT and the context's project do not count.
-    #[command(after_help = examples(&[
-        "egress assign 203.0.113.7 203.0.113.8 --project shop",
-        "egress list",
-        "egress verify",
-    ]))]
-    Egress(With<EgressCommand>),
-    /// Manage a project's credentials for container image registries.
-    #[command(after_help = examples(&["registry login docker.io -u deploy"]))]
-    Registry(With<RegistryCommand>),
-    /// Store passwords and keys for tasks, encrypted and write-only.
-    #[command(after_help = examples(&["secret set DB_PASSWORD < password.txt", "secret list"]))]
-    Secret(With<SecretCommand>),
-    /// Create, list and revoke the tokens of a project or of operators.
-    #[command(after_help = examples(&["token create --allow post:orders", "token list"]))]
-    Token(With<TokenCommand>),
-    /// Create, list and revoke the access keys with which SQS clients sign requests.
-    #[command(after_help = examples(&["access-key create --name celery", "access-key list"]))]
-    AccessKey(With<AccessKeyCommand>),
-    /// Show who changed what, and when.
-    #[command(after_help = examples(&["audit list"]))]
-    Audit(With<AuditCommand>),
-    /// Save and select connection settings for clusters.
-    #[command(after_help = examples(&[
-        "context create prod --url http://mq:8080 --project shop --token-file shop.token",
-        "context use prod",
-    ]))]
-    Context(ContextArgs),
     /// Benchmark queues, tasks and storage.
     #[command(after_help = examples(&["bench queue --secs 30", "bench tasks"]))]
     Bench(With<BenchCommand>),
     /// Validate or print the configuration of a node.
     Config(ConfigArgs),
     /// Print a shell completion script.
-    Completions(crate::commands::reference::CompletionsArgs),
+    Completions(CompletionsArgs),
     /// Write one man page per command to a directory.
-    Man(crate::commands::reference::ManArgs),
+    Man(ManArgs),
     /// Generate reference documents.
     #[command(hide = true)]
     Reference(ReferenceArgs),
@@ -157,6 +86,7 @@ pub struct ReferenceArgs {
 
 #[cfg(test)]
 mod tests {
+    use bessemer_cli::standalone::{SERVER_COMMANDS, Standalone};
     use clap::CommandFactory;
 
     use super::*;
@@ -164,6 +94,23 @@ mod tests {
     #[test]
     fn the_tree_is_sound() {
         Cli::command().debug_assert();
+    }
+
+    /// The names of the subcommands of `full`, at any depth, that `client` lacks.
+    fn missing(full: &clap::Command, client: &clap::Command) -> Vec<String> {
+        let below = |command: &clap::Command| {
+            let name = command.get_name();
+            let Some(same) = client.find_subcommand(name) else { return vec![name.to_owned()] };
+            missing(command, same).iter().map(|rest| format!("{name} {rest}")).collect()
+        };
+        full.get_subcommands().flat_map(below).collect()
+    }
+
+    #[test]
+    fn the_client_only_program_has_or_explains_every_command() {
+        let mut names = missing(&Cli::command(), &Standalone::command());
+        names.sort();
+        assert_eq!(names, SERVER_COMMANDS);
     }
 
     /// Checks `command` and its subcommands.

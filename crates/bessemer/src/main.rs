@@ -12,14 +12,13 @@ mod systemd;
 mod telemetry;
 mod world;
 
-use std::io::Write;
 use std::process::ExitCode;
 
+use bessemer_cli::tree::block_on;
 use bessemer_cli::{client, commands as api, exit, random, text};
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use crate::cli::{Cli, Command};
-use crate::exit::{Exit, code_of};
 
 const _: () = assert!(
     bessemer_seam::mutants::COMPILED == cfg!(feature = "mutants"),
@@ -36,55 +35,26 @@ fn main() -> ExitCode {
     if args.next().is_some_and(|first| first == "shim") {
         return bessemer_shim::main(&args.collect::<Vec<_>>());
     }
-    match run(Cli::parse().command) {
-        Ok(()) => Exit::Success.into(),
-        Err(error) => {
-            // Where standard error cannot be written, the exit code still tells.
-            let _ = writeln!(std::io::stderr(), "error: {error:#}");
-            code_of(&error).into()
-        }
-    }
+    exit::report(run(Cli::parse().command))
 }
 
 fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Node(args) => commands::node::run(&args),
         Command::Runner(mut args) => match args.command.take() {
-            Some(command) => client(api::runner::manage(command)),
+            Some(command) => block_on(api::runner::manage(command)),
             None => commands::runner::run(&args),
         },
         Command::Dev(args) => commands::dev::run(&args),
-        Command::Console(args) => client(api::console::run(&args)),
-        Command::Queue(with) => client(api::queue::run(with.command, &with.access)),
-        Command::Code(with) => client(api::code::run(with.command, &with.access)),
-        Command::Run(args) => client(commands::run::run(&args)),
-        Command::Task(with) => client(api::task::run(with.command, &with.access)),
-        Command::Schedule(with) => client(api::schedule::run(with.command, &with.access)),
-        Command::Stats(args) => client(api::stats::project(&args)),
-        Command::Usage(args) => client(api::stats::usage(&args)),
-        Command::Cluster(with) => client(commands::cluster::run(with.command, &with.access)),
-        Command::Backup(with) => client(commands::backup::run(with.command, &with.access)),
-        Command::Project(with) => client(api::project::run(with.command, &with.access)),
-        Command::Pool(with) => client(api::pool::run(with.command, &with.access)),
-        Command::Egress(with) => client(api::egress::run(with.command, &with.access)),
-        Command::Registry(with) => client(api::registry::run(with.command, &with.access)),
-        Command::Token(with) => client(api::token::run(with.command, &with.access)),
-        Command::AccessKey(with) => client(api::access_key::run(with.command, &with.access)),
-        Command::Route(with) => client(api::route::run(with.command, &with.access)),
-        Command::Secret(with) => client(api::secret::run(with.command, &with.access)),
-        Command::Attention(args) => client(api::attention::run(args)),
-        Command::Audit(with) => client(api::audit::run(with.command, &with.access)),
-        Command::Bench(with) => client(commands::bench::run(&with.command, &with.access)),
+        Command::Run(args) => block_on(commands::run::run(&args)),
+        Command::Client(command) => command.run(),
+        Command::Cluster(with) => block_on(commands::cluster::run(with.command, &with.access)),
+        Command::Backup(with) => block_on(commands::backup::run(with.command, &with.access)),
+        Command::Bench(with) => block_on(commands::bench::run(&with.command, &with.access)),
         Command::Doctor(args) => commands::doctor::run(&args),
-        Command::Context(args) => api::context::run(args),
         Command::Config(args) => commands::config::run(&args.command),
-        Command::Completions(args) => commands::reference::completions(&args),
-        Command::Man(args) => commands::reference::man(&args),
+        Command::Completions(args) => api::manual::completions(&args, Cli::command()),
+        Command::Man(args) => api::manual::man(&args, Cli::command()),
         Command::Reference(args) => commands::reference::run(&args.command),
     }
-}
-
-/// Runs a client command on a runtime of one thread.
-fn client(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }

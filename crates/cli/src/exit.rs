@@ -3,6 +3,7 @@
 //! Not here: what the errors are about. The codes are API: scripts test them.
 
 use std::fmt;
+use std::io::Write;
 use std::process::ExitCode;
 
 /// Exit codes. 2 is also what the command line parser uses for a wrong invocation.
@@ -63,6 +64,14 @@ pub fn code_of(error: &anyhow::Error) -> Exit {
         .chain()
         .find_map(|cause| cause.downcast_ref::<Ended>())
         .map_or(Exit::Failure, |ended| ended.exit)
+}
+
+/// Prints a command's error, if any, and returns its exit code.
+pub fn report(result: anyhow::Result<()>) -> ExitCode {
+    let Err(error) = result else { return Exit::Success.into() };
+    // If standard error is closed, the exit code still reports the failure.
+    let _ = writeln!(std::io::stderr(), "error: {error:#}");
+    code_of(&error).into()
 }
 
 /// Whether the cluster did not decide the request, as during a failover.

@@ -7,6 +7,9 @@
 pub mod cli;
 pub mod client;
 pub mod commands;
+pub mod env_file;
 pub mod exit;
 pub mod random;
+pub mod standalone;
 pub mod text;
+pub mod tree;

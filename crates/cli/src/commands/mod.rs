@@ -1,6 +1,7 @@
 //! One command each.
 
 pub mod access_key;
+pub mod app;
 pub mod attention;
 pub mod audit;
 pub mod bench;
@@ -9,8 +10,12 @@ pub mod code;
 mod code_limits;
 pub mod console;
 pub mod context;
+pub mod deploy;
 pub mod egress;
 mod expiry;
+pub mod init;
+mod missing_dependencies;
+pub mod manual;
 pub mod output;
 pub mod pool;
 pub mod project;
