@@ -140,12 +140,12 @@ class Worker:
         with tempfile.TemporaryDirectory() as folder:
             path = pathlib.Path(folder) / "hello.sh"
             path.write_text('echo "hello, $(cat "$PAYLOAD_FILE")"\n')
-            self.bessemer("code", "upload", "hello", str(path))
+            self.bessemer("code", "upload", "smoke", str(path))
         info = self.cluster.info
-        hook = f"/2/projects/{info['project_id']}/tasks/webhook?code_name=hello"
+        hook = f"/2/projects/{info['project_id']}/tasks/webhook?code_name=smoke"
         answer = clusters.request(self.cluster.urls[0], "POST", hook, info["token"], "webhook")
         by_webhook = answer.body["id"]
-        self.bessemer("schedule", "create", "hello", "schedule")
+        self.bessemer("schedule", "create", "smoke", "schedule")
         by_schedule = clusters.wait_until("the schedule starts a task", 20, self.scheduled)
         right = True
         for how, task in (("webhook", by_webhook), ("schedule", by_schedule)):
@@ -155,7 +155,7 @@ class Worker:
         return right
 
     def scheduled(self):
-        listed = json.loads(self.bessemer("task", "list", "--code", "hello"))["tasks"]
+        listed = json.loads(self.bessemer("task", "list", "--code", "smoke"))["tasks"]
         return next((task["id"] for task in listed if "schedule" in task), None)
 
 

@@ -5,7 +5,7 @@
 //! Invariant: one supervisor per directory (a lock held while it lives).
 
 use std::fs::{File, OpenOptions};
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -72,6 +72,8 @@ pub struct DevDir {
     pub admin_token: String,
     /// The CA of the nodes' certificates, if they use TLS.
     pub ca_file: Option<PathBuf>,
+    /// Whether the APIs listen on every IPv4 address, instead of only on `HOST`.
+    pub listen_all: bool,
     _lock: File,
 }
 
@@ -96,7 +98,7 @@ impl DevDir {
         write_private(&root.join("dev.json"), &serde_json::to_vec_pretty(&plan)?)?;
         let admin_token = kept(&root.join("admin_token"), format!("bsa_{}", random_hex::<32>()))?;
         kept(&root.join(ENCRYPTION_KEY), format!("{}\n", random_hex::<32>()))?;
-        Ok(DevDir { root, plan, admin_token, ca_file: None, _lock: lock })
+        Ok(DevDir { root, plan, admin_token, ca_file: None, listen_all: false, _lock: lock })
     }
 
     /// Only before the nodes have any data.
@@ -175,6 +177,10 @@ impl DevDir {
                 container_images_dir: containers.images_dir.clone(),
                 ..NodeConfig::default()
             };
+            if self.listen_all {
+                config.http_listen.set_ip(Ipv4Addr::UNSPECIFIED.into());
+                config.http_advertise = node.http();
+            }
             if let Some(ca_file) = &self.ca_file {
                 super::tls::configure(&mut config, &self.node_dir(node.id), ca_file);
             }

@@ -55,6 +55,10 @@ pub struct DevArgs {
     /// directory.
     #[arg(long, value_name = "BASE")]
     http_port: Option<u16>,
+    /// Serve the APIs on every IPv4 address instead of only 127.0.0.1, so that a container can
+    /// publish their ports. Give it at every start.
+    #[arg(long)]
+    listen_all: bool,
     /// beanstalkd port of the first node, such as 11300; the others use the following ports.
     /// Defaults to free ports, which the directory keeps.
     #[arg(long, value_name = "BASE")]
@@ -101,6 +105,7 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     if let Some(backup) = &backup {
         dir.set_groups(backup.manifest().groups.len())?;
     }
+    dir.listen_all = args.listen_all;
     dir.ca_file = args.tls.then(|| tls::issue(&dir)).transpose()?;
     let containers = match args.containers {
         true => containers::discover(dir.root()).await?,
@@ -207,8 +212,8 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     // Commands look for a cluster in its usual place.
     let dir = args.dir.as_ref().map_or(String::new(), |_| format!(" --dir {root}"));
     text += &format!(
-        "  bessemer code upload hello{dir} -- echo hello from a worker\n  \
-         bessemer task submit hello{dir} --follow\n\n"
+        "  bessemer code upload first{dir} -- echo hello from a worker\n  \
+         bessemer task submit first{dir} --follow\n\n"
     );
     if std::io::stdin().is_terminal() {
         text += "Press Ctrl-C to stop. Run the same command to resume with the same data.\n";
