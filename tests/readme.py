@@ -4,18 +4,22 @@ Every shell or Python block says after its language how it is tested:
 
     ```sh run                          executed as it stands, by bash or by this Python
     ```sh no-run: needs three machines not executed, for that reason
+    ```python file: tasks.py           written to that file; in any language
 
 A block without either mark fails the test. A block marked `output` must be the whole standard
 output of the `run` block before it; `…` in it stands for any text within one line.
 
-Blocks get the environment of `eval "$(./dev env)"`. Those of one page run in order, in one empty
-directory. All pages share the cluster, so a page must not depend on another or reuse its names.
+Blocks get the environment of `eval "$(./dev env)"`, and the checkout's SDKs. Those of one page run
+in order, in one empty directory. Pages share a cluster, so a page must not depend on another or
+reuse its names.
 """
 
 import argparse
 import dataclasses
 import pathlib
 import re
+import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -24,6 +28,8 @@ import testkit as clusters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 PAGES = ["README.md", "docs/*.md", "docs/evidence/*.md"]
+# These have a second cluster: they use the most obvious names, and the last kills the leader.
+INTRODUCTION = ["README.md", "docs/migration-jobs.md", "docs/tutorial.md"]
 # Only their marks are checked here: tests/operations/test_examples.py runs them.
 EXAMPLE_PAGES = ["examples/README.md", "examples/*/README.md"]
 BLOCK_S = 60
@@ -53,6 +59,9 @@ def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
         is_run = mark == "run" and language in INTERPRETERS
         if is_run:
             examples.append(Example(place, language, body))
+        elif mark.startswith("file: "):
+            path = shlex.quote(mark.removeprefix("file: "))
+            examples.append(Example(place, "sh", f"printf %s {shlex.quote(body)} > {path}"))
         elif mark == "output" and follows_run:
             examples[-1].expected = body
         elif mark == "output":
@@ -104,10 +113,37 @@ def failure(example: Example, env: dict[str, str], directory: str) -> str | None
     return f"status {done.returncode}\n{done.stdout}{done.stderr}expected:\n{example.expected}"
 
 
+def run(pages: list[list[Example]], binary: str, cluster_dir: str) -> list[bool]:
+    """Runs the pages on one new cluster, and returns whether each example passed."""
+    if not pages:
+        return []
+    results = []
+    with clusters.Cluster(binary, cluster_dir, fresh=True, stable=True) as cluster:
+        modules = cluster.directory / "node_modules"
+        modules.mkdir()
+        (modules / "bessemer").symlink_to(ROOT / "sdk/node")
+        sdks = {"PYTHONPATH": str(ROOT / "sdk/python/src"), "NODE_PATH": str(modules)}
+        env = environment(cluster) | sdks
+        for page in pages:
+            with tempfile.TemporaryDirectory() as directory:
+                if any(".mjs" in example.code for example in page):
+                    # ES modules ignore NODE_PATH.
+                    shutil.copytree(modules, f"{directory}/node_modules")
+                for example in page:
+                    wrong = failure(example, env, directory)
+                    results.append(not wrong)
+                    if wrong:
+                        print(f"    FAILED {example.place}: {wrong}", flush=True)
+                    else:
+                        print(f"    ok     {example.place}", flush=True)
+    return results
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
+    parser.add_argument("--page", action="append", help="run only this page, such as docs/cli.md")
     options = parser.parse_args()
     pages, errors = read(PAGES)
     errors += read(EXAMPLE_PAGES)[1]
@@ -115,18 +151,12 @@ def main() -> None:
         errors.append("found no shell example or no Python example to run")
     for error in errors:
         print(f"    FAILED {error}", flush=True)
-    passed, failed = 0, len(errors)
-    with clusters.Cluster(options.binary, options.dir, fresh=True, stable=True) as cluster:
-        env = environment(cluster)
-        for page in pages:
-            with tempfile.TemporaryDirectory() as directory:
-                for example in page:
-                    if wrong := failure(example, env, directory):
-                        failed += 1
-                        print(f"    FAILED {example.place}: {wrong}", flush=True)
-                    else:
-                        passed += 1
-                        print(f"    ok     {example.place}", flush=True)
+    if options.page:
+        pages = read(options.page)[0]
+    introduction = [page for page in read(INTRODUCTION)[0] if page in pages]
+    results = run([page for page in pages if page not in introduction], options.binary, options.dir)
+    results += run(introduction, options.binary, options.dir)
+    passed, failed = results.count(True), results.count(False) + len(errors)
     print(f"documents: {passed} passed, {failed} failed")
     sys.exit(1 if failed else 0)
 

@@ -54,7 +54,7 @@ def script(command: str, seconds: int, *marks: pytest.MarkDecorator):
     ("path", "arguments"),
     [
         script("tests/main_job.py --fresh --once", 10),
-        script("tests/readme.py", 20),
+        script("tests/readme.py", 45),
         script("tests/clients/python_iron_mq.py", 25),
         script("tests/clients/python_iron_mq.py --tls", 25, mark.slow),
         script("tests/clients/python_iron_worker.py", 50),
