@@ -1,0 +1,385 @@
+//! Converts the functions and code packages of a manifest, and has their zips built.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use bessemer_model::limits::{CODE_SECRETS_MAX, PERMISSIONS_MAX, WORK_TEXT_BYTES_MAX};
+use bessemer_model::work::{self, LimitsPatch, Rate};
+use bessemer_model::{Millis, Permission, ScopedAction, runtimes};
+use bessemer_package::Entry;
+use bessemer_wire::v1;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::app::{App, Kind, Reference, Resource, Spec};
+use super::build::{self, Source};
+use super::diff::manifest_key;
+use super::document::{Node, Problems, suggest};
+use super::keys;
+use super::schema::choice;
+use super::triggers::backoff;
+use crate::commands::what::{has_shebang, warn};
+use crate::exit::{Exit, ended};
+
+pub struct Package {
+    pub at: String,
+    source: Source,
+    pub zip: File,
+    pub bytes: u64,
+    pub checksum: String,
+    described: Described,
+}
+
+/// The output of an SDK's `describe`.
+#[derive(Clone, Default, Deserialize)]
+struct Described {
+    runtime: String,
+    functions: Vec<Function>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Function {
+    name: String,
+    handler: String,
+    file: PathBuf,
+    line: u64,
+    /// In the JSON of `PutCode`.
+    settings: Map<String, Value>,
+}
+
+/// Call it after the queues were added.
+pub fn add(
+    app: &mut App,
+    root: &Node,
+    manifest: &Path,
+    problems: &mut Problems,
+) -> anyhow::Result<()> {
+    app.require_secrets(root, "secrets");
+    for (name, own) in root.enabled("code") {
+        let node = layered(app, root, &[own]);
+        let owner = package_owner(root, own);
+        let package = owner.map(|owner| package(app, root, owner, manifest)).transpose()?;
+        let start = start(&node, package, problems)?;
+        if !start.warm && own.count("warm_min").is_some_and(|count| count > 0) {
+            problems.forbid(own, &["warm_min"], "requires handler or warm");
+        }
+        let checksum = package.map(|package| package.checksum.clone()).unwrap_or_default();
+        let resource = resource(node, start, checksum, problems);
+        app.resources.insert(Kind::Code.named(name), resource);
+    }
+    if root.get("package").list("modules").is_empty() {
+        problems.forbid(root, &["functions"], "requires package.modules");
+        return Ok(());
+    }
+    add_functions(app, root, manifest, problems)
+}
+
+fn add_functions(
+    app: &mut App,
+    root: &Node,
+    manifest: &Path,
+    problems: &mut Problems,
+) -> anyhow::Result<()> {
+    let package = package(app, root, root, manifest)?;
+    let (dir, checksum) = (package.source.dir.clone(), package.checksum.clone());
+    let Described { runtime, mut functions } = package.described.clone();
+    if functions.is_empty() {
+        problems.add(root.get("package").place("modules"), "these modules define no function");
+    }
+    let overrides = root.get("functions");
+    for (name, node) in &overrides.entries {
+        if !functions.iter().any(|function| function.name == *name) {
+            let hint = suggest(name, functions.iter().map(|function| &function.name));
+            problems.add(&node.at, format!("package.modules define no function {name}{hint}"));
+        }
+    }
+    functions.retain(|function| overrides.get(&function.name).is_enabled());
+    let codes = app.names(Kind::Code).chain(functions.iter().map(|function| &function.name));
+    let granted = grants(root, codes.collect(), app.names(Kind::Queue).collect());
+    for Function { name, handler, file, line, settings } in functions {
+        let file = dir.join(file);
+        let at = format!("{}:{line}", file.strip_prefix(".").unwrap_or(&file).display());
+        if let Err(why) = keys::CODE_NAME.convert(&name.as_str().into()) {
+            problems.add(&at, format!("invalid function name: {why}"));
+        }
+        let mut options = Node::from_json(&at, as_manifest(settings));
+        keys::FUNCTION.check(&name, &mut options, problems);
+        let node = layered(app, root, &[&options, overrides.get(&name), &granted]);
+        let (handler, runtime) = (handler.into(), runtime.as_str().into());
+        let start = work::CodeSettings { handler, runtime, warm: true, ..Default::default() };
+        let resource = resource(node, start, checksum.clone(), problems);
+        if let Some(other) = app.resources.insert(Kind::Code.named(&name), resource) {
+            problems.add(&other.node.at, format!("{name} is also the function at {at}"));
+        }
+    }
+    Ok(())
+}
+
+/// A function's options, with the manifest's keys.
+fn as_manifest(mut settings: Map<String, Value>) -> Value {
+    if let Some(Value::Object(limits)) = settings.remove("limits") {
+        settings.extend(limits);
+    }
+    let renamed = settings.into_iter().map(|(key, value)| {
+        let value = if key.ends_with("_ms") { format!("{value}ms").into() } else { value };
+        (manifest_key(&key).to_owned(), value)
+    });
+    renamed.collect()
+}
+
+/// A layer that lets functions use the application's code packages and queues.
+fn grants(root: &Node, codes: Vec<&String>, queues: Vec<&String>) -> Node {
+    let given = root.get("defaults").list("allow");
+    let given: Vec<Permission> = given.iter().filter_map(|text| text.parse().ok()).collect();
+    let missing = |action, names: &[&String]| -> Vec<String> {
+        let names = names.iter().filter(|name| !given.iter().any(|it| it.allows(action, name)));
+        names.map(|name| Permission::exactly(action, name).to_string()).collect()
+    };
+    let mut allow = missing(ScopedAction::Invoke, &codes);
+    allow.extend(missing(ScopedAction::Post, &queues));
+    let read = missing(ScopedAction::Read, &codes);
+    if read.is_empty() || given.len() + allow.len() + read.len() <= PERMISSIONS_MAX {
+        allow.extend(read);
+    } else {
+        warn(&format!(
+            "the functions cannot read each other's results and errors, because that would take \
+             more than {PERMISSIONS_MAX} permissions; add a pattern such as \"read:*\" to \
+             defaults.allow"
+        ));
+    }
+    Node::from_json(root.place("defaults"), serde_json::json!({"allow": allow}))
+}
+
+/// `layers` on top of the defaults, at the place of the first. Secrets and permissions add up.
+fn layered(app: &mut App, root: &Node, layers: &[&Node]) -> Node {
+    let mut node = Node::from_json(&layers[0].at, Map::new().into());
+    let layers = [&[root.get("defaults")], layers].concat();
+    for layer in layers.iter().filter(|layer| layer.value.is_object()) {
+        app.require_secrets(layer, "secrets");
+        node.merge(layer);
+    }
+    for key in ["secrets", "allow"] {
+        let mut all = BTreeSet::from_iter(root.list(key));
+        for layer in layers.iter().filter(|layer| layer.entries.contains_key(key)) {
+            if layer.has(key) { all.extend(layer.list(key)) } else { all.clear() }
+        }
+        let all = Node::from_json(node.place(key), all.into_iter().collect());
+        node.entries.insert(key.into(), all);
+    }
+    node
+}
+
+/// The table whose key `package` applies to a `[code]` table. `None` if that has no zip.
+fn package_owner<'a>(root: &'a Node, code: &'a Node) -> Option<&'a Node> {
+    if code.entries.contains_key("package") {
+        return code.has("package").then_some(code);
+    }
+    let has_program = ["command", "file", "handler"].iter().any(|key| code.has(key));
+    (has_program || code.flag("warm")).then_some(root)
+}
+
+/// What the manifest's zips are built from.
+pub fn sources(root: &Node, manifest: &Path) -> Vec<Source> {
+    let owners = root.enabled("code").filter_map(|(_, code)| package_owner(root, code));
+    let mut sources = Vec::new();
+    for owner in owners.chain(root.get("package").has("modules").then_some(root)) {
+        let source = source(root, owner.get("package"), manifest);
+        if !sources.contains(&source) {
+            sources.push(source);
+        }
+    }
+    sources
+}
+
+fn source(root: &Node, node: &Node, manifest: &Path) -> Source {
+    let has_none = node.entries.contains_key("dependencies") && !node.has("dependencies");
+    let inherited = |key| node.optional(key).or(root.get("package").optional(key));
+    let functions = root.enabled("functions").map(|(_, function)| function);
+    let tables = functions.chain([root, root.get("defaults")]);
+    let dir: PathBuf = super::directory(manifest).join(node.text("source")).components().collect();
+    let mut exclude = node.list("exclude");
+    // Under any name, the manifest is not packed, so that editing a schedule creates no revision.
+    if dir == super::directory(manifest) {
+        exclude.extend(manifest.file_name().map(|name| format!("/{}", name.display())));
+    }
+    Source {
+        dir,
+        modules: node.list("modules"),
+        language: node.optional("language"),
+        dependencies: node.optional("dependencies").or(has_none.then(|| "none".into())),
+        platform: inherited("platform"),
+        python_version: inherited("python_version"),
+        exclude,
+        env: root.get("defaults").map("env"),
+        secrets: tables.flat_map(|table| table.list("secrets")).collect(),
+    }
+}
+
+/// The zip that the key `package` of `owner` describes. Each is built once.
+fn package<'a>(
+    app: &'a mut App,
+    root: &Node,
+    owner: &Node,
+    manifest: &Path,
+) -> anyhow::Result<&'a Package> {
+    let (node, at) = (owner.get("package"), owner.place("package").to_owned());
+    let source = source(root, node, manifest);
+    let known = app.packages.iter().position(|package| package.source == source);
+    if known.is_none() {
+        if !source.dir.is_dir() {
+            let why = format!("{}: {:?} is not a directory", node.place("source"), source.dir);
+            return Err(ended(Exit::Usage, why));
+        }
+        let built = build::build(&source)?;
+        let described = built.described.map(serde_json::from_value).transpose();
+        let why = "cannot read the SDK's list of functions; install the SDK of this release";
+        let (described, zip) = (described.context(why)?.unwrap_or_default(), built.zip);
+        let (bytes, checksum) = (zip.metadata()?.len(), checksum(&zip)?);
+        app.packages.push(Package { at, source, zip, bytes, checksum, described });
+    }
+    Ok(&app.packages[known.unwrap_or(app.packages.len() - 1)])
+}
+
+fn checksum(mut zip: &File) -> io::Result<String> {
+    zip.rewind()?;
+    let (mut hasher, mut chunk) = (blake3::Hasher::new(), vec![0; 64 << 10]);
+    while let count @ 1.. = zip.read(&mut chunk)? {
+        hasher.update(&chunk[..count]);
+    }
+    Ok(hasher.finalize().to_string())
+}
+
+/// What a `[code]` table runs, completed as an upload is.
+fn start(
+    node: &Node,
+    package: Option<&Package>,
+    problems: &mut Problems,
+) -> anyhow::Result<work::CodeSettings> {
+    let mut start = work::CodeSettings {
+        command: node.text("command").into(),
+        file_name: node.text("file").into(),
+        handler: node.text("handler").into(),
+        runtime: node.text("runtime").into(),
+        image: node.text("image").into(),
+        stack: node.text("stack").into(),
+        warm: node.flag("warm"),
+        ..Default::default()
+    };
+    if let Some(file) = node.optional("file") {
+        problems.forbid(node, &["command", "handler"], "cannot be set with file");
+        match package.map(|package| package.source.dir.join(&file)).filter(|path| path.exists()) {
+            None => problems.add(node.place("file"), format!("the package has no file {file}")),
+            Some(path) if node.has("runtime") || has_shebang(&path) => {}
+            Some(_) => start.runtime = runtimes::of_extension(&file).unwrap_or("binary").into(),
+        }
+    }
+    if start.implies_warm() {
+        let entry = package.map(|package| Entry::find(&package.zip, &start.handler)).transpose()?;
+        if let Err(why) = Entry::complete(entry, &mut start) {
+            problems.add(node.place("handler"), why);
+        }
+    } else if start.command.is_empty() && !node.has("file") && !node.has("image") {
+        problems.add(&node.at, "nothing to run; set command, file, handler or image");
+    }
+    Ok(start)
+}
+
+fn resource(
+    node: Node,
+    start: work::CodeSettings,
+    package_checksum: String,
+    problems: &mut Problems,
+) -> Resource {
+    let mut references = Vec::new();
+    let [on_success, on_failure] = ["on_success", "on_failure"].map(|key| {
+        let text = node.optional(key)?;
+        let (to, code, queue) = match text.split_once(':')? {
+            ("code", name) => (Kind::Code.named(name), name, ""),
+            (_, name) => (Kind::Queue.named(name), "", name),
+        };
+        references.push(Reference { at: node.place(key).into(), to, may_loop: false });
+        Some(v1::TaskDestination { code: code.into(), queue: queue.into(), pool: String::new() })
+    });
+    let (retry_delay_ms, retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);
+    let settings = v1::CodeSettings {
+        command: start.command.into(),
+        file_name: start.file_name.into(),
+        handler: start.handler.into(),
+        runtime: start.runtime.into(),
+        warm: start.warm,
+        warm_min: node.count("warm_min").filter(|_| start.warm).unwrap_or(0),
+        image: node.text("image"),
+        stack: node.text("stack"),
+        config: node.text("config"),
+        env: node.map("env"),
+        concurrency_max: node.count("max_concurrency"),
+        retries: node.count("retries").unwrap_or(0),
+        retry_delay_ms,
+        retry_delay_max_ms,
+        priority: choice(&node, "priority", v1::Priority::Low),
+        reuse: node.flag("reuse"),
+        writable_root: node.flag("writable_root"),
+        secrets: node.list("secrets"),
+        allow: node.list("allow"),
+        on_success,
+        on_failure,
+        pool: node.text("pool"),
+        timeout_ms: node.ms("timeout"),
+        memory_mib: node.count("memory_mib"),
+    };
+    check_lists(&node, &settings, problems);
+    let (key_rate, key_burst) = rate(&node, "key_rate", "key_burst", problems).unzip();
+    let (rate, burst) = rate(&node, "rate", "burst", problems).unzip();
+    let limits = Some(v1::CodeLimits {
+        concurrency_max: settings.concurrency_max,
+        key_concurrency: node.count("key_concurrency"),
+        rate,
+        burst: burst.flatten(),
+        key_rate,
+        key_burst: key_burst.flatten(),
+    });
+    let code =
+        v1::Code { settings: Some(settings), limits, package_checksum, ..Default::default() };
+    Resource { node, spec: Spec::Code(Box::new(code)), references }
+}
+
+fn check_lists(node: &Node, settings: &v1::CodeSettings, problems: &mut Problems) {
+    let secrets: Vec<&str> = settings.secrets.iter().map(String::as_str).collect();
+    problems.forbid(node.get("env"), &secrets, "is also a secret; remove it from env");
+    if secrets.len() > CODE_SECRETS_MAX {
+        problems.forbid(node, &["secrets"], &format!("has more than {CODE_SECRETS_MAX} entries"));
+    }
+    let bytes: usize = settings.env.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
+    if bytes > WORK_TEXT_BYTES_MAX {
+        problems.forbid(node, &["env"], &format!("exceeds {WORK_TEXT_BYTES_MAX} bytes"));
+    }
+    if settings.allow.len() > PERMISSIONS_MAX {
+        let why = format!(
+            "tasks would have more than {PERMISSIONS_MAX} permissions; add patterns such as \
+             \"invoke:*\" and \"post:*\" to defaults.allow"
+        );
+        problems.add(node.place("allow"), why);
+    }
+}
+
+/// A rate in the API's spelling, and its burst unless that is the default.
+fn rate(
+    node: &Node,
+    key: &str,
+    burst_key: &str,
+    problems: &mut Problems,
+) -> Option<(String, Option<u32>)> {
+    if !node.entries.contains_key(key) {
+        problems.forbid(node, &[burst_key], &format!("requires {key}"));
+    }
+    let rate: Rate = node.optional(key)?.parse().ok()?;
+    let burst = node.count(burst_key).unwrap_or(rate.burst);
+    let patch = LimitsPatch { rate: Some(Some(Rate { burst, ..rate })), ..Default::default() };
+    if let Err(why) = patch.check() {
+        problems.add(node.place(burst_key), why);
+    }
+    Some((rate.to_string(), (burst != rate.burst).then_some(burst)))
+}

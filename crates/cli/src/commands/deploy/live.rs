@@ -1,0 +1,188 @@
+//! Reads what a plan needs to know about the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_wire::v1::{self, ScheduleState};
+
+use super::app::{App, Id, Kind, Spec};
+use crate::client::pages::{Page, Paging};
+use crate::client::session::Session;
+use crate::exit::has_code;
+
+#[derive(Default)]
+pub struct Live {
+    /// All routes and named schedules, and the code packages and queues that concern the
+    /// application.
+    pub resources: BTreeMap<Id, Spec>,
+    /// The application of each resource that has one. The resource need not exist.
+    pub owners: BTreeMap<Id, String>,
+    /// That of the latest deploy; `None` before the first.
+    pub environment: Option<String>,
+    /// Messages of queues, and deliveries of subscribers. It has all of these that exist.
+    pub backlog: BTreeMap<Id, u64>,
+    /// What uses each code package that left the manifest.
+    pub dependents: BTreeMap<Id, Vec<Id>>,
+    /// The id and code package of each active or paused schedule without a name.
+    pub unnamed: Vec<(String, String)>,
+    pub secrets: BTreeSet<String>,
+    pub project: v1::Project,
+}
+
+impl Live {
+    pub async fn read(session: &mut Session, app: &App) -> anyhow::Result<Live> {
+        let project = session.call(v1::GetProjectRequest::default()).await?;
+        let secrets = session.call(v1::ListSecretsRequest::default()).await?.secrets;
+        let secrets = secrets.into_iter().map(|secret| secret.name).collect();
+        let mut live = Live { project, secrets, ..Live::default() };
+        live.read_triggers(session).await?;
+        let references = app.resources.values().flat_map(|resource| &resource.references);
+        let named: BTreeSet<&Id> =
+            references.map(|it| &it.to).chain(app.resources.keys()).collect();
+        for id in &named {
+            live.read_target(session, id).await?;
+        }
+        // A deploy owns a resource before it creates it, so no resource above seems unowned.
+        live.read_owners(session, &app.name).await?;
+        for id in live.undeclared(app) {
+            live.read_target(session, &id).await?;
+            if id.kind == Kind::Code && live.exists(&id) {
+                live.dependents.insert(id.clone(), dependents(session, id.name).await?);
+            }
+        }
+        Ok(live)
+    }
+
+    pub fn exists(&self, id: &Id) -> bool {
+        self.resources.contains_key(id) || self.backlog.contains_key(id)
+    }
+
+    /// What the application owns, but its manifest lacks.
+    pub fn undeclared(&self, app: &App) -> Vec<Id> {
+        let subscribers: BTreeSet<Id> =
+            app.resources.values().flat_map(|resource| resource.spec.subscribers()).collect();
+        let owned = self.owners.iter().filter(|(_, owner)| **owner == app.name).map(|(id, _)| id);
+        owned
+            .filter(|id| !app.resources.contains_key(id) && !subscribers.contains(id))
+            .cloned()
+            .collect()
+    }
+
+    async fn read_owners(&mut self, session: &mut Session, name: &str) -> anyhow::Result<()> {
+        for application in session.call(v1::ListApplicationsRequest::default()).await?.applications
+        {
+            if application.name == name && !application.resources.is_empty() {
+                self.environment = Some(application.environment);
+            }
+            for resource in application.resources {
+                if let Some(kind) = Kind::ALL.iter().find(|kind| kind.word() == resource.kind) {
+                    self.owners.insert(kind.named(resource.name), application.name.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_triggers(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        let routes = session.call(v1::ListRoutesRequest::default()).await?.routes;
+        for route in routes.into_iter().filter_map(|route| route.settings) {
+            let id = Kind::Route.named(format!("{} {}", route.method, route.path));
+            self.resources.insert(id, Spec::Route(Box::new(route)));
+        }
+        let all = Paging::ALL.fetch(async |previous, per_page| {
+            let request = v1::ListSchedulesRequest { previous, per_page, ..Default::default() };
+            let page = session.call(request).await?;
+            Ok(Page { entries: page.schedules, next: page.next })
+        });
+        for schedule in all.await?.entries {
+            if !matches!(schedule.state(), ScheduleState::Active | ScheduleState::Paused) {
+                continue;
+            }
+            let asked = v1::NewSchedule { start_at_ms: None, ..schedule.asked.unwrap_or_default() };
+            if asked.name.is_empty() {
+                self.unnamed.push((schedule.id, asked.task.unwrap_or_default().code));
+            } else {
+                let id = Kind::Schedule.named(&asked.name);
+                self.resources.insert(id, Spec::Schedule(Box::new(asked)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a code package or a queue, if it exists.
+    async fn read_target(&mut self, session: &mut Session, id: &Id) -> anyhow::Result<()> {
+        let found = match id.kind {
+            Kind::Code => read_code(session, id.name.clone()).await,
+            Kind::Queue => self.read_queue(session, id).await,
+            Kind::Route | Kind::Schedule | Kind::Subscriber => return Ok(()),
+        };
+        let is_missing = |error| has_code(error, "CodeMissing") || has_code(error, "QueueMissing");
+        if !found.as_ref().is_err_and(is_missing) {
+            self.resources.insert(id.clone(), found?);
+        }
+        Ok(())
+    }
+
+    async fn read_queue(&mut self, session: &mut Session, id: &Id) -> anyhow::Result<Spec> {
+        let request = v1::GetQueueRequest { queue: id.name.clone(), ..Default::default() };
+        let mut queue = session.call(request).await?;
+        if let Some(push) = &mut queue.push {
+            // A put keeps the form of a subscriber's ids if it names none.
+            push.subscribers.iter_mut().for_each(|subscriber| subscriber.webhook_id = 0);
+            let request =
+                v1::ListSubscribersRequest { queue: id.name.clone(), ..Default::default() };
+            for state in session.call(request).await?.subscribers {
+                let name = format!("{}/{}", id.name, state.subscriber.unwrap_or_default().name);
+                self.backlog.insert(Kind::Subscriber.named(name), state.waiting);
+            }
+        }
+        self.backlog.insert(id.clone(), queue.size());
+        Ok(Spec::Queue(Box::new(v1::Queue {
+            name: queue.name,
+            r#type: queue.r#type,
+            message_timeout_ms: queue.message_timeout_ms,
+            message_expiration_ms: queue.message_expiration_ms,
+            never_expire: queue.never_expire,
+            delay_ms: queue.delay_ms,
+            message_bytes_max: queue.message_bytes_max,
+            fifo: queue.fifo,
+            content_based_deduplication: queue.content_based_deduplication,
+            deduplication_scope: queue.deduplication_scope,
+            rotate_returned: queue.rotate_returned,
+            dead_letter: queue.dead_letter,
+            worker: queue.worker,
+            push: queue.push,
+            ..Default::default()
+        })))
+    }
+}
+
+async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {
+    let code = session.call(v1::GetCodeRequest { code, ..Default::default() }).await?;
+    let mut settings = code.settings.unwrap_or_default();
+    // The API shows an inherited pool as the default one.
+    let next = settings.on_success.iter_mut().chain(&mut settings.on_failure);
+    next.filter(|to| to.pool == DEFAULT_POOL).for_each(|to| to.pool.clear());
+    let concurrency_max = settings.concurrency_max;
+    Ok(Spec::Code(Box::new(v1::Code {
+        settings: Some(settings),
+        limits: Some(v1::CodeLimits { concurrency_max, ..code.limits.unwrap_or_default() }),
+        package_checksum: code.package_checksum,
+        ..Default::default()
+    })))
+}
+
+async fn dependents(session: &mut Session, code: String) -> anyhow::Result<Vec<Id>> {
+    let found = session.call(v1::ListCodeDependentsRequest { code, ..Default::default() }).await?;
+    let id = |dependent: v1::CodeDependent| {
+        let kind = match dependent.kind.as_str() {
+            "route" => Kind::Route,
+            "schedule" => Kind::Schedule,
+            "subscriber" => Kind::Subscriber,
+            "worker" => Kind::Queue,
+            _ => Kind::Code,
+        };
+        kind.named(dependent.name)
+    };
+    Ok(found.dependents.into_iter().map(id).collect())
+}

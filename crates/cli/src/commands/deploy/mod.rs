@@ -1,0 +1,215 @@
+//! `bessemer deploy`: makes a project match an application's manifest.
+//!
+//! `app` reads the manifest, `live` the cluster, `plan` compares them, and `apply` writes.
+//! Invariant: nothing is written before a plan without problems exists, and none of a deploy's
+//! state is on this machine.
+
+mod app;
+mod apply;
+pub mod build;
+mod codes;
+mod diff;
+mod document;
+mod keys;
+mod live;
+mod lock;
+mod plan;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod triggers;
+mod watch;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::json;
+
+use self::app::{App, Id, Kind};
+use self::apply::Applier;
+use self::document::Node;
+use self::live::Live;
+use self::lock::Lock;
+use self::plan::{Options, Plan, Step};
+use super::output::{escaped, escaped_json, print};
+use super::what::warn;
+use crate::cli::examples;
+use crate::client::access::{Access, Target};
+use crate::client::session::Session;
+use crate::exit::{Exit, ended};
+
+pub const MANIFEST: &str = "bessemer.app.toml";
+
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = examples(&[
+    "deploy --dry-run",
+    "deploy --env prod --context prod --prune",
+    "deploy --watch",
+]))]
+pub struct DeployArgs {
+    /// The manifest, or the directory that has it.
+    #[arg(short, long, value_name = "PATH", default_value = MANIFEST)]
+    file: PathBuf,
+    /// Apply the overrides of this environment of the manifest.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    env: Option<String>,
+    /// Validate and print the changes, but make none.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    options: Options,
+    /// Seconds to wait for another deploy of the application. 0 fails at once.
+    #[arg(long, value_name = "SECS", default_value_t = 15)]
+    lock_wait_secs: u64,
+    /// Deploy again whenever a file changes, and print the logs of the application's tasks.
+    #[arg(long, conflicts_with_all = ["dry_run", "force"])]
+    watch: bool,
+    /// Print the JSON Schema of the manifest, and deploy nothing.
+    #[arg(long)]
+    schema: bool,
+    #[command(flatten)]
+    access: Access,
+}
+
+impl DeployArgs {
+    pub fn manifest_path(&self) -> PathBuf {
+        if self.file.is_dir() { self.file.join(MANIFEST) } else { self.file.clone() }
+    }
+
+    fn environment(&self) -> &str {
+        self.env.as_deref().unwrap_or_default()
+    }
+
+    fn manifest(&self) -> anyhow::Result<Node> {
+        let path = self.manifest_path();
+        let file = path.display().to_string();
+        let text = crate::text::read_file(&path).map_err(|error| {
+            let why = match error.kind() {
+                ErrorKind::NotFound => "it does not exist; run `bessemer init`, or give --file",
+                _ => &error.to_string(),
+            };
+            ended(Exit::Usage, format!("cannot read {file}: {why}"))
+        })?;
+        app::parse(&file, &text, self.environment())
+    }
+}
+
+pub struct Deployed {
+    /// The application's functions and code packages.
+    pub codes: Vec<String>,
+}
+
+pub async fn run(args: &DeployArgs) -> anyhow::Result<()> {
+    if args.schema {
+        print(format!("{:#}", keys::json_schema()));
+        Ok(())
+    } else if args.watch {
+        watch::run(args, &args.access).await
+    } else {
+        once(args, &args.access).await.map(drop)
+    }
+}
+
+/// What the application's zips are built from. Reads only the manifest.
+pub fn sources(args: &DeployArgs) -> anyhow::Result<Vec<build::Source>> {
+    Ok(codes::sources(&args.manifest()?, &args.manifest_path()))
+}
+
+/// Deploys, and prints what changed.
+pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed> {
+    let (manifest, target) = (args.manifest()?, access.target()?);
+    let mut session = target.session()?;
+    let app = App::build(&manifest, &args.manifest_path(), args.environment())?;
+    let mut plan = Plan::new(&app, &Live::read(&mut session, &app).await?, args.options)?;
+    let show = |step: &Step| {
+        if !access.json {
+            print(escaped(&step.line()));
+        }
+    };
+    if args.dry_run {
+        plan.steps.iter().for_each(show);
+    } else if !plan.is_empty() {
+        let wait = Duration::from_secs(args.lock_wait_secs);
+        let lock = Lock::take(session.clone(), &app, wait).await?;
+        let result = tokio::select! {
+            result = with_lock(args, &target, session, lock.clone(), &app, show) => result,
+            error = lock.clone().lost() => Err(error),
+        };
+        lock.release().await;
+        plan = result?;
+    }
+    summarize(&app, &plan, args.dry_run, access.json);
+    Ok(Deployed { codes: app.names(Kind::Code).cloned().collect() })
+}
+
+/// Plans again, since another deploy may have run meanwhile, and applies that plan.
+async fn with_lock(
+    args: &DeployArgs,
+    target: &Target,
+    mut session: Session,
+    lock: Lock,
+    app: &App,
+    show: impl Fn(&Step),
+) -> anyhow::Result<Plan> {
+    let plan = Plan::new(app, &Live::read(&mut session, app).await?, args.options)?;
+    let deleted: Vec<String> = plan.ids("delete").map(Id::to_string).collect();
+    if !deleted.is_empty() {
+        target.confirm(&escaped(&format!("Delete {}", deleted.join(", "))))?;
+    }
+    let git_commit = git_commit(directory(&args.manifest_path())).unwrap_or_default();
+    let (force, (uploaded, warned)) = (args.options.force, Default::default());
+    Applier { session, lock, app, git_commit, force, uploaded, warned }.run(&plan, show).await?;
+    Ok(plan)
+}
+
+fn summarize(app: &App, plan: &Plan, dry_run: bool, json: bool) {
+    plan.warnings.iter().for_each(|warning| warn(&escaped(warning)));
+    let (name, unchanged) = (&app.name, plan.unchanged);
+    if json {
+        let entry = |id: &Id| json!({"kind": id.kind.word(), "name": id.name});
+        let changes = plan.steps.iter().map(|step| {
+            let mut change = entry(&step.id);
+            (change["action"], change["details"]) = (step.action().into(), json!(step.details));
+            change
+        });
+        let summary = json!({
+            "application": name,
+            "environment": app.environment,
+            "dry_run": dry_run,
+            "changes": Vec::from_iter(changes),
+            "kept": Vec::from_iter(plan.kept.iter().map(entry)),
+            "unchanged": unchanged,
+        });
+        return print(escaped_json(&summary.to_string()));
+    }
+    for id in &plan.kept {
+        print(escaped(&format!("keep {id}: not in the manifest; --prune deletes it")));
+    }
+    let counts = ["create", "update", "delete"].map(|action| match plan.ids(action).count() {
+        count if dry_run => format!("{count} to {action}"),
+        count => format!("{count} {action}d"),
+    });
+    let start = if dry_run { "plan for" } else { "deployed" };
+    print(format!("{start} {name}: {}, {unchanged} unchanged", counts.join(", ")));
+}
+
+fn directory(manifest: &Path) -> &Path {
+    manifest.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// With `-dirty` if `dir` has uncommitted changes.
+fn git_commit(dir: &Path) -> Option<String> {
+    let git = |words: &[&str]| output_of(Command::new("git").current_dir(dir).args(words));
+    let commit = git(&["rev-parse", "--verify", "HEAD"])?;
+    let changes = git(&["--no-optional-locks", "status", "--porcelain", "--", "."])?;
+    Some(format!("{commit:.40}{}", if changes.is_empty() { "" } else { "-dirty" }))
+}
+
+/// `None` if the program is missing or fails.
+fn output_of(command: &mut Command) -> Option<String> {
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
