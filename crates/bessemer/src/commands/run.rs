@@ -11,6 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_cli::commands::secret::LocalSecrets;
 use bessemer_cli::commands::task::{leave, payload};
 use bessemer_cli::commands::trace::TraceArgs;
 use bessemer_cli::commands::what::{Packed, What};
@@ -48,6 +49,8 @@ Examples:
 pub struct RunArgs {
     #[command(flatten)]
     what: What,
+    #[command(flatten)]
+    secrets: LocalSecrets,
     /// Task payload, provided in $PAYLOAD_FILE. `-` reads standard input.
     #[arg(long, default_value = "", hide_default_value = true)]
     payload: String,
@@ -76,6 +79,14 @@ fn timeout_secs(text: &str) -> Result<u64, String> {
 pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
     let Packed { mut settings, package, .. } = args.what.pack(None)?;
+    let secrets = args.secrets.read()?;
+    settings.secrets = secrets.iter().map(|(name, _)| name.clone()).collect();
+    if let Some((name, _)) = settings.env.iter().find(|(name, _)| settings.secrets.contains(name)) {
+        return Err(ended(
+            Exit::Usage,
+            format!("{name} is both a secret and in --env; remove one"),
+        ));
+    }
     let is_warm = settings.implies_warm();
     if is_warm {
         let entry = package.as_ref().map(|zip| Entry::find(zip, &settings.handler)).transpose()?;
@@ -88,7 +99,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     // Without a login: what the engine lacks, its user fetches.
     let job = Job::new(TaskId::default(), code, settings, timeout);
     let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
-    let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, ..job };
+    let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, secrets, ..job };
     if let Some(trace) = trace {
         trace.add_to(job.task_variables());
     }

@@ -1,18 +1,23 @@
 //! `bessemer secret`: write-only values for the environment of tasks.
 
 use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context;
 use bessemer_model::secret_value;
 use bessemer_model::security::check_secret_name;
+use bessemer_model::work::Sensitive;
 use bessemer_wire::v1::{
     DeleteSecretRequest, ListSecretsRequest, PutSecretRequest, RotateEncryptionKeyRequest,
 };
 
-use super::output::{moment, row, show, table};
+use super::output::{moment, print, row, show, table};
 use super::what::warn;
 use crate::cli::examples;
 use crate::client::access::Access;
+use crate::client::session::Session;
+use crate::env_file;
 use crate::exit::{Exit, ended};
 
 /// A rotation commits once per value.
@@ -22,10 +27,15 @@ const ROTATION_WAIT: Duration = Duration::from_secs(600);
 pub enum SecretCommand {
     /// Create a secret or replace its value. Prompts for the value, or reads it from standard input
     /// without the final line break. A PEM value keeps that line break.
-    #[command(after_help = examples(&["secret set DB_PASSWORD < password.txt"]))]
+    #[command(after_help = examples(&["secret set DB_PASSWORD < password.txt", "secret set --env-file .env"]))]
     Set {
         /// Name of the secret, and of its environment variable.
-        name: String,
+        #[arg(required_unless_present = "env_file")]
+        name: Option<String>,
+        /// Set a secret for each NAME=VALUE in this file, or only for the given name. `-` reads
+        /// standard input.
+        #[arg(long, value_name = "FILE")]
+        env_file: Option<PathBuf>,
         /// Refused here, so that clap's error does not print a value.
         #[arg(hide = true, allow_hyphen_values = false)]
         value: Vec<String>,
@@ -51,11 +61,15 @@ pub enum SecretCommand {
 pub async fn run(command: SecretCommand, access: &Access) -> anyhow::Result<()> {
     let (target, json) = (access.target()?, access.json);
     match command {
-        SecretCommand::Set { name: secret, value } => {
-            if !value.is_empty() || secret.contains('=') {
+        SecretCommand::Set { name, value, env_file } => {
+            if !value.is_empty() || name.as_ref().is_some_and(|name| name.contains('=')) {
                 let why = "give the value on standard input; other users can see arguments";
                 return Err(ended(Exit::Usage, why));
             }
+            if let Some(file) = env_file {
+                return set_from_file(target.session()?, &file, name, json).await;
+            }
+            let secret = name.unwrap_or_default();
             check_secret_name(&secret).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let mut session = target.session()?;
             let request = PutSecretRequest { secret, value: read_value()?, ..Default::default() };
@@ -96,6 +110,73 @@ pub async fn run(command: SecretCommand, access: &Access) -> anyhow::Result<()> 
         }
     }
     Ok(())
+}
+
+/// Validates the whole file before it stores anything.
+async fn set_from_file(
+    mut session: Session,
+    file: &Path,
+    only: Option<String>,
+    json: bool,
+) -> anyhow::Result<()> {
+    let mut values = env_file::read(file)?;
+    values.retain(|name, _| only.as_ref().is_none_or(|only| only == name));
+    if values.values().all(String::is_empty) {
+        let what = only.map_or("values".to_owned(), |name| format!("value for {name:?}"));
+        return Err(ended(Exit::Usage, format!("{} has no {what}", file.display())));
+    }
+    let mut stored = Vec::new();
+    for (name, value) in values {
+        if value.is_empty() {
+            warn(&format!("{name} is empty, and was not stored"));
+            continue;
+        }
+        let warnings = secret_value::warnings(&value);
+        let request = PutSecretRequest { secret: name.clone(), value, ..Default::default() };
+        session.call(request).await.with_context(|| format!("cannot store {name}"))?;
+        if !json {
+            print(format!("stored {name}"));
+        }
+        warnings.iter().for_each(|warning| warn(&format!("{name}: {warning}")));
+        stored.push(name);
+    }
+    if json {
+        print(serde_json::json!({ "stored": stored }));
+    }
+    Ok(())
+}
+
+/// The secrets of a task that runs without a cluster.
+#[derive(Debug, clap::Args)]
+pub struct LocalSecrets {
+    /// Give the task this environment variable as a secret, masked in its output. Repeatable.
+    #[arg(long, value_name = "NAME")]
+    secret: Vec<String>,
+    /// Give the task each NAME=VALUE in this file as a secret. With --secret, only those names.
+    #[arg(long, value_name = "FILE")]
+    env_file: Option<PathBuf>,
+}
+
+impl LocalSecrets {
+    /// By ascending name. The file takes precedence over the environment.
+    pub fn read(&self) -> anyhow::Result<Vec<(Box<str>, Sensitive)>> {
+        let mut values =
+            self.env_file.as_deref().map(env_file::read).transpose()?.unwrap_or_default();
+        values.retain(|name, value| {
+            !value.is_empty() && (self.secret.is_empty() || self.secret.contains(name))
+        });
+        for name in &self.secret {
+            check_secret_name(name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
+            let value = values.remove(name).or_else(|| std::env::var(name).ok());
+            let value = value.filter(|value| !value.is_empty()).ok_or_else(|| {
+                let why =
+                    format!("the secret {name} has no value; export it, or put it in --env-file");
+                ended(Exit::Usage, why)
+            })?;
+            values.insert(name.clone(), value);
+        }
+        Ok(values.into_iter().map(|(name, value)| (name.into(), Sensitive(value.into()))).collect())
+    }
 }
 
 fn read_value() -> anyhow::Result<String> {
