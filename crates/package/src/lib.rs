@@ -6,6 +6,7 @@
 
 mod archive;
 mod entry;
+mod files;
 mod layout;
 mod pack;
 mod start;
@@ -16,8 +17,9 @@ mod warnings;
 use std::{fmt, io};
 
 pub use entry::Entry;
+pub use files::{Files, Filter, Item};
 pub use layout::Layout;
-pub use pack::{IGNORE_FILE, pack, pack_contents};
+pub use pack::{IGNORE_FILE, pack, pack_contents, pack_files};
 pub use start::Start;
 pub use unpack::{check, unpack};
 

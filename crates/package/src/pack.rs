@@ -17,6 +17,7 @@ use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 use crate::archive::Limits;
+use crate::files::{Files, Item};
 use crate::tree::is_system_python;
 use crate::{Error, warnings};
 
@@ -41,6 +42,19 @@ pub fn pack_contents(folder: &Path, to: &File) -> Result<Vec<String>, Error> {
     pack_as([(folder, PathBuf::new())].into_iter(), to)
 }
 
+/// Writes exactly `files` to the empty file `to`, with the permissions 644 or 755.
+pub fn pack_files(files: &Files, to: &File) -> Result<(), Error> {
+    let mut packer = Packer::new(to, Vec::new());
+    packer.mode = |mode| if mode & 0o100 == 0 { 0o644 } else { 0o755 };
+    for (name, item) in &files.0 {
+        match item {
+            Item::File(path) => packer.add_target(path, name)?,
+            Item::Link(target) => packer.write_link(name, name, target)?,
+        }
+    }
+    Ok(packer.zip.finish().map_err(io::Error::from)?.flush()?)
+}
+
 fn pack_as<'a>(
     named: impl Iterator<Item = (&'a Path, PathBuf)>,
     to: &File,
@@ -49,16 +63,7 @@ fn pack_as<'a>(
     for (path, name) in named {
         roots.push((path.canonicalize().map_err(|error| failed(path, error))?, name));
     }
-    let mut packer = Packer {
-        zip: ZipWriter::new(BufWriter::new(to)),
-        file: to,
-        roots: roots.clone(),
-        rules: Vec::new(),
-        names: BTreeSet::new(),
-        unpacked_bytes: 0,
-        private: BTreeSet::new(),
-        notes: Vec::new(),
-    };
+    let mut packer = Packer::new(to, roots.clone());
     let current = std::env::current_dir().ok();
     for (real, name) in &roots {
         packer.rules.clear();
@@ -89,9 +94,25 @@ struct Packer<'a> {
     unpacked_bytes: u64,
     private: BTreeSet<&'static str>,
     notes: Vec<String>,
+    /// Maps a file's permissions to those in the zip.
+    mode: fn(u32) -> u32,
 }
 
 impl Packer<'_> {
+    fn new(to: &File, roots: Vec<(PathBuf, PathBuf)>) -> Packer<'_> {
+        Packer {
+            zip: ZipWriter::new(BufWriter::new(to)),
+            file: to,
+            roots,
+            rules: Vec::new(),
+            names: BTreeSet::new(),
+            unpacked_bytes: 0,
+            private: BTreeSet::new(),
+            notes: Vec::new(),
+            mode: |mode| mode,
+        }
+    }
+
     /// Adds what `path` leads to.
     fn add_target(&mut self, path: &Path, name: &Path) -> Result<(), Error> {
         let about = fs::metadata(path).map_err(|error| failed(path, error))?;
@@ -110,7 +131,8 @@ impl Packer<'_> {
             return Err(failed(path, limits.too_large()));
         }
         let mut file = File::open(path).map_err(|error| failed(path, error))?;
-        let options = SimpleFileOptions::default().unix_permissions(about.permissions().mode());
+        let mode = (self.mode)(about.permissions().mode());
+        let options = SimpleFileOptions::default().unix_permissions(mode);
         let name = self.claim(path, name)?;
         self.zip.start_file(name, options).map_err(|error| failed(path, error))?;
         loop {
@@ -138,7 +160,7 @@ impl Packer<'_> {
         let count_before = self.names.len();
         for entry in entries {
             let (path, name) = (entry.path(), name.join(entry.file_name()));
-            if self.is_ignored(&path) {
+            if is_ignored(&self.rules, &path) {
                 continue;
             }
             match path.is_symlink() {
@@ -154,12 +176,6 @@ impl Packer<'_> {
             added.map_err(|error| failed(path, error))?;
         }
         Ok(())
-    }
-
-    fn is_ignored(&self, path: &Path) -> bool {
-        let is_folder = path.is_dir();
-        let mut verdicts = self.rules.iter().rev().map(|rules| rules.matched(path, is_folder));
-        verdicts.find(|verdict| !verdict.is_none()).is_some_and(|verdict| verdict.is_ignore())
     }
 
     fn add_link(&mut self, path: &Path, name: &Path) -> Result<(), Error> {
@@ -181,7 +197,11 @@ impl Packer<'_> {
                 return self.add_target(path, name);
             }
         };
-        let kept = kept.to_str().ok_or_else(|| failed(path, "its target is not UTF-8"))?;
+        self.write_link(path, name, &kept)
+    }
+
+    fn write_link(&mut self, path: &Path, name: &Path, target: &Path) -> Result<(), Error> {
+        let kept = target.to_str().ok_or_else(|| failed(path, "its target is not UTF-8"))?;
         let name = self.claim(path, name)?;
         let added = self.zip.add_symlink(name, kept, SimpleFileOptions::default());
         added.map_err(|error| failed(path, error))
@@ -216,8 +236,14 @@ impl Packer<'_> {
     }
 }
 
+pub(crate) fn is_ignored(rules: &[Gitignore], path: &Path) -> bool {
+    let is_folder = path.is_dir();
+    let mut verdicts = rules.iter().rev().map(|rules| rules.matched(path, is_folder));
+    verdicts.find(|verdict| !verdict.is_none()).is_some_and(|verdict| verdict.is_ignore())
+}
+
 /// The rules of the ignore file in `folder`; none without one.
-fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
+pub(crate) fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
     let path = folder.join(IGNORE_FILE);
     if !path.exists() {
         return Ok(Gitignore::empty());
@@ -236,7 +262,7 @@ fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
 }
 
 /// The target for a link named `link` that leads to `target`; both are names in the zip.
-fn relative(link: &Path, target: &Path) -> PathBuf {
+pub(crate) fn relative(link: &Path, target: &Path) -> PathBuf {
     let from: Vec<Component> = link.parent().unwrap_or(link).components().collect();
     let shared = from.iter().zip(target.components()).take_while(|(one, two)| *one == two).count();
     let up = from[shared..].iter().map(|_| Component::ParentDir);
@@ -244,6 +270,6 @@ fn relative(link: &Path, target: &Path) -> PathBuf {
     if path.as_os_str().is_empty() { ".".into() } else { path }
 }
 
-fn failed(path: &Path, why: impl Display) -> Error {
+pub(crate) fn failed(path: &Path, why: impl Display) -> Error {
     Error::Invalid(format!("cannot pack {}: {why}", path.display()))
 }

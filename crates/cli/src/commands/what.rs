@@ -10,6 +10,7 @@ use bessemer_model::work::CodeSettings;
 use bessemer_package::{Entry, Error, pack, pack_contents};
 use clap::builder::NonEmptyStringValueParser;
 
+use super::missing_dependencies;
 use crate::exit::{Exit, ended};
 
 /// What the file that a folder starts with is usually called.
@@ -106,7 +107,7 @@ impl What {
                 (contents_of, drops_runtime) = self.choose_file(first, previous, &mut settings)?
             }
         }
-        let (package, warnings) = match &self.files[..] {
+        let (package, mut warnings) = match &self.files[..] {
             [] => (None, Vec::new()),
             [one] if is_zip(one) => (Some(open(one)?), Vec::new()),
             files => {
@@ -115,13 +116,15 @@ impl What {
                     Some(folder) => pack_contents(folder, &zip),
                     None => pack(files, &zip),
                 };
-                let warnings = packed.map_err(|error| match error {
-                    Error::Invalid(why) => ended(Exit::Usage, why),
-                    Error::Io(error) => anyhow::Error::new(error).context("cannot write the zip"),
-                })?;
+                let warnings = packed.map_err(pack_error)?;
                 (Some(zip), warnings)
             }
         };
+        // An image or a stack may provide the dependencies.
+        if let (Some(zip), None, None) = (&package, &self.image, &self.stack) {
+            let script = self.files.first().filter(|first| first.is_file() && !is_zip(first));
+            warnings.extend(missing_dependencies::warning(zip, script.map(PathBuf::as_path)));
+        }
         warnings.iter().for_each(|warning| warn(warning));
         Ok(Packed { settings, package, warnings, drops_runtime })
     }
@@ -205,6 +208,13 @@ impl What {
     }
 }
 
+pub(super) fn pack_error(error: Error) -> anyhow::Error {
+    match error {
+        Error::Invalid(why) => ended(Exit::Usage, why),
+        Error::Io(error) => anyhow::Error::new(error).context("cannot write the zip"),
+    }
+}
+
 pub fn warn(warning: &str) {
     eprintln!("warning: {warning}");
 }
@@ -242,7 +252,7 @@ fn runtime_of(path: &Path) -> Option<&'static str> {
 }
 
 /// Whether a file begins with `#!`, possibly after a byte order mark. Packing reports read errors.
-fn has_shebang(path: &Path) -> bool {
+pub(super) fn has_shebang(path: &Path) -> bool {
     let mut start = Vec::new();
     let read = path.is_file().then(|| File::open(path)?.take(5).read_to_end(&mut start));
     let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
