@@ -59,6 +59,7 @@ impl World {
             pool: PoolName::new("default"),
             label: "".into(),
             trace: None,
+            options: Default::default(),
         };
         self.apply(Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false }));
         match self.apply(Command::Work(WorkCommand::SubmitTasks { tasks: vec![task] })) {

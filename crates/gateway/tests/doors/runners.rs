@@ -44,6 +44,7 @@ pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId
         pool: PoolName::new("default"),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     let submitted = service.submit(Caller::admin(), project, vec![task], None).await;
     submitted.expect("a task")[0]

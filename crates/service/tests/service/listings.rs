@@ -25,6 +25,7 @@ async fn a_long_search_lets_others_go_and_a_page_that_is_soon_full_does_not_wait
         pool: PoolName::new("default"),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     for _ in 0..201 {
         service

@@ -60,6 +60,7 @@ async fn submit(world: &World, code: &str, pool: &str, priority: Priority, count
         pool: PoolName::new(pool),
         label: "".into(),
         trace: None,
+        options: Default::default(),
     };
     service.submit(Caller::admin(), project, vec![task; count], None).await.expect("submitted");
 }
