@@ -18,6 +18,8 @@ setup_package() {
   have dpkg-query || { red "packages are built on Debian or Ubuntu; this machine has no dpkg"; exit 3; }
   require_rust
   require_packages binutils busybox-static ca-certificates debhelper python3
+  python3 -m pip --version >/dev/null 2>&1 || install_packages python3-pip
+  have npm || install_packages npm
 }
 
 make_packages() { python3 "$ROOT/deploy/packaging/build.py" --binary "$BINARY" --out "$PACKAGES"; }

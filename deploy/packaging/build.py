@@ -1,12 +1,11 @@
-"""Makes the tarball, the Debian package and the container image from one binary, with checksums.
+"""Makes the tarball, Debian package, container image, wheels and npm tarball, with checksums.
 
-All three contain the same stripped binary, and the same input gives the same bytes. The output
-directory gets no file unless all were made.
+All but the SDKs contain the same stripped binary, and the same input gives the same bytes. The
+output directory gets no file unless all were made.
 """
 
 import argparse
 import gzip
-import hashlib
 import os
 import pathlib
 import shutil
@@ -17,7 +16,8 @@ import tempfile
 import deb
 import image
 import licenses
-from release import ROOT, Release, run, write_tar
+import sdks
+from release import ROOT, Release, checksums, run, write_tar
 
 COMPLETIONS = {
     "bash": "bash-completion/completions/bessemer",
@@ -72,14 +72,6 @@ def tarball(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
             write_tar(file, pathlib.Path(temporary), release.time)
 
 
-def checksums(directory: pathlib.Path) -> None:
-    lines = []
-    for path in sorted(directory.iterdir()):
-        with path.open("rb") as file:
-            lines.append(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {path.name}\n")
-    (directory / "SHA256SUMS").write_text("".join(lines))
-
-
 def build(binary: pathlib.Path, out: pathlib.Path) -> None:
     release = Release.of(binary)
     if release.commit == "unknown" or release.commit.endswith("-dirty"):
@@ -91,10 +83,11 @@ def build(binary: pathlib.Path, out: pathlib.Path) -> None:
     ):
         prefix, made = pathlib.Path(work, "prefix"), pathlib.Path(partial)
         stage(binary, prefix)
-        for make in [tarball, deb.build, image.build]:
+        for make in [tarball, deb.build, image.build, sdks.build]:
             make(release, prefix, made)
-        checksums(made)
+        checksums(made.iterdir(), made / "SHA256SUMS")
         for path in sorted(made.iterdir(), reverse=True):
+            path.chmod(0o644)
             print(path.replace(out / path.name))
 
 

@@ -12,7 +12,7 @@ import re
 import shutil
 import tempfile
 
-from release import Release, run, write_tar
+from release import LEGAL_FILES, Release, run, write_tar
 
 PACKAGES = ["libc6", "libgcc-s1", "libstdc++6", "busybox-static", "ca-certificates"]
 LIBRARY = re.compile(r"/(usr/)?lib(64|/[^/]+)?/[^/]+\.so[.\d]*")
@@ -71,8 +71,7 @@ def base(root: pathlib.Path) -> None:
 
 
 def program(root: pathlib.Path, prefix: pathlib.Path) -> None:
-    legal = ["LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"]
-    for name in ["bin/bessemer", *(f"share/doc/bessemer/{name}" for name in legal)]:
+    for name in ["bin/bessemer", *(f"share/doc/bessemer/{name}" for name in LEGAL_FILES)]:
         shutil.copy(prefix / name, add(root, f"usr/{name}"))
 
 

@@ -9,17 +9,18 @@ from release import run
 LICENSE_FILE = re.compile(r"(licen[cs]e|copying|notice)([-.].*)?", re.IGNORECASE)
 
 
-def linked_crates() -> set[str]:
-    """`NAME vVERSION` of each crate that `bessemer` links."""
-    options = ["--locked", "-p", "bessemer", "-e", "normal,no-proc-macro", "--prefix", "none"]
+def linked_crates(program: str, target: str) -> set[str]:
+    """`NAME vVERSION` of each crate that the package `program` links."""
+    options = ["--locked", "-p", program, "--target", target]
+    options += ["-e", "normal,no-proc-macro", "--prefix", "none"]
     return {" ".join(line.split()[:2]) for line in run("cargo", "tree", *options).splitlines()}
 
 
-def collect() -> str:
+def collect(program: str = "bessemer", target: str | None = None) -> str:
     """Each crate with its license, then each distinct text once, with the crates that ship it."""
-    host = run("rustc", "-vV").split("host: ")[1].split()[0]
+    host = target or run("rustc", "-vV").split("host: ")[1].split()[0]
     metadata = run("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host)
-    linked, summary = linked_crates(), []
+    linked, summary = linked_crates(program, host), []
     texts: dict[str, list[str]] = {}
     for package in json.loads(metadata)["packages"]:
         name = f"{package['name']} v{package['version']}"

@@ -2,6 +2,7 @@
 
 import dataclasses
 import gzip
+import hashlib
 import os
 import pathlib
 import platform
@@ -9,10 +10,12 @@ import re
 import subprocess
 import tarfile
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import IO
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+# In share/doc/bessemer. They accompany every copy of the binary.
+LEGAL_FILES = ["LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"]
 
 
 def run(
@@ -36,12 +39,15 @@ class Release:
     @staticmethod
     def of(binary: pathlib.Path) -> "Release":
         """Raises `ValueError` unless `binary` has this checkout's version."""
-        workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
-        version, shown = workspace["package"]["version"], run(binary, "--version").strip()
+        version, shown = source_version(), run(binary, "--version").strip()
         found = re.fullmatch(rf"bessemer {re.escape(version)} \(commit (\S+)\)", shown)
         if not found:
             raise ValueError(f"{binary} is {shown!r}, not bessemer {version}. Build it again")
         return Release(version, found[1], source_time())
+
+
+def source_version() -> str:
+    return str(tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"])
 
 
 def source_time() -> int:
@@ -50,6 +56,14 @@ def source_time() -> int:
     if (ROOT / ".git").exists():
         return int(run("git", "log", "-1", "--format=%ct"))
     return int((ROOT / "Cargo.toml").stat().st_mtime)
+
+
+def checksums(paths: Iterable[pathlib.Path], out: pathlib.Path) -> None:
+    lines = []
+    for path in sorted(paths):
+        with path.open("rb") as file:
+            lines.append(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {path.name}\n")
+    out.write_text("".join(lines))
 
 
 def write_tar(

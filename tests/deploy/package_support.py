@@ -71,13 +71,14 @@ def unique(what):
     return f"bessemer-test-{what}-{secrets.token_hex(4)}"
 
 
-def debian_archive():
+def debian_archive(only=None):
+    """A minimal Debian with the package `only`, or else with `DEBIAN_PACKAGES`."""
     cache = pathlib.Path(os.environ["BESSEMER_TEST_CACHE"])
-    path = cache / f"debian-{SUITE}.tar"
+    path = cache / (f"debian-{SUITE}-{only}.tar" if only else f"debian-{SUITE}.tar")
     if not path.exists():
         with tempfile.TemporaryDirectory() as directory:
             root = f"{directory}/root"
-            options = ["--variant=minbase", f"--include={DEBIAN_PACKAGES}"]
+            options = ["--variant=minbase", f"--include={only or DEBIAN_PACKAGES}"]
             run("debootstrap", *options, SUITE, root, timeout=1500)
             run("tar", "-C", root, "--exclude=*.deb", "-cf", path.with_suffix(".new"), ".")
         path.with_suffix(".new").rename(path)
@@ -99,10 +100,10 @@ class DockerTest(unittest.TestCase):
         cls.addClassCleanup(run, "docker", *arguments, check=False)
 
     @classmethod
-    def debian_image(cls):
+    def debian_image(cls, only=None):
         name = unique("debian")
         cls.remove_later("rmi", name)
-        run("docker", "import", "--change", f"LABEL test={name}", debian_archive(), name)
+        run("docker", "import", "--change", f"LABEL test={name}", debian_archive(only), name)
         return name
 
     @classmethod

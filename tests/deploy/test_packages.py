@@ -10,13 +10,15 @@ import unittest
 import package_support as support
 from package_support import QUEUE_AND_TASK, ROOT, blocks, package, run
 
+TARBALL = "bessemer-[0-9]*.tar.gz"
+
 
 class Files(unittest.TestCase):
     def setUp(self):
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def unpack(self):
-        run("tar", "-C", self.directory, "--strip-components=1", "-xf", package("*.tar.gz"))
+        run("tar", "-C", self.directory, "--strip-components=1", "-xf", package(TARBALL))
         return self.directory / "bin/bessemer"
 
     def build(self, binary, out, check=True):
@@ -25,7 +27,8 @@ class Files(unittest.TestCase):
 
     def test_checksums_cover_all_packages(self):
         checked = run("sha256sum", "--check", "SHA256SUMS", cwd=package("SHA256SUMS").parent)
-        names = [package(pattern).name for pattern in ["*.deb", "*.tar.gz", "*-image.tar"]]
+        patterns = ["*.deb", TARBALL, "*-image.tar", "*-any.whl", "*_server-*.whl", "*.tgz"]
+        names = [package(pattern).name for pattern in patterns]
         self.assertCountEqual(checked.stdout.splitlines(), [f"{name}: OK" for name in names])
 
     def test_the_binary_is_stripped_and_its_shim_static(self):

@@ -1,0 +1,107 @@
+"""The wheels, the npm tarball and the image, used as the manual says, outside the checkout."""
+
+import json
+import os
+import pathlib
+import re
+import sys
+import tempfile
+import unittest
+
+import package_support as support
+import readme
+from package_support import ROOT, blocks, package, run, wait_until
+from testkit import Cluster
+
+INSTALL, TUTORIAL = "docs/install.md", "docs/tutorial.md"
+
+
+class User(unittest.TestCase):
+    """A home directory with the packages, and an environment that knows nothing of the checkout."""
+
+    def setUp(self):
+        self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (self.home / "packages").symlink_to(package("SHA256SUMS").parent)
+        (self.home / "app").mkdir()
+        path = f"{self.home}/venv/bin:{os.environ['PATH']}"
+        self.env = {"HOME": str(self.home), "PATH": path, "PIP_NO_INDEX": "1"}
+
+    def sh(self, script, directory="."):
+        shell = readme.INTERPRETERS["sh"]
+        return run(*shell, script, env=self.env, cwd=self.home / directory).stdout
+
+    def install_wheels(self):
+        self.sh(blocks(TUTORIAL, "## Install")[0])
+
+    def follow_tutorial(self, adapt=str):
+        examples, _ = readme.parse(TUTORIAL, adapt((ROOT / TUTORIAL).read_text()))
+        self.assertIn("failover.py", examples[-1].code)
+        for example in examples:
+            wrong = readme.failure(example, self.env, str(self.home / "app"))
+            self.assertIsNone(wrong, example.place)
+
+
+class Installed(User):
+    def start_cluster(self):
+        self.install_wheels()
+        self.env["BESSEMER_DIR"] = directory = str(self.home / "cluster")
+        cluster = Cluster(self.home / "venv/bin/bessemer", directory, stable=True)
+        cluster.extra_environment = self.env | {"PYTHONPATH": ""}
+        self.enterContext(cluster)
+
+    def test_the_wheels_alone_run_the_tutorial(self):
+        self.start_cluster()
+        self.assertIn(f"{self.home}/venv/", self.sh("python3 -c 'import bessemer as b; print(b)'"))
+        self.follow_tutorial()
+
+    def test_the_npm_tarball_deploys_and_submits(self):
+        self.start_cluster()
+        self.sh(f"bessemer init node; npm install --offline --no-audit {package('*.tgz')}", "app")
+        self.sh("bessemer deploy", "app")
+        submit = 'import("./tasks.mjs").then(m => m.hello.submit("Ada").result()).then(console.log)'
+        self.assertEqual(self.sh(f"node -e '{submit}'", "app"), "hello, Ada\n")
+
+    def test_the_sdk_installs_from_a_git_url(self):
+        if not (ROOT / ".git").exists():
+            self.skipTest("the sources are not a git repository")
+        self.sh("python3 -m venv venv")
+        command = blocks(INSTALL, "## SDKs")[1]
+        # With the user's pip settings, because it downloads the build backend.
+        self.env = os.environ | {"PATH": self.env["PATH"], "PYTHONPATH": ""}
+        self.sh(command.replace("https://example.com/bessemer.git", ROOT.as_uri()))
+        sdk = json.loads(self.sh("python3 -m bessemer.describe"))["sdk"]
+        self.assertIn(f"{self.home}/venv/", sdk["path"])
+
+    def test_auditwheel_accepts_the_platform_tag(self):
+        wheel = package("*_server-*.whl")
+        shown = " ".join(run(sys.executable, "-m", "auditwheel", "show", wheel).stdout.split())
+        needed = shown.split('following platform tag: "manylinux_2_')[1].split("_")[0]
+        self.assertLessEqual(int(needed), int(wheel.name.split("manylinux_2_")[1].split("_")[0]))
+
+
+class ClusterInDocker(User, support.DockerTest):
+    def test_the_instructions_for_macos_run_the_tutorial(self):
+        name, port = support.unique("dev"), support.free_ports(3)
+        replacements = {
+            # The official image would need a registry.
+            "python:3.12-slim": self.debian_image("python3"),
+            f"bessemer:{package('*-image.tar').name.split('-')[1]}": self.bessemer_image(),
+            "bessemer-dev": name,
+            "8080": str(port),
+            "8082": str(port + 2),
+        }
+        _, start, connect = blocks(INSTALL, "## macOS")
+        pattern = re.compile("|".join(map(re.escape, replacements)))
+
+        def adapt(text):
+            text = text.replace('sys.platform == "darwin"', "True")
+            return pattern.sub(lambda found: replacements[found[0]], text)
+
+        self.remove_later("rmi", name)
+        self.remove_later("rm", "--force", name)
+        self.install_wheels()
+        self.sh(adapt(start))
+        wait_until("the cluster", 120, lambda: "ready after" in run("docker", "logs", name).stdout)
+        self.sh(adapt(connect))
+        self.env["XDG_DATA_HOME"] = str(self.home / ".local/share")
+        self.follow_tutorial(adapt)
