@@ -241,7 +241,8 @@ fn attribute(v1::JobAttribute { name, data_type, value }: v1::JobAttribute) -> A
 }
 
 fn result_of(result: TaskResult) -> v1::AttemptResult {
-    let TaskResult { body, status, content_type, headers, failed_messages: _ } = result;
+    let TaskResult { body, status, content_type, headers, failed_messages: _, retry_hints: _ } =
+        result;
     v1::AttemptResult {
         headers: headers.into_iter().map(variable_of).collect(),
         body: body.into(),
@@ -258,7 +259,7 @@ fn task_result(result: v1::AttemptResult) -> Result<TaskResult, Unreadable> {
         status,
         content_type: content_type.into(),
         headers: headers.into_iter().map(variable).collect(),
-        failed_messages: Vec::new(),
+        ..TaskResult::default()
     })
 }
 
@@ -582,7 +583,7 @@ mod tests {
             status: 201,
             content_type: "a/b".into(),
             headers: vec![("etag".into(), "1".into())],
-            failed_messages: Vec::new(),
+            ..TaskResult::default()
         };
         let ran = |end| {
             let result = (end != End::Cancelled).then(|| Box::new(result.clone()));

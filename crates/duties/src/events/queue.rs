@@ -1,11 +1,11 @@
 //! The SQS event of a batch, and its partial batch response.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_engine::read_trigger::MessageBatch;
-use bessemer_model::work::Ran;
+use bessemer_model::work::{Ran, RetryHint};
 use bessemer_model::{Attribute, AttributeKind, MessageId, ReservedMessage};
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
@@ -72,29 +72,46 @@ pub(super) fn interpret(ran: &mut Ran, batch: &[MessageId]) -> Result<(), String
     if failed.is_empty() {
         return Ok(());
     }
-    let message = format!("batchItemFailures lists {} of {} messages", failed.len(), batch.len());
+    let mut message =
+        format!("batchItemFailures lists {} of {} messages", failed.len(), batch.len());
+    let given = failed.iter().filter(|(_, hint)| !matches!(hint, Value::Null | Value::Bool(true)));
+    result.retry_hints =
+        given.clone().filter_map(|(id, hint)| Some((*id, retry_hint(hint)?))).collect();
+    if result.retry_hints.len() < given.count() {
+        message.push_str(" (an invalid bessemerRetry was ignored; use false or seconds)");
+    }
     if failed.len() == batch.len() {
         return Err(message);
     }
-    (ran.message, result.failed_messages) = (message.into(), failed.into_iter().collect());
+    (ran.message, result.failed_messages) = (message.into(), failed.into_keys().collect());
     Ok(())
 }
 
+fn retry_hint(value: &Value) -> Option<RetryHint> {
+    match value {
+        Value::Bool(false) => Some(RetryHint::Never),
+        Value::String(text) => RetryHint::parse(text.trim()),
+        other => RetryHint::parse(&other.as_number()?.to_string()),
+    }
+}
+
+/// The listed messages, each with its `bessemerRetry`.
 /// The error continues a sentence. It quotes nothing, since results are not masked.
-fn failures(body: &[u8], batch: &[MessageId]) -> Result<BTreeSet<MessageId>, &'static str> {
+fn failures(body: &[u8], batch: &[MessageId]) -> Result<BTreeMap<MessageId, Value>, &'static str> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if body.trim_ascii().is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(BTreeMap::new());
     }
     let response: Value = serde_json::from_slice(body).map_err(|_| "is not JSON")?;
     let items = match &response["batchItemFailures"] {
         Value::Array(items) if !items.is_empty() => items,
-        Value::Array(_) | Value::Null => return Ok(BTreeSet::new()),
+        Value::Array(_) | Value::Null => return Ok(BTreeMap::new()),
         _ => return Err("has a batchItemFailures that is not a list"),
     };
     let ids: BTreeMap<_, _> = batch.iter().map(|id| (MessageUuid(*id).to_string(), *id)).collect();
     let id_of = |item: &Value| ids.get(item["itemIdentifier"].as_str()?).copied();
-    let failed: Option<_> = items.iter().map(id_of).collect();
+    let failed: Option<_> =
+        items.iter().map(|item| Some((id_of(item)?, item["bessemerRetry"].clone()))).collect();
     failed.ok_or("has an itemIdentifier that is missing or is no messageId of this batch")
 }
 
@@ -105,7 +122,9 @@ mod tests {
     #[test]
     fn only_ids_of_the_batch_fail_single_messages() {
         let batch = [MessageId(1), MessageId(2)];
-        let read = |body: &str| failures(body.as_bytes(), &batch).map(Vec::from_iter);
+        let read = |body: &str| {
+            failures(body.as_bytes(), &batch).map(|all| Vec::from_iter(all.into_keys()))
+        };
         let listed = |list: Value| read(&json!({"batchItemFailures": list}).to_string());
         let item = |id| json!({"itemIdentifier": MessageUuid(MessageId(id)).to_string()});
         for none in ["", "\n", "null", "{}", "[1]", "\"ok\"", "\u{feff}{}"] {

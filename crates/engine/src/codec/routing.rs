@@ -11,6 +11,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{index_of, put_list_field, take_list_field, take_listed};
 use crate::codec::work_fields::{put_pair, take_pair};
 use crate::fault::DecodeError;
@@ -30,6 +31,7 @@ const RESULT_VERSION: u8 = 1;
 const REPLY: u8 = 100;
 const RESULT_HEADERS: u8 = 101;
 const FAILED_MESSAGES: u8 = 102;
+const RETRY_HINTS: u8 = 103;
 
 /// Each is encoded as its index. Only append.
 pub(crate) const REDRIVEN: [Redriven; 5] = {
@@ -225,6 +227,10 @@ pub(crate) fn put_result(writer: &mut Writer, result: &TaskResult) {
     put_list_field(writer, FAILED_MESSAGES, &result.failed_messages, |writer, id| {
         writer.fixed(id.0)
     });
+    put_list_field(writer, RETRY_HINTS, &result.retry_hints, |writer, (id, hint)| {
+        writer.fixed(id.0);
+        put_retry_hint(writer, *hint);
+    });
 }
 
 pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeError> {
@@ -236,6 +242,9 @@ pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeE
         headers: take_list_field(reader, RESULT_HEADERS, take_pair)?,
         failed_messages: take_list_field(reader, FAILED_MESSAGES, |reader| {
             reader.fixed().map(MessageId)
+        })?,
+        retry_hints: take_list_field(reader, RETRY_HINTS, |reader| {
+            Ok((MessageId(reader.fixed()?), take_retry_hint(reader)?))
         })?,
     })
 }

@@ -201,7 +201,7 @@ fn take(
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
     row.batch = batch;
     if mutants::on(Mutant::AckedWhenItBegins) {
-        source::settle(state, &row, source::Failed::Only(&[]))?;
+        source::settle(state, &row, source::Failed::Only(&[]), None)?;
     }
     row.without_image = fit == ImageFit::OnHost;
     if row.trace.is_some() {

@@ -54,8 +54,8 @@ fn check(reports: &[Report]) -> Result<(), Rejection> {
                 if let Some(result) = &ran.result {
                     check_text(Named::Result, result.body.len(), RESULT_BYTES_MAX)?;
                     check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
-                    if !result.failed_messages.is_empty() {
-                        let count = result.failed_messages.len() as u64;
+                    let count = result.failed_messages.len().max(result.retry_hints.len()) as u64;
+                    if count > 0 {
                         check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
                     }
                     check_text(

@@ -55,7 +55,9 @@ pub(super) fn accept_hint(row: &mut TaskRow, ran: &Ran) {
 /// The delay before the retry of a task that has just failed.
 pub(super) fn of_task(state: &State, id: TaskId, row: &TaskRow) -> Result<Millis, Fault> {
     // `row.retry` would also count the tries before a manual retry.
-    let delay = delay(state, row, id.0, |retries| retries.saturating_sub(row.retries_left))?;
+    let delay = delay(state, row, row.flow.retry_hint, id.0, |retries| {
+        retries.saturating_sub(row.retries_left)
+    })?;
     Ok(delay.unwrap_or(row.retry_delay))
 }
 
@@ -63,20 +65,22 @@ pub(super) fn of_task(state: &State, id: TaskId, row: &TaskRow) -> Result<Millis
 pub(super) fn of_message(
     state: &State,
     row: &TaskRow,
+    hint: Option<RetryHint>,
     message: MessageId,
     reserved_count: u32,
 ) -> Result<Option<Millis>, Fault> {
-    delay(state, row, message.0, |_| reserved_count.saturating_sub(1))
+    delay(state, row, hint, message.0, |_| reserved_count.saturating_sub(1))
 }
 
 /// `step` gets the revision's `retries`, and returns the number of earlier retries.
 fn delay(
     state: &State,
     row: &TaskRow,
+    hint: Option<RetryHint>,
     seed: u64,
     step: impl FnOnce(u32) -> u32,
 ) -> Result<Option<Millis>, Fault> {
-    if let Some(delay) = row.flow.retry_hint.and_then(RetryHint::delay) {
+    if let Some(delay) = hint.and_then(RetryHint::delay) {
         return Ok(Some(delay));
     }
     let CodeSettings { retries, retry_delay, retry_delay_max: max, .. } = settings_of(state, row)?;

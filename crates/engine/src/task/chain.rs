@@ -66,7 +66,9 @@ pub(crate) fn hand_over(
     let Some(mut project) = project.filter(|project| project.row.number == row.project) else {
         return Ok(());
     };
-    let fate = row.only_source().map(|source| source::fate(state, row, source)).transpose()?;
+    let result = ran.result.as_deref();
+    let fate =
+        row.only_source().map(|source| source::fate(state, row, result, source)).transpose()?;
     let fate = fate.flatten().unwrap_or_default();
     let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message| {
         let (label, key) = (row.label.clone(), row.flow.key.clone());
@@ -85,9 +87,8 @@ pub(crate) fn hand_over(
         }
     }
     if let Some(to) = settings.on_failure.filter(|_| !row.cancelled && row.retries_left == 0) {
-        let failed = Failed::of(ran.end, ran.result.as_deref());
         let end = if ran.end == End::TimedOut { "timeout" } else { "error" };
-        for message in exhausted(state, (id, row), failed, &fate)? {
+        for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
             if let Err(rejection) = send(state, row, &to, message)? {
                 note(ran, "on_failure", &rejection);
@@ -121,9 +122,11 @@ fn of_task(row: &TaskRow, body: Vec<u8>, attributes: Vec<Attribute>, fate: &Fate
 fn exhausted(
     state: &State,
     (id, row): (TaskId, &TaskRow),
-    failed: Failed<'_>,
+    ran: &Ran,
     fate: &Fate,
 ) -> Result<Vec<NewMessage>, Fault> {
+    let result = ran.result.as_deref();
+    let failed = Failed::of(ran.end, result);
     let is_last = |fate: &Fate| !fate.comes_back && !fate.is_given_up;
     if matches!(failed, Failed::Only([])) || !is_last(fate) {
         return Ok(Vec::new());
@@ -135,7 +138,7 @@ fn exhausted(
     for (index, message) in all.filter(|(_, message)| failed.contains(message.id)) {
         // A manual retry has the content of the messages, but does not hold them.
         if let Some(source) = row.sources().get(index)
-            && !source::fate(state, row, source)?.as_ref().is_some_and(is_last)
+            && !source::fate(state, row, result, source)?.as_ref().is_some_and(is_last)
         {
             continue;
         }

@@ -409,7 +409,7 @@ pub(crate) fn finish(
     row.ended_at = Some(now);
     // What a worker said of itself stays, unless there is something to say of its end.
     if ran.end != End::Complete || !ran.message.is_empty() {
-        row.message = ran.message;
+        row.message = std::mem::take(&mut ran.message);
     }
     // One that was lost has ended before.
     if let Some(attempt) = row.attempts.last_mut().filter(|attempt| attempt.ended_at.is_none()) {
@@ -430,7 +430,7 @@ pub(crate) fn finish(
         // A successor has a newer payload, so it stands in for the retry.
         row.again = Some(successor.map_or_else(|| run_again(state, code, id, &row), Ok)?);
     }
-    source::end(state, &mut row, source::Failed::of(ran.end, ran.result.as_deref()))?;
+    source::end(state, &mut row, &ran)?;
     state.save_task(id, &row);
     crate::task_group::members::ended(state, id, &row, ran.result.as_deref())?;
     overlap::note(state, id, &row);

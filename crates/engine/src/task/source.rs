@@ -5,7 +5,7 @@
 //! counts, so what its worker has acknowledged or given back by itself, and what was cleared, stays so.
 
 use bessemer_model::limits::{MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN};
-use bessemer_model::work::{End, RetryHint, TaskResult};
+use bessemer_model::work::{End, Ran, RetryHint, TaskResult};
 use bessemer_model::{MessageId, Millis, OrderingKey};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -43,8 +43,10 @@ impl<'a> Failed<'a> {
 }
 
 /// Settles the messages of a task that ends, and counts those of a batch that failed.
-pub(crate) fn end(state: &mut State, task: &mut TaskRow, failed: Failed<'_>) -> Result<(), Fault> {
-    settle(state, task, failed)?;
+pub(crate) fn end(state: &mut State, task: &mut TaskRow, ran: &Ran) -> Result<(), Fault> {
+    let result = ran.result.as_deref();
+    let failed = Failed::of(ran.end, result);
+    settle(state, task, failed, result)?;
     if let Some(batch) = &mut task.batch {
         let held = std::mem::take(&mut batch.held);
         batch.counts.failed = held.iter().filter(|one| failed.contains(one.message)).count() as u32;
@@ -53,21 +55,27 @@ pub(crate) fn end(state: &mut State, task: &mut TaskRow, failed: Failed<'_>) -> 
 }
 
 /// Returns the failed messages to their places after a delay, and acks the others.
-pub(crate) fn settle(state: &mut State, task: &TaskRow, failed: Failed<'_>) -> Result<(), Fault> {
+pub(crate) fn settle(
+    state: &mut State,
+    task: &TaskRow,
+    failed: Failed<'_>,
+    result: Option<&TaskResult>,
+) -> Result<(), Fault> {
     let Some(Source { store, .. }) = task.source else { return Ok(()) };
     let Some(mut place) = state.place_of(store)? else { return Ok(()) };
     let mut has_changed = false;
     for source in task.sources() {
         let Some((position, row)) = state.find_message(store, source.message)? else { continue };
         let (is_held, is_done) = (holds(source, &row), !failed.contains(source.message));
+        let hint = hint(task, result, source.message);
         if is_done && (is_held || mutants::on(Mutant::AnothersMessageAcked)) {
             acknowledge(state, &mut place, position, &row)?;
             has_changed = true;
-        } else if is_held && is_permanent(task) && row.expires_at > state.now() {
+        } else if is_held && hint == Some(RetryHint::Never) && row.expires_at > state.now() {
             set_aside(state, &mut place, position, row, source.generation)?;
             has_changed = true;
         } else if is_held {
-            let delay = backoff::of_message(state, task, row.id, row.reserved_count)?
+            let delay = backoff::of_message(state, task, hint, row.id, row.reserved_count)?
                 .unwrap_or_else(|| delay(task.retry_delay, row.reserved_count));
             give_back(state, &mut place, position, row, delay)?;
             has_changed = true;
@@ -90,19 +98,26 @@ pub(crate) struct Fate {
 }
 
 /// `None` if the message is gone.
-pub(crate) fn fate(state: &State, task: &TaskRow, source: &Source) -> Result<Option<Fate>, Fault> {
+pub(crate) fn fate(
+    state: &State,
+    task: &TaskRow,
+    result: Option<&TaskResult>,
+    source: &Source,
+) -> Result<Option<Fate>, Fault> {
     let Some(place) = state.place_of(source.store)? else { return Ok(None) };
     Ok(state.find_message(source.store, source.message)?.map(|(_, row)| Fate {
         is_given_up: !holds(source, &row),
-        comes_back: !is_permanent(task)
+        comes_back: hint(task, result, source.message) != Some(RetryHint::Never)
             && !is_dead(&place.queue.row.settings, &row)
             && row.expires_at > state.now(),
         ordering_key: row.ordering_key,
     }))
 }
 
-fn is_permanent(task: &TaskRow) -> bool {
-    task.flow.retry_hint == Some(RetryHint::Never)
+/// The message's own hint, or else that of its task.
+fn hint(task: &TaskRow, result: Option<&TaskResult>, message: MessageId) -> Option<RetryHint> {
+    let mut hints = result.into_iter().flat_map(|result| &result.retry_hints);
+    hints.find(|(id, _)| *id == message).map(|(_, hint)| *hint).or(task.flow.retry_hint)
 }
 
 fn holds(source: &Source, row: &MessageRow) -> bool {

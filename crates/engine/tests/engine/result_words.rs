@@ -1,5 +1,5 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
-//! Its retry hint: `retry=never` or `retry=SECONDS`.
+//! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
 
 use bessemer_model::work::{RetryHint, TaskResult};
 
@@ -17,10 +17,15 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         PARTS.map(|part| words.iter().find_map(|word| word.strip_prefix(part)));
     body.or(location).or(failed)?;
     let failed = failed.into_iter().flat_map(|list| list.split(','));
+    let failed = failed.map(|item| {
+        let (name, hint) = item.split_once(':').unwrap_or((item, ""));
+        (message_id(world, name), RetryHint::parse(hint))
+    });
     Some(Box::new(TaskResult {
         body: body.map(long).unwrap_or_default().into(),
         headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
-        failed_messages: failed.map(|name| message_id(world, name)).collect(),
+        failed_messages: failed.clone().map(|(id, _)| id).collect(),
+        retry_hints: failed.filter_map(|(id, hint)| Some((id, hint?))).collect(),
         ..TaskResult::default()
     }))
 }

@@ -3,6 +3,7 @@
 use crate::ids::{CodeName, MessageId, PoolName};
 use crate::trace::TraceContext;
 use crate::units::Millis;
+use crate::work::RetryHint;
 
 /// Higher goes first: 0, 1 or 2.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -86,12 +87,14 @@ pub struct TaskResult {
     /// The messages of the task's batch that `body` lists as failed, up to `WORKER_BATCH_MAX`. Set
     /// by the node that proposes the report, never by a runner.
     pub failed_messages: Vec<MessageId>,
+    /// The hints that `body` gives for single failed messages. Set and bounded as `failed_messages`.
+    pub retry_hints: Vec<(MessageId, RetryHint)>,
 }
 
 impl TaskResult {
     /// Whether it uses a field that cluster version 3 added.
     pub fn needs_version_3(&self) -> bool {
-        !self.headers.is_empty() || !self.failed_messages.is_empty()
+        !self.headers.is_empty() || !self.failed_messages.is_empty() || !self.retry_hints.is_empty()
     }
 
     /// The size of `headers` in HTTP/1.1.
