@@ -98,6 +98,6 @@ declare const process: {
   stdout: { write(text: string, done: () => void): void };
   stderr: typeof process.stdout;
   exit(status: number): never;
-  on(event: string, listener: () => void): void;
+  on(event: string, listener: (value: unknown) => void): void;
   off(event: string, listener: () => void): void;
 };

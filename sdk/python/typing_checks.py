@@ -30,3 +30,4 @@ def refused() -> None:
     notify.options(key="acme").call()  # type: ignore[call-arg]
     notify.options(kee="acme")  # type: ignore[call-arg]
     bessemer.task(retrys=5)  # type: ignore[call-overload]
+    notify.delay(7)  # type: ignore[attr-defined]

@@ -89,3 +89,18 @@ class Develop(BuildTest):
         self.assertEqual(self.output(*named, env={"C": "own"}), "5 0 3 ***\n")
         self.assertIn("C has no value", self.bessemer(*named, status=2).stderr)
         self.assertNotIn("hunter2", self.bessemer(*run, "--secret=D=hunter2", status=2).stderr)
+
+    def test_an_unexpanded_variable_gets_a_warning(self):
+        self.write({".env": "URL=hunter2:${PORT}\nPLAIN=pa$$word\n"})
+        for command in ("secret", "set"), ("run", "--command", "true"):
+            warnings = self.bessemer(*command, "--env-file", ".env").stderr
+            self.assertIn("URL contains ${...}", warnings)
+            self.assertNotRegex(warnings, "hunter2|PORT|PLAIN")
+
+    def test_a_local_run_of_a_function_names_what_is_missing(self):
+        self.bessemer("init", "python")
+        call = "--handler", "tasks.hello", "--payload", "Ada"
+        self.assertIn("run . --handler tasks.hello", self.bessemer("run", *call, status=2).stderr)
+        run = "run", "tasks.py", "--env", f"PYTHONPATH={self.environment['PYTHONPATH']}"
+        self.assertIn("--handler", self.bessemer(*run, "--result", "-").stderr)
+        self.assertIn("hello, Ada", self.output(*run, *call))

@@ -169,6 +169,10 @@ def client(url, **options):
         (lambda: notify.submit("x" * 70_000), "the limit is 65,536"),
         (lambda: notify.options(kee="a"), "Unknown option 'kee'"),
         (lambda: notify.options(delay=-1), "delay must be"),
+        (lambda: notify.options(priority=9), 'priority must be "low", "medium" or "high", not 9'),
+        (lambda: notify.options(label=9), "label must be a string"),
+        (lambda: notify.options(replace="yes"), "replace must be True or False"),
+        (lambda: bessemer.Queue("q").post(1, priority="high"), "priority must be a whole number"),
         (lambda: bessemer.task(rate=100), "rate must be a rate"),
         (lambda: bessemer.task(secrets="KEY"), "secrets must be a list"),
         (lambda: bessemer.group([notify(7)]), "Expected function.call"),
@@ -195,6 +199,23 @@ def test_a_function_is_callable_without_a_cluster():
         flaky(0)
 
 
+def test_the_methods_of_celery_point_to_submit():
+    for name in "delay", "apply_async":
+        with pytest.raises(AttributeError, match="submit"):
+            getattr(notify, name)
+
+
+def test_a_payload_that_does_not_fit_is_an_error():
+    class Context:
+        client_context = mock.Mock(custom={})
+        get_remaining_time_in_millis = None
+
+    for event in {"detail-type": "Scheduled Event"}, {"args": [1, 2]}, {"args": 1}:
+        with pytest.raises(bessemer.PermanentError, match="payload"):
+            notify(event, Context())
+    assert notify({"kwargs": {"user_id": 7}}, Context()) == "notified 7"
+
+
 def describe(directory, source, status):
     (directory / "tasks.py").write_text(f"\ufeffimport bessemer\n{source}", newline="\r\n")
     command = [sys.executable, "-m", "bessemer.describe", "tasks"]
@@ -212,6 +233,7 @@ urgent, remote = notify.options(priority="high"), bessemer.function("remote")
     settings = {"retries": 5, "retry_delay_max_ms": 600_000, "timeout_ms": 1500}
     settings |= {"concurrency_max": 8, "limits": {"rate": "100/s"}}
     place = {"handler": "tasks.notify", "file": "tasks.py", "line": 3}
+    place["arguments"] = {"min": 0, "max": 0}
     assert found["functions"] == [{"name": "n", **place, "settings": settings}]
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     assert found["sdk"]["version"] == workspace["package"]["version"]
@@ -222,6 +244,12 @@ urgent, remote = notify.options(priority="high"), bessemer.function("remote")
     [
         ("@bessemer.task(retrys=1)\ndef a(): ...", "tasks.py:2: TypeError: Unknown option"),
         ("\ndef (", "tasks.py:3: SyntaxError"),
+        ("bessemer.function('a').submit()", "tasks.py:2: ConfigurationError: `bessemer deploy`"),
+        (
+            "c = bessemer.Client('127.0.0.1:1', project='p', token='t')\n"
+            "bessemer.Queue('q', client=c).post(1)",
+            "tasks.py:3: ConfigurationError: `bessemer deploy`",
+        ),
         ("import absent", "tasks.py:2: ModuleNotFoundError"),
         (
             "@bessemer.task\ndef a(): ...\n@bessemer.task(name='a')\ndef b(): ...",

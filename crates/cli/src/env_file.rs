@@ -9,6 +9,7 @@ use std::path::Path;
 use bessemer_model::limits::SECRET_BYTES_MAX;
 use bessemer_model::security::check_secret_name;
 
+use crate::commands::what::warn;
 use crate::exit::{Exit, ended};
 use crate::text;
 
@@ -18,6 +19,13 @@ pub fn read(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let text = if path == Path::new("-") { text::read_stdin() } else { text::read_file(path) };
     let text = text.map_err(|error| ended(Exit::Usage, format!("cannot read {file}: {error}")))?;
     parse(&text).map_err(|(line, why)| ended(Exit::Usage, format!("{file}:{line}: {why}")))
+}
+
+/// Warns if the value has `${NAME}`, which other readers of such files expand.
+pub fn warn_if_unexpanded(name: &str, value: &str) {
+    if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+        warn(&format!("{name} contains ${{...}}, which is not expanded; write the full value"));
+    }
 }
 
 fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {

@@ -182,11 +182,17 @@ impl fmt::Display for Denial {
                 role_name(*given)
             ),
             Denial::Permission { required, is_task } => {
-                let command = if *is_task { "code upload" } else { "token create" };
+                let remedy = if *is_task {
+                    "In an application, declare the queue or function in bessemer.app.toml, or add \
+                     the permission to `allow`, and deploy. Without a manifest, use \
+                     `bessemer code upload --allow ACTION:PATTERN`"
+                } else {
+                    "Grant it with `bessemer token create --allow ACTION:PATTERN`"
+                };
                 write!(
                     f,
                     "This operation requires the permission {required}, which this token lacks. \
-                     Grant it with `bessemer {command} --allow ACTION:PATTERN`"
+                     {remedy}"
                 )
             }
             Denial::RoleRequired(role) => write!(

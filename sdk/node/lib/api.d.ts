@@ -318,10 +318,10 @@ export class PartlyApplied extends BessemerError {
 }
 
 export class TaskFailed extends BessemerError {
-  constructor(taskId: string, state: string, detail?: string);
+  constructor(taskId: string, state: string, detail?: string, code?: string);
   /** The id of the last try. */
   readonly taskId: string;
-  /** `error`, `timed_out` or `cancelled`. Groups and `invoke` may report only `failed`. */
+  /** `error`, `timed_out` or `cancelled`. Groups may report only `failed`. */
   readonly state: string;
 }
 

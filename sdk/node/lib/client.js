@@ -73,7 +73,13 @@ function classify(outcome) {
   }
   const { status } = outcome;
   const { code, detail = "Unexpected response" } = decode(outcome.body) ?? {};
-  const rejection = new Rejected(status, code ?? `HTTP ${status}`, detail);
+  const isUndeployed =
+    code === "CodeMissing" ||
+    (code === "Forbidden" && attemptVariables() && /permission invoke:/.test(detail));
+  const hint = isUndeployed
+    ? ". A task is deployed only if one of the manifest's modules exports it"
+    : "";
+  const rejection = new Rejected(status, code ?? `HTTP ${status}`, detail + hint);
   const reason = rejection.message;
   // Without a code it is from a proxy, which also sends 503 when a node dies during the request.
   if (status === 429 || (status === 503 && code)) return { reason };
@@ -113,6 +119,12 @@ class Client {
    */
   async send(request, options = {}) {
     const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop = signal } = options;
+    if (process.env.BESSEMER_DESCRIBING) {
+      throw new ConfigurationError(
+        "`bessemer deploy` is importing this module, so it cannot call the cluster. " +
+          "Move the call into a function, or into another program.",
+      );
+    }
     this.#config ??= loadConfig(this.#options);
     const { urls, ca } = this.#config;
     const key = request.method === "GET" ? undefined : (options.idempotencyKey ?? generateKey());

@@ -4,6 +4,7 @@
 const { spawnSync } = require("node:child_process");
 const { existsSync, readFileSync } = require("node:fs");
 const { join, relative } = require("node:path");
+const timers = require("node:timers/promises");
 const { fileURLToPath, pathToFileURL } = require("node:url");
 const { DEFINITION } = require("./task.js");
 
@@ -44,10 +45,20 @@ function findModule(name) {
   return { base, file };
 }
 
+/** @type {Promise<never>} */
+const refusedCall = new Promise((_, reject) => {
+  process.on("unhandledRejection", (error) => {
+    if (error instanceof Error && error.name === "ConfigurationError") reject(error);
+    else console.error(error);
+  });
+});
+
 /** @param {string} file @returns {Promise<[string, any][]>} */
 async function exportsOf(file) {
   try {
-    const { "module.exports": _, ...exported } = await import(pathToFileURL(file).href);
+    // A call that the module does not await fails by the next turn of the event loop.
+    const loaded = import(pathToFileURL(file).href).then((all) => timers.setTimeout(0, all, {}));
+    const { "module.exports": _, ...exported } = await Promise.race([loaded, refusedCall]);
     return [...Object.entries(exported), ...Object.entries(exported.default ?? {})];
   } catch (error) {
     console.error(error);
@@ -92,7 +103,7 @@ function codeSettings(given) {
 /** @param {string[]} modules */
 async function describe(modules) {
   const seen = new Set();
-  /** @type {(Location & { name: string, handler: string, settings: object })[]} */
+  /** @type {(Location & { name: string, handler: string, settings: object, arguments: object })[]} */
   const functions = [];
   for (const { base, file } of modules.map(findModule)) {
     const tasks = (await exportsOf(file)).filter(
@@ -105,7 +116,7 @@ async function describe(modules) {
       if (seen.has(value)) continue;
       seen.add(value);
       /** @type {import("./task.js").Definition} */
-      const { name, settings, origin } = value[DEFINITION];
+      const { name, settings, origin, needsArgument } = value[DEFINITION];
       const at = locate(origin.stack) ?? { file, line: 1 };
       const other = functions.find((one) => one.name === name);
       if (other) {
@@ -114,7 +125,13 @@ async function describe(modules) {
           `The task at ${other.file}:${other.line} is also named ${name}. Rename one.`,
         );
       }
-      functions.push({ name, handler: `${base}.${key}`, ...at, settings: codeSettings(settings) });
+      functions.push({
+        name,
+        handler: `${base}.${key}`,
+        ...at,
+        settings: codeSettings(settings),
+        arguments: { min: Number(needsArgument) },
+      });
     }
   }
   const path = join(__dirname, "..");
@@ -122,6 +139,9 @@ async function describe(modules) {
   return { version: 1, runtime: "node", sdk: { version, path }, functions };
 }
 
+process.env.BESSEMER_DESCRIBING = "1";
+// The application's frame may be below many of the SDK's.
+Object.assign(Error, { stackTraceLimit: 50 });
 const { argv, stdout, stderr } = process;
 const print = stdout.write.bind(stdout);
 stdout.write = stderr.write.bind(stderr);

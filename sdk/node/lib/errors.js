@@ -38,9 +38,11 @@ class PartlyApplied extends BessemerError {
 }
 
 class TaskFailed extends BessemerError {
-  /** @param {string} taskId @param {string} state @param {string} [detail] */
-  constructor(taskId, state, detail) {
-    super(`Task ${taskId} ended as ${state}${detail ? `: ${detail}` : ""}`);
+  /** @param {string} taskId @param {string} state @param {string} [detail] @param {string} [code] */
+  constructor(taskId, state, detail, code) {
+    super(
+      `Task ${taskId}${code ? ` of ${code}` : ""} ended as ${state}${detail ? `: ${detail}` : ""}`,
+    );
     this.taskId = taskId;
     this.state = state;
   }

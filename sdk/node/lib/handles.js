@@ -82,7 +82,8 @@ async function taskResult(wait, first) {
   const task = await latestTry(first, (id) =>
     wait.read((wait_ms) => operations.getTask(id, { wait_ms }), hasEnded),
   );
-  if (task.state !== "complete") throw new TaskFailed(task.id, `${task.state}`, task.message);
+  if (task.state !== "complete")
+    throw new TaskFailed(task.id, `${task.state}`, task.message, task.code);
   if (!task.result_bytes) return null;
   return decode((await wait.read(() => operations.getTaskResult(task.id))).body);
 }
@@ -106,7 +107,9 @@ async function invoke({ task, options: { client, idempotencyKey } }, options) {
   }
   const value = response.body.length > 0 ? decode(response.body) : null;
   if (response.status === 200) return value;
-  throw new TaskFailed(`${response.headers["bessemer-task-id"]}`, "failed", value.detail);
+  const [, state = "failed", detail = value.detail] =
+    /^Task \w+ ended in state (\w+)[:;] (.*)/s.exec(value.detail) ?? [];
+  throw new TaskFailed(`${response.headers["bessemer-task-id"]}`, state, detail, code);
 }
 
 /** @param {Wait} wait @param {api.schemas.TaskGroupMember} member */

@@ -1,5 +1,7 @@
 // Arguments, results and messages as JSON. A value that would not arrive unchanged is refused.
 
+const { PermanentError } = require("./errors.js");
+
 /**
  * Describes the first part of a value that is not JSON, such as `.at[0] is NaN`.
  * @type {(value: any, parents: unknown[]) => string | undefined}
@@ -55,10 +57,13 @@ function encodeArguments(code, names, given) {
  * @type {(payload: any) => unknown[]}
  */
 function decodeArguments(payload) {
-  if (!Array.isArray(payload?.args)) return [payload];
-  const { args, kwargs = {}, ...rest } = payload;
+  if (payload?.args === undefined && payload?.kwargs === undefined) return [payload];
+  const { args = [], kwargs = {}, ...rest } = payload;
   const isObject = kwargs !== null && typeof kwargs === "object" && !Array.isArray(kwargs);
-  if (!isObject || Object.keys(rest).length > 0) return [payload];
+  if (Object.keys(rest).length > 0) return [payload];
+  if (!Array.isArray(args) || !isObject) {
+    throw new PermanentError("In a payload, args must be an array, and kwargs an object.");
+  }
   return Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
 }
 

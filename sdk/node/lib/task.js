@@ -22,7 +22,10 @@ const {
 const { handleEvent, isLambdaContext } = require("./worker.js");
 
 /** @import * as api from "./api.js" */
-/** @typedef {{ name: string, settings: api.TaskSettings, origin: Error }} Definition */
+/**
+ * @typedef {{ name: string, settings: api.TaskSettings, origin: Error, needsArgument: boolean }}
+ *   Definition
+ */
 
 /** The property of a task function that `describe` reads, also from another copy of the SDK. */
 const DEFINITION = Symbol.for("bessemer.definition");
@@ -171,7 +174,12 @@ function task(name, ...rest) {
   const [settings, run] = rest.length === 1 ? [{}, rest[0]] : rest;
   expect("The last argument of task(name, settings, function)", run, FUNCTION);
   /** @type {Definition} */
-  const definition = { name, settings: check(name, settings, SETTINGS), origin: new Error() };
+  const definition = {
+    name,
+    settings: check(name, settings, SETTINGS),
+    origin: new Error(),
+    needsArgument: run.length > 0,
+  };
   /** @param {any[]} args */
   const callable = (...args) =>
     isLambdaContext(args[1]) ? handleEvent(name, run, args[0], args[1]) : run(...args);

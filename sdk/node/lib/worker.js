@@ -31,6 +31,11 @@ async function argumentsOf(run, event, group) {
   // An empty payload arrives as `{}`, or as the scheduled event. It must not replace a default.
   const isEmpty = event?.constructor === Object && Object.keys(event).length === 0;
   const isScheduled = event?.["detail-type"] === "Scheduled Event";
+  if (isScheduled && run.length > 0) {
+    throw new PermanentError(
+      "The function takes an argument. Give the schedule a payload, or the parameter a default.",
+    );
+  }
   return run.length === 0 && (isEmpty || isScheduled) ? [] : decodeArguments(event);
 }
 
@@ -73,7 +78,10 @@ async function handleMessages(name, run, records, variables) {
       await handle(record);
     } catch (error) {
       console.error(`Message ${record.messageId} failed:`, error);
-      batchItemFailures.push({ itemIdentifier: record.messageId });
+      const hint = Object(error).bessemerRetry ?? undefined;
+      const bessemerRetry =
+        hint === undefined || typeof hint === "boolean" ? hint : String(hint).slice(0, 64);
+      batchItemFailures.push({ itemIdentifier: record.messageId, bessemerRetry });
     }
   }
   return { batchItemFailures };

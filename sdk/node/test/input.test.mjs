@@ -49,6 +49,7 @@ test("optional values, shared objects and other realms are JSON", () => {
 test("an option is never ignored", () => {
   assert.throws(() => notify.options({ delay: 5 }), /no option delay\. Use key, delayMs/);
   assert.throws(() => notify.options({ key: 5 }), /key of notify must be a string, not 5/);
+  assert.throws(() => notify.options({ priority: 9 }), /priority of notify must be low/);
   assert.throws(() => task(() => {}), /first argument/);
   assert.throws(() => new Retry({ afterMs: 5 }), /must be a string/);
   assert.throws(() => group([notify(1)]), /must be the result of prepare/);
@@ -63,6 +64,7 @@ test("each kind of event becomes arguments", async () => {
   for (const [event, args] of [
     [{ args: [1], kwargs: { a: 2 } }, [1, { a: 2 }]],
     [{ args: [1], other: 2 }, [{ args: [1], other: 2 }]],
+    [{ kwargs: { a: 2 } }, [{ a: 2 }]],
     [[], [[]]],
     [null, [null]],
     [{}, []],
@@ -71,6 +73,9 @@ test("each kind of event becomes arguments", async () => {
     assert.deepEqual(await echo(event, context), args);
   }
   assert.deepEqual(await notify({}, context), [{}, "none"]);
+  for (const event of [{ "detail-type": "Scheduled Event" }, { args: 1 }]) {
+    await assert.rejects(notify(event, context), { name: "PermanentError", message: /payload/ });
+  }
 });
 
 /** Describes tasks.mjs. Each file starts with a line that imports the SDK. */
@@ -83,7 +88,8 @@ function describeFiles(t, files) {
     writeFileSync(join(cwd, name), `\uFEFFimport { task } from "bessemer";\r\n${text}\r\n`);
   }
   const args = [join(SDK, "lib/describe.js"), "./tasks.mjs"];
-  return spawnSync(process.execPath, args, { cwd, encoding: "utf8", timeout: 60_000 });
+  const env = { BESSEMER_DIR: cwd };
+  return spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 60_000 });
 }
 
 test("describe prints only JSON, whatever the modules print or start", (t) => {
@@ -93,7 +99,7 @@ test("describe prints only JSON, whatever the modules print or start", (t) => {
   });
   const settings = { retries: 5, retry_delay_max_ms: 600_000, limits: { key_rate: "1/s" } };
   assert.deepEqual(JSON.parse(stdout).functions, [
-    { name: "send", handler: "tasks.b", file: "a.mjs", line: 2, settings },
+    { name: "send", handler: "tasks.b", file: "a.mjs", line: 2, settings, arguments: { min: 0 } },
   ]);
 });
 
@@ -104,6 +110,10 @@ test("describe ends a failure with its file and line", (t) => {
     [{ "tasks.mjs": 'export let a = task("a", Date),\nb = task("a", Date)' }, /^tasks.mjs:3: .*:2/],
     [{ "tasks.mjs": 'task("a", Date);' }, /^tasks.mjs:1: .*exports no task/],
     [{ "tasks.mjs": "", "tasks.js": "" }, /would load tasks.js/],
+    ...["await a.submit()", "a.submit()", "a.invoke()"].map((call) => [
+      { "tasks.mjs": `export const a = task("a", Date);\n${call};` },
+      /^tasks.mjs:3: .*`bessemer deploy` is importing/,
+    ]),
     [{}, /no such module/],
   ]) {
     const { status, stderr } = describeFiles(t, files);

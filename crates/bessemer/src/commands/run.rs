@@ -14,7 +14,7 @@ use anyhow::Context;
 use bessemer_cli::commands::secret::LocalSecrets;
 use bessemer_cli::commands::task::{leave, payload};
 use bessemer_cli::commands::trace::TraceArgs;
-use bessemer_cli::commands::what::{Packed, What};
+use bessemer_cli::commands::what::{Packed, What, warn};
 use bessemer_model::work::{End, Job, TaskResult};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_package::Entry;
@@ -88,6 +88,14 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
         ));
     }
     let is_warm = settings.implies_warm();
+    if settings.uses_loader() && package.is_none() && settings.runtime.is_empty() {
+        let why = format!(
+            "give the file or directory that has the handler, as in `bessemer run . --handler {}`. \
+             If an image has it, give --runtime python or node",
+            settings.handler
+        );
+        return Err(ended(Exit::Usage, why));
+    }
     if is_warm {
         let entry = package.as_ref().map(|zip| Entry::find(zip, &settings.handler)).transpose()?;
         Entry::complete(entry, &mut settings).map_err(|why| ended(Exit::Usage, why))?;
@@ -125,6 +133,11 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     let (Finish { end, why }, result) = finish?;
     let body = result.as_ref().map_or(&[][..], |result| &result.body[..]);
+    if args.result.is_some() && result.is_none() && end == End::Complete && !is_warm {
+        warn(
+            "the task did not write $RESULT_FILE. To call a function, add --handler MODULE.FUNCTION",
+        );
+    }
     match &args.result {
         Some(path) if path == Path::new("-") => bessemer_cli::commands::results::write(body)?,
         // Also without a result, so that the file of an earlier run does not remain.

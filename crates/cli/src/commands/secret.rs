@@ -131,6 +131,7 @@ async fn set_from_file(
             warn(&format!("{name} is empty, and was not stored"));
             continue;
         }
+        env_file::warn_if_unexpanded(&name, &value);
         let warnings = secret_value::warnings(&value);
         let request = PutSecretRequest { secret: name.clone(), value, ..Default::default() };
         session.call(request).await.with_context(|| format!("cannot store {name}"))?;
@@ -165,6 +166,7 @@ impl LocalSecrets {
         values.retain(|name, value| {
             !value.is_empty() && (self.secret.is_empty() || self.secret.contains(name))
         });
+        values.iter().for_each(|(name, value)| env_file::warn_if_unexpanded(name, value));
         for name in &self.secret {
             check_secret_name(name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let value = values.remove(name).or_else(|| std::env::var(name).ok());

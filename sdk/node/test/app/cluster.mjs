@@ -76,7 +76,10 @@ describe("with a cluster", { concurrency: true }, () => {
       const [odd, date] = await submitAll([halve.prepare(3), today.prepare()]);
       await assert.rejects(odd.result(), { taskId: odd.id, message: /PermanentError: 3 is odd/ });
       await assert.rejects(date.result(), { taskId: date.id, message: /result\.date is .* Date/ });
-      await assert.rejects(halve.invoke(5), { name: "TaskFailed", message: /5 is odd/ });
+      await assert.rejects(halve.invoke(5), {
+        name: "TaskFailed",
+        message: /^Task \w+ of halve ended as error: handler error: PermanentError: 5 is odd/,
+      });
     });
 
     test("unique values and idempotency keys return the first task", async () => {

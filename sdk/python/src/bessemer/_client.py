@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Any, TypeVar, cast
 from urllib.parse import quote
 
-from ._config import Config
+from ._config import Config, refuse_while_describing
 from ._errors import NotApplied, OutcomeUnknown, Rejected, TaskFailed, Unavailable
 from ._http import Node, Response
 from ._io import Io
@@ -135,6 +135,7 @@ class Client:
 
     async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
         """Returns a successful response. `until` shortens the client's timeout."""
+        refuse_while_describing()
         tries = Tries("" if request.method == "GET" else request.idempotency_key or generate_key())
         wait = request.wait_seconds()
         try:

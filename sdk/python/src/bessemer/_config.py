@@ -14,6 +14,15 @@ NO_TASK_TOKEN = (
     "A task's token is available only while its function runs, not at import or in other threads. "
     "Start a thread with contextvars.copy_context().run, or pass it bessemer.current().client."
 )
+DESCRIBING = "BESSEMER_DESCRIBING"
+
+
+def refuse_while_describing() -> None:
+    if DESCRIBING in os.environ:
+        raise ConfigurationError(
+            "`bessemer deploy` is importing this module, so it cannot call the cluster. "
+            'Move the call into a function, or under `if __name__ == "__main__":`.'
+        )
 
 
 def setting(name: str, given: str | None = None) -> str:

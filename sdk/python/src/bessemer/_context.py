@@ -12,7 +12,7 @@ from contextvars import ContextVar
 
 from . import _operations as operations
 from ._client import Client
-from ._config import VARIABLES
+from ._config import VARIABLES, refuse_while_describing
 from ._io import ASYNCIO, BLOCKING, Io, run
 
 
@@ -77,4 +77,5 @@ def environment_client(*_variables: str | None) -> Client:
 def default_client() -> Client:
     if attempt := ATTEMPT.get():
         return attempt.client
+    refuse_while_describing()
     return configured or environment_client(*map(os.environ.get, VARIABLES))

@@ -25,6 +25,7 @@ R = TypeVar("R")
 V = TypeVar("V")
 
 PAYLOAD_BYTES_MAX = 65_536
+CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)"}
 
 
 class Function(Generic[P, R, V]):
@@ -46,6 +47,13 @@ class Function(Generic[P, R, V]):
 
     def __repr__(self) -> str:
         return f"<bessemer.Function {self.name}>"
+
+    if not TYPE_CHECKING:  # A type checker would accept every attribute.
+
+        def __getattr__(self, name: str) -> Any:
+            if method := CELERY_METHODS.get(name):
+                raise AttributeError(f"A task has no method {name}. Use {self.name}.{method}.")
+            return object.__getattribute__(self, name)
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if len(args) == 2 and is_lambda_context(args[1]):

@@ -72,6 +72,13 @@ TEXTS = {
     "rate": RATE,
     "key_rate": RATE,
 }
+TYPES: dict[str, tuple[type, str]] = {
+    "label": (str, "a string"),
+    "traceparent": (str, "a string"),
+    "replace": (bool, "True or False"),
+    "client": (Client, "a bessemer.Client"),
+    "attributes": (Mapping, "a dict"),
+}
 RETRY_DELAY_MS_MAX = 600_000
 
 
@@ -86,14 +93,20 @@ def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
             continue
         if name in DURATIONS:
             fields[f"{name}_ms"] = milliseconds(value, name)
+        elif name in IDENTIFIERS:
+            fields[name] = str(value)
         else:
-            fields[name] = str(value) if name in IDENTIFIERS else value
+            check_option(name, value, declared)
+            fields[name] = value
     return fields
 
 
-def check_setting(name: str, value: object) -> None:
-    """Checks the form. The ranges are checked by `bessemer deploy`."""
-    if name in TEXTS:
+def check_option(name: str, value: object, declared: type) -> None:
+    """Checks the form. The ranges are checked by `bessemer deploy` or the cluster."""
+    if name in TYPES:
+        kind, expected = TYPES[name]
+        is_valid = isinstance(value, kind)
+    elif name in TEXTS and declared is not MessageOptions:  # A message's priority is a number.
         pattern, expected = TEXTS[name]
         is_valid = isinstance(value, str) and bool(re.fullmatch(pattern, value))
     elif name in ("secrets", "allow"):
@@ -101,7 +114,7 @@ def check_setting(name: str, value: object) -> None:
         is_valid = isinstance(value, (list, tuple)) and all(isinstance(one, str) for one in value)
     else:
         expected = "a whole number of 0 or more"
-        is_valid = type(value) is int and value >= 0
+        is_valid = isinstance(value, int) and not isinstance(value, bool) and value >= 0
     if not is_valid:
         raise ValueError(f"{name} must be {expected}, not {value!r}")
 
@@ -109,8 +122,6 @@ def check_setting(name: str, value: object) -> None:
 def code_settings(settings: Settings) -> dict[str, Any]:
     """The fields of the PutCode operation."""
     fields = api_fields(settings, Settings)
-    for name, value in fields.items():
-        check_setting(name, value)
     fields.pop("name", None)
     if "max_concurrency" in fields:
         fields["concurrency_max"] = fields.pop("max_concurrency")

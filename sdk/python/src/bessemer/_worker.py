@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import base64
 import inspect
+import logging
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
 from typing import Any
 
 from ._context import ATTEMPT, Attempt
@@ -16,6 +18,14 @@ from ._values import check_json, decode
 from ._wait import Wait
 
 Arguments = tuple[Sequence[Any], Mapping[str, Any]]
+PAYLOAD_FORM = 'Send a payload of the form {"args": [...], "kwargs": {...}}.'
+
+# Only the runner's loader has a handler of that name. This runs at import, so that the
+# application's own configuration follows it.
+if [one.name for one in logging.root.handlers] == [
+    "bessemer.default"
+] and logging.root.level == logging.WARNING:
+    logging.root.setLevel(logging.INFO)
 
 
 def is_lambda_context(value: object) -> bool:
@@ -25,11 +35,22 @@ def is_lambda_context(value: object) -> bool:
 
 def envelope(event: object) -> Arguments | None:
     """The arguments, if an SDK encoded them."""
-    if isinstance(event, dict) and event.keys() <= {"args", "kwargs"}:
-        args, kwargs = event.get("args"), event.get("kwargs", {})
+    if isinstance(event, dict) and event and event.keys() <= {"args", "kwargs"}:
+        args, kwargs = event.get("args", []), event.get("kwargs", {})
         if isinstance(args, list) and isinstance(kwargs, dict):
             return args, kwargs
+        raise PermanentError(f"args must be a list, and kwargs an object. {PAYLOAD_FORM}")
     return None
+
+
+def retry_hint(error: Exception) -> dict[str, bool | str]:
+    """The field of a `batchItemFailures` item. Seconds are text, because JSON has no NaN."""
+    hint = getattr(error, "bessemer_retry", None) if "bessemer_retry" in dir(error) else None
+    if isinstance(hint, timedelta):
+        hint = hint.total_seconds()
+    if hint is None:
+        return {}
+    return {"bessemerRetry": hint if isinstance(hint, bool) else str(hint)[:64]}
 
 
 def queue_records(event: object) -> list[dict[str, Any]]:
@@ -60,6 +81,12 @@ class Handler:
                 reason = str(error)
         raise TypeError(f"{self.name}(): {reason}")
 
+    def arity(self) -> dict[str, int | None]:
+        parameters = self.outer.parameters.values()
+        named = [one for one in parameters if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
+        required = sum(one.default is one.empty for one in named)
+        return {"min": required, "max": len(named) if len(named) == len(parameters) else None}
+
     def handle(self, event: Any, context: Any) -> Any:
         """Returns the result, or for `async def` a coroutine that the loader runs."""
         variables = context.client_context.custom
@@ -71,16 +98,21 @@ class Handler:
         records = queue_records(event)
         if not records:
             attempt = Attempt(variables)
-            return await self.call(attempt, *await self.arguments(io, event, attempt))
+            args, kwargs = await self.arguments(io, event, attempt)
+            try:
+                self.bind(args, kwargs)
+            except TypeError as error:
+                raise PermanentError(f"{error}. {PAYLOAD_FORM}") from None
+            return await self.call(attempt, args, kwargs)
         if len(records) == 1:
             return await self.deliver(records[0], variables)
         failures = []
         for record in records:
             try:
                 await self.deliver(record, variables)
-            except Exception:
+            except Exception as error:
                 traceback.print_exc()
-                failures.append({"itemIdentifier": record["messageId"]})
+                failures.append({"itemIdentifier": record["messageId"], **retry_hint(error)})
         return {"batchItemFailures": failures}
 
     async def deliver(self, record: dict[str, Any], variables: Mapping[str, str]) -> Any:
@@ -103,8 +135,9 @@ class Handler:
             if self.takes_event:
                 args = [await read_results(Wait(io, attempt.client, None), "@own"), *args]
             return args, kwargs
-        is_empty = event == {} or fields.get("detail-type") == "Scheduled Event"
-        is_passed = self.needs_event if is_empty else self.takes_event
+        if fields.get("detail-type") == "Scheduled Event":
+            return [], {}
+        is_passed = self.needs_event if event == {} else self.takes_event
         return [event] if is_passed else [], {}
 
     async def call(self, attempt: Attempt, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:

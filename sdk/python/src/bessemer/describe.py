@@ -12,7 +12,9 @@ from types import FunctionType
 from typing import Any
 
 from . import __version__
+from ._config import DESCRIBING
 from ._functions import Function, deployed_elsewhere
+from ._imports import missing_imports
 from ._worker import Handler
 
 SDK = os.path.dirname(os.path.abspath(__file__))
@@ -45,6 +47,7 @@ def entry(function: Function[..., Any, Any], handler: str) -> dict[str, Any]:
         "file": os.path.relpath(code.co_filename),
         "line": code.co_firstlineno,
         "settings": function._settings,
+        "arguments": function._handler.arity(),
     }
 
 
@@ -71,6 +74,7 @@ def functions(modules: list[str]) -> list[dict[str, Any]]:
 
 
 def main() -> None:
+    os.environ[DESCRIBING] = "1"
     sys.dont_write_bytecode = True
     sys.path.insert(0, os.getcwd())
     paths = [os.path.normpath(word).removesuffix(".py") for word in sys.argv[1:]]
@@ -79,7 +83,10 @@ def main() -> None:
         sys.stdout = sys.stderr
         found = functions([path.replace(os.sep, ".") for path in paths])
         sdk = {"version": __version__, "path": SDK}
-        json.dump({"version": 1, "runtime": "python", "sdk": sdk, "functions": found}, output)
+        described = {"version": 1, "runtime": "python", "sdk": sdk, "functions": found}
+        if source := os.environ.get("BESSEMER_DESCRIBE_SOURCE"):
+            described["warnings"] = sorted(set(missing_imports(source)))
+        json.dump(described, output)
 
 
 if __name__ == "__main__":

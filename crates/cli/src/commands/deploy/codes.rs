@@ -15,12 +15,14 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::app::{App, Kind, Reference, Resource, Spec};
+use super::arity::Arity;
 use super::build::{self, Source};
 use super::diff::manifest_key;
 use super::document::{Node, Problems, suggest};
 use super::keys;
 use super::schema::choice;
 use super::triggers::backoff;
+use crate::commands::output::escaped;
 use crate::commands::what::{has_shebang, warn};
 use crate::exit::{Exit, ended};
 
@@ -38,6 +40,8 @@ pub struct Package {
 struct Described {
     runtime: String,
     functions: Vec<Function>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -48,6 +52,8 @@ struct Function {
     line: u64,
     /// In the JSON of `PutCode`.
     settings: Map<String, Value>,
+    #[serde(default)]
+    arguments: Arity,
 }
 
 /// Call it after the queues were added.
@@ -85,12 +91,19 @@ fn add_functions(
 ) -> anyhow::Result<()> {
     let package = package(app, root, root, manifest)?;
     let (dir, checksum) = (package.source.dir.clone(), package.checksum.clone());
-    let Described { runtime, mut functions } = package.described.clone();
+    let Described { runtime, mut functions, warnings } = package.described.clone();
+    warnings.iter().for_each(|warning| warn(&escaped(warning)));
     if functions.is_empty() {
         problems.add(root.get("package").place("modules"), "these modules define no function");
     }
     let overrides = root.get("functions");
-    for (name, node) in &overrides.entries {
+    // An environment with other modules has other functions.
+    let modules =
+        |table: &Node| ["source", "modules"].map(|key| table.get("package").get(key).to_json());
+    let environments = root.get("environments");
+    let own = modules(environments.get(&app.environment));
+    let alike = environments.entries.values().filter(|other| modules(other) == own);
+    for (name, node) in alike.chain([root]).flat_map(|table| &table.get("functions").entries) {
         if !functions.iter().any(|function| function.name == *name) {
             let hint = suggest(name, functions.iter().map(|function| &function.name));
             problems.add(&node.at, format!("package.modules define no function {name}{hint}"));
@@ -99,7 +112,8 @@ fn add_functions(
     functions.retain(|function| overrides.get(&function.name).is_enabled());
     let codes = app.names(Kind::Code).chain(functions.iter().map(|function| &function.name));
     let granted = grants(root, codes.collect(), app.names(Kind::Queue).collect());
-    for Function { name, handler, file, line, settings } in functions {
+    for Function { name, handler, file, line, settings, arguments } in functions {
+        arguments.check_schedules(&name, root, problems);
         let file = dir.join(file);
         let at = format!("{}:{line}", file.strip_prefix(".").unwrap_or(&file).display());
         if let Err(why) = keys::CODE_NAME.convert(&name.as_str().into()) {
@@ -208,6 +222,7 @@ fn source(root: &Node, node: &Node, manifest: &Path) -> Source {
     Source {
         dir,
         modules: node.list("modules"),
+        modules_at: node.get("modules").at.clone(),
         language: node.optional("language"),
         dependencies: node.optional("dependencies").or(has_none.then(|| "none".into())),
         platform: inherited("platform"),

@@ -6,6 +6,7 @@
 
 mod app;
 mod apply;
+mod arity;
 pub mod build;
 mod codes;
 mod diff;

@@ -179,6 +179,7 @@ def configure_logging() -> None:
     basic_config = logging.basicConfig
     basic_config()
     default = logging.root.handlers[0]
+    default.name = "bessemer.default"  # Shows the SDK that logging is not configured.
 
     def replace_default(**options: Any) -> None:
         logging.root.removeHandler(default)

@@ -39,6 +39,8 @@ const NODE_EXTENSIONS: [&str; 6] = ["js", "mjs", "cjs", "ts", "mts", "cts"];
 pub struct Source {
     pub dir: PathBuf,
     pub modules: Vec<String>,
+    /// `FILE:LINE` of `modules`.
+    pub modules_at: String,
     pub language: Option<String>,
     /// A file, relative to `dir`, or "none".
     pub dependencies: Option<String>,
@@ -139,7 +141,8 @@ fn describe(source: &Source, files: &Files, command: &mut Command) -> anyhow::Re
         run(command.args(&source.modules).envs(source.import_variables()).current_dir(&dir))?;
     if !output.status.success() {
         let report = errors(&output).replace(&format!("{}/", dir.display()), "");
-        return Err(invalid(format!("cannot load {}:\n{report}", source.modules.join(", "))));
+        let (at, modules) = (&source.modules_at, source.modules.join(", "));
+        return Err(invalid(format!("{at}: cannot load {modules}:\n{report}")));
     }
     serde_json::from_slice(&output.stdout).context("the SDK did not print a list of functions")
 }

@@ -125,6 +125,8 @@ impl Python {
             let mut command = Command::new(&self.program);
             if is_isolated {
                 command.arg("-S").env_remove("PYTHONPATH");
+                // The SDK checks the imports inside the functions of these files.
+                command.env("BESSEMER_DESCRIBE_SOURCE", std::path::absolute(&source.dir)?);
             }
             command.env_remove("PYTHONSAFEPATH").args(["-B", "-m", "bessemer.describe"]);
             describe(source, files, &mut command)

@@ -1,0 +1,43 @@
+//! Checks that a schedule's payload has as many arguments as its function takes.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::document::{Node, Problems};
+
+/// The number of a function's arguments, positional and keyword together.
+#[derive(Clone, Copy, Default, Deserialize)]
+pub struct Arity {
+    min: usize,
+    max: Option<usize>,
+}
+
+impl Arity {
+    pub fn check_schedules(self, function: &str, root: &Node, problems: &mut Problems) {
+        for (_, node) in root.enabled("schedules").filter(|(_, it)| it.text("code") == function) {
+            if let Err(why) = self.check(&node.text("payload")) {
+                let remedy = "write payload = { args = [...] }";
+                problems
+                    .add(node.place("payload"), format!("cannot call {function}: {why}; {remedy}"));
+            }
+        }
+    }
+
+    fn check(self, payload: &str) -> Result<(), String> {
+        let is_call_key = |key: &String| key == "args" || key == "kwargs";
+        let count = match serde_json::from_str(payload) {
+            Ok(Value::Object(call)) if !call.is_empty() && call.keys().all(is_call_key) => {
+                let args = call.get("args").map_or(Some(0), |it| Some(it.as_array()?.len()));
+                let kwargs = call.get("kwargs").map_or(Some(0), |it| Some(it.as_object()?.len()));
+                args.ok_or("args is not a list")? + kwargs.ok_or("kwargs is not a table")?
+            }
+            // A function without parameters ignores any other payload.
+            _ => usize::from(!payload.is_empty() && self.max != Some(0)),
+        };
+        match self.max {
+            _ if count < self.min => Err(format!("too few arguments ({count} of {})", self.min)),
+            Some(max) if count > max => Err(format!("too many arguments ({count} for {max})")),
+            _ => Ok(()),
+        }
+    }
+}
