@@ -5,6 +5,7 @@
 //!   runner; memory, reads and writes are bounded, whatever the archive claims about itself.
 
 mod archive;
+mod contents;
 mod entry;
 mod files;
 mod layout;
@@ -16,6 +17,7 @@ mod warnings;
 
 use std::{fmt, io};
 
+pub use contents::Contents;
 pub use entry::Entry;
 pub use files::{Files, Filter, Item};
 pub use layout::Layout;

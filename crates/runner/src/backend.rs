@@ -12,6 +12,7 @@ use bessemer_model::work::{Capabilities, End, Job, RetryHint, TaskResult, WarmPl
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
+use bessemer_seam::retry_hint;
 
 /// The package of a code.
 pub struct Package<'a> {
@@ -170,7 +171,7 @@ impl Finish {
         }
         let problem = match place.retry_hint().await {
             Ok(text) if text.is_empty() => return None,
-            Ok(text) => match RetryHint::parse(&text) {
+            Ok(text) => match retry_hint::parse(&text) {
                 Some(hint) => return Some(hint),
                 None => "it must be `never` or a number of seconds".to_owned(),
             },

@@ -15,6 +15,7 @@ pub mod log_disk_suite;
 pub mod mutants;
 pub mod net;
 pub mod outbound;
+pub mod retry_hint;
 pub mod runtime;
 pub mod state_store;
 

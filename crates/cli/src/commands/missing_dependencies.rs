@@ -1,11 +1,11 @@
 //! Warns about an upload whose declared dependencies are not in its zip.
 
 use std::fs::File;
-use std::io::{BufReader, Read, Seek};
+use std::io::{Read, Seek};
 use std::path::Path;
 
+use bessemer_package::Contents;
 use serde_json::Value;
-use zip::ZipArchive;
 
 const LIST_BYTES_MAX: u64 = 1 << 20;
 const PYTHON: Signs = (&[".py"], &[".dist-info/", ".egg-info/", ".whl"]);
@@ -31,21 +31,23 @@ pub fn warning(mut zip: &File, script: Option<&Path>) -> Option<String> {
 }
 
 fn find(zip: &File, script: Option<&Path>) -> Option<&'static str> {
-    let mut zip = ZipArchive::new(BufReader::new(zip)).ok()?;
-    let names: Vec<String> = zip.file_names().map(str::to_owned).collect();
+    let (mut zip, names) = Contents::open(zip).ok()?;
     LISTS.into_iter().find_map(|(list, (code, installed))| {
         if !names.iter().any(|name| code.iter().any(|extension| name.ends_with(extension)))
             || names.iter().any(|name| installed.iter().any(|sign| name.contains(sign)))
         {
             return None;
         }
-        let packed = names.iter().filter(|name| name.splitn(2, '/').last() == Some(list));
-        let file: Box<dyn Read> = match packed.min_by_key(|name| name.len()) {
-            Some(name) => Box::new(zip.by_name(name).ok()?),
-            None => Box::new(File::open(script?.with_file_name(list)).ok()?),
+        let packed = (0..names.len()).filter(|at| names[*at].splitn(2, '/').last() == Some(list));
+        let bytes = match packed.min_by_key(|at| names[*at].len()) {
+            Some(index) => zip.read(index, LIST_BYTES_MAX).ok()?,
+            None => {
+                let file = File::open(script?.with_file_name(list)).ok()?;
+                let mut bytes = Vec::new();
+                file.take(LIST_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+                bytes
+            }
         };
-        let mut bytes = Vec::new();
-        file.take(LIST_BYTES_MAX).read_to_end(&mut bytes).ok()?;
         let text = crate::text::decode(bytes).ok()?;
         let count = match list {
             "package.json" => {

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bessemer_engine::read_trigger::MessageBatch;
 use bessemer_model::work::{Ran, RetryHint};
 use bessemer_model::{Attribute, AttributeKind, MessageId, ReservedMessage};
+use bessemer_seam::retry_hint;
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
 
@@ -90,8 +91,8 @@ pub(super) fn interpret(ran: &mut Ran, batch: &[MessageId]) -> Result<(), String
 fn retry_hint(value: &Value) -> Option<RetryHint> {
     match value {
         Value::Bool(false) => Some(RetryHint::Never),
-        Value::String(text) => RetryHint::parse(text.trim()),
-        other => RetryHint::parse(&other.as_number()?.to_string()),
+        Value::String(text) => retry_hint::parse(text.trim()),
+        other => retry_hint::parse(&other.as_number()?.to_string()),
     }
 }
 

@@ -2,6 +2,7 @@
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
 
 use bessemer_model::work::{RetryHint, TaskResult};
+use bessemer_seam::retry_hint;
 
 use crate::words::{long, message_id};
 use crate::world::World;
@@ -19,7 +20,7 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
     let failed = failed.into_iter().flat_map(|list| list.split(','));
     let failed = failed.map(|item| {
         let (name, hint) = item.split_once(':').unwrap_or((item, ""));
-        (message_id(world, name), RetryHint::parse(hint))
+        (message_id(world, name), retry_hint::parse(hint))
     });
     Some(Box::new(TaskResult {
         body: body.map(long).unwrap_or_default().into(),
@@ -31,5 +32,5 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
 }
 
 pub fn retry_hint(words: &[&str]) -> Option<RetryHint> {
-    words.iter().find_map(|word| RetryHint::parse(word.strip_prefix("retry=")?))
+    words.iter().find_map(|word| retry_hint::parse(word.strip_prefix("retry=")?))
 }
