@@ -39,6 +39,7 @@ systemd           300 dist      deploy_long systemd
 compose           300 dist      deploy_long compose
 terraform         300 dist      deploy_long terraform
 helm              300 dist      deploy_long helm
+client           1700 optimized client_long
 cargo-install    3000 none      test_cargo_install
 scale             300 dist      run_bench 1200 scale
 backlog          1200 dist      backlog_long
