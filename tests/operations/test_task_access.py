@@ -4,6 +4,7 @@ import json
 import site
 import subprocess
 import sys
+from unittest import mock
 
 import pytest
 
@@ -25,6 +26,7 @@ class Environment(OwnNode, ProjectTest):
         self.configure()
         self.start()
         own = {"BESSEMER_URL": self.node.url, "BESSEMER_PROJECT": "p", "BESSEMER_TOKEN": "***"}
+        own["BESSEMER_RETRY_FILE"] = mock.ANY
         self.assertEqual(self.variables(), own)
         self.bessemer("secret", "set", "IRON_TOKEN", stdin="abc")
         options = "--allow post:out --secret IRON_TOKEN --env BESSEMER_URL=mine".split()
