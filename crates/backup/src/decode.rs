@@ -130,17 +130,18 @@ impl Decoder {
         let Some((preamble, rest)) = self.input.split_first_chunk::<PREAMBLE_BYTES>() else {
             return Ok(None);
         };
-        match u32::from_be_bytes(std::array::from_fn(|index| preamble[MAGIC.len() + index])) {
-            0 => return Err(Error::NotABackup),
-            format if format > FORMAT_VERSION => return Err(Error::NewerFormat { format }),
-            _ => (),
-        }
+        let format =
+            match u32::from_be_bytes(std::array::from_fn(|index| preamble[MAGIC.len() + index])) {
+                0 => return Err(Error::NotABackup),
+                format if format > FORMAT_VERSION => return Err(Error::NewerFormat { format }),
+                format => format,
+            };
         let damaged = |reason| Error::Damaged { offset: PREAMBLE_BYTES as u64, reason };
         let Some((kind, json)) = frame::parse(rest).map_err(damaged)? else { return Ok(None) };
         let manifest = (kind == frame::MANIFEST && json.len() <= frame::MANIFEST_BYTES_MAX)
             .then(|| serde_json::from_slice::<Manifest>(json).ok())
             .flatten()
-            .filter(|manifest| !manifest.groups.is_empty())
+            .filter(|manifest| !manifest.groups.is_empty() && manifest.format() == format)
             .ok_or_else(|| damaged("the manifest is invalid"))?;
         let versions = manifest.groups.iter().map(|group| group.cluster_version);
         let cluster_version = versions.fold(manifest.cluster_version, u32::max);

@@ -2,7 +2,7 @@
 
 use bessemer_seam::kv::Table;
 
-use crate::frame::{self, FORMAT_VERSION, MAGIC};
+use crate::frame::{self, MAGIC};
 use crate::manifest::Manifest;
 
 /// A row frame is closed once it has this many bytes.
@@ -20,7 +20,7 @@ pub struct Encoder {
 
 impl Encoder {
     pub fn new(manifest: &Manifest) -> Encoder {
-        let mut output = [&MAGIC[..], &FORMAT_VERSION.to_be_bytes()].concat();
+        let mut output = [&MAGIC[..], &manifest.format().to_be_bytes()].concat();
         let json = serde_json::to_vec(manifest).expect("a manifest has only text and numbers");
         frame::append(&mut output, frame::MANIFEST, &json);
         Encoder { output, chunk: Vec::new(), hasher: blake3::Hasher::new(), chunks: 0, rows: 0 }

@@ -19,6 +19,10 @@ pub enum Error {
     Truncated { bytes: u64 },
     /// A checksum or the structure is wrong in the frame that begins at `offset`.
     Damaged { offset: u64, reason: &'static str },
+    /// None of the given private keys belongs to one of these public keys.
+    WrongKey { recipients: String },
+    /// The checksums of an encrypted backup match, but its authentication fails.
+    Altered,
     /// The target exists, and was left as it is.
     Exists(String),
     /// There is no such file, object, directory or backup.
@@ -71,6 +75,14 @@ impl fmt::Display for Error {
                 f,
                 "the backup is damaged at byte {offset}: {reason}. Copy it again, or use another \
                  backup."
+            ),
+            Error::WrongKey { recipients } => write!(
+                f,
+                "no key in the identity file decrypts this backup. Give the private key of one of \
+                 its recipients: {recipients}"
+            ),
+            Error::Altered => f.write_str(
+                "the backup was altered after it was encrypted. Use another copy or another backup.",
             ),
             Error::Exists(location) => write!(
                 f,

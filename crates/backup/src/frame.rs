@@ -9,11 +9,15 @@
 //! ```
 //!
 //! Rows are in strictly ascending order of (group, table, key), and no row frame is empty.
+//! Format 1 holds the state's rows. Format 2 is encrypted: its manifest has `recipients`, and its
+//! rows are the pieces of an age file that holds a backup of format 1.
 
 use bessemer_seam::kv::Table;
 
-/// The format that this program writes. It reads all earlier ones too.
-pub const FORMAT_VERSION: u32 = 1;
+/// The newest format that this program reads.
+pub const FORMAT_VERSION: u32 = ENCRYPTED_FORMAT;
+pub(crate) const PLAIN_FORMAT: u32 = 1;
+pub(crate) const ENCRYPTED_FORMAT: u32 = 2;
 
 pub(crate) const MAGIC: &[u8; 8] = b"BSMBAKUP";
 pub(crate) const PREAMBLE_BYTES: usize = MAGIC.len() + 4;

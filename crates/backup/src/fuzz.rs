@@ -2,7 +2,7 @@
 
 use bessemer_seam::kv::Table;
 
-use crate::frame::{self, FORMAT_VERSION, MAGIC};
+use crate::frame::{self, MAGIC, PLAIN_FORMAT};
 use crate::{Decoder, Encoder, Error, GroupPosition, Manifest};
 
 type Row = (u32, Table, Vec<u8>, Vec<u8>);
@@ -47,7 +47,7 @@ pub fn backup(input: &[u8]) -> Option<u8> {
         assert!(decode(&input[..input.len() - 1], usize::MAX).1.is_err());
         return Some(frame::TRAILER);
     }
-    let mut bytes = [&MAGIC[..], &FORMAT_VERSION.to_be_bytes()].concat();
+    let mut bytes = [&MAGIC[..], &PLAIN_FORMAT.to_be_bytes()].concat();
     frame::append(&mut bytes, frame::MANIFEST, input);
     let mut decoder = Decoder::default();
     decoder.push(&bytes);
@@ -79,6 +79,7 @@ fn two_groups() -> Manifest {
         cluster_version: 1,
         groups: vec![GroupPosition { applied: 1, log_time_ms: 0, cluster_version: 1 }; 2],
         encryption_key_ids: Vec::new(),
+        recipients: Vec::new(),
     }
 }
 

@@ -26,12 +26,16 @@
 mod catalog;
 mod decode;
 mod encode;
+#[cfg(feature = "stream")]
+mod envelope;
 mod error;
 #[cfg(feature = "stores")]
 mod files;
 mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+#[cfg(feature = "stream")]
+mod keys;
 #[cfg(feature = "stores")]
 mod location;
 mod manifest;
@@ -53,8 +57,6 @@ pub use error::Error;
 pub use frame::FORMAT_VERSION;
 pub use manifest::{GroupPosition, Manifest};
 pub use snapshot::{Scheduled, Snapshot};
-#[cfg(feature = "stream")]
-pub use stream::{STALL_MAX, stream};
 #[cfg(feature = "stores")]
 pub use {
     catalog::{Entry, list},
@@ -62,4 +64,10 @@ pub use {
     read::Reader,
     retention::{Pruned, ScheduleTarget},
     save::{Saved, save},
+};
+#[cfg(feature = "stream")]
+pub use {
+    envelope::{Ciphertext, Decryption},
+    keys::{Identities, check_recipients},
+    stream::{STALL_MAX, stream},
 };

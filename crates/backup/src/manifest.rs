@@ -3,9 +3,12 @@
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
+use crate::frame::{ENCRYPTED_FORMAT, PLAIN_FORMAT};
+
 /// Ends every generated name. `list` shows only such files.
 pub(crate) const EXTENSION: &str = ".backup";
 pub(crate) const NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+const X25519_RECIPIENT_CHARS: usize = 62;
 const NAME_CLUSTER_CHARS_MAX: usize = 64;
 /// A later year would be written with a sign.
 const YEAR_9999_MS: u64 = 253_370_764_800_000;
@@ -36,6 +39,9 @@ pub struct Manifest {
     /// The keys that decrypt its secrets, access keys and registry passwords: 16 hex digits each,
     /// ascending.
     pub encryption_key_ids: Vec<String>,
+    /// The age public keys that it is encrypted to. Empty if it is not encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
 }
 
 /// The point in a group's log that a backup holds.
@@ -48,6 +54,28 @@ pub struct GroupPosition {
 }
 
 impl Manifest {
+    pub fn is_encrypted(&self) -> bool {
+        !self.recipients.is_empty()
+    }
+
+    /// The manifest of the backup inside an encrypted one.
+    pub fn unencrypted(&self) -> Manifest {
+        Manifest { recipients: Vec::new(), ..self.clone() }
+    }
+
+    /// The recipients for a message: an X25519 key whole, and the start of a post-quantum one.
+    pub fn short_recipients(&self) -> String {
+        let short = |key: &String| match plain(key, X25519_RECIPIENT_CHARS) {
+            start if start.len() < key.len() => start + "...",
+            whole => whole,
+        };
+        self.recipients.iter().map(short).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn format(&self) -> u32 {
+        if self.is_encrypted() { ENCRYPTED_FORMAT } else { PLAIN_FORMAT }
+    }
+
     /// The name of this backup in a directory or prefix: `CLUSTER-TIME-ID.backup`, or
     /// `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`. It has only ASCII letters, digits and `-_.`.
     pub fn file_name(&self) -> String {

@@ -4,8 +4,10 @@ use bytes::Bytes;
 
 use crate::catalog::Folder;
 use crate::decode::{Chunk, Decoder, Summary};
+use crate::envelope::{Ciphertext, Decryption};
 use crate::error::Error;
 use crate::files::OpenFile;
+use crate::keys::Identities;
 use crate::location::Location;
 use crate::manifest::Manifest;
 use crate::s3::OpenObject;
@@ -39,9 +41,8 @@ impl Source {
 /// Reads one backup from start to end, in bounded memory. Needs a tokio runtime.
 pub struct Reader {
     location: Location,
-    source: Source,
-    position: u64,
-    decoder: Decoder,
+    frames: Frames,
+    decryption: Option<Decryption>,
     manifest: Manifest,
 }
 
@@ -64,7 +65,8 @@ impl Reader {
         let (mut decoder, mut position) = (Decoder::default(), 0);
         loop {
             if let Some(manifest) = decoder.manifest()?.cloned() {
-                return Ok(Reader { location, source, position, decoder, manifest });
+                let frames = Frames { source, position, decoder };
+                return Ok(Reader { location, frames, decryption: None, manifest });
             }
             let bytes = source.read(position, READ_BYTES).await?;
             if bytes.is_empty() {
@@ -86,17 +88,66 @@ impl Reader {
 
     /// The size of the backup.
     pub fn total_bytes(&self) -> u64 {
-        self.source.bytes()
+        self.frames.source.bytes()
     }
 
     /// Bytes read so far, for progress.
     pub fn position(&self) -> u64 {
-        self.position
+        self.frames.position
+    }
+
+    /// Call it before the first `next_chunk`, which otherwise yields the ciphertext of an encrypted
+    /// backup. Does nothing for an unencrypted one. Refuses: `WrongKey`, `Altered`.
+    pub async fn decrypt_with(&mut self, identities: &Identities) -> Result<(), Error> {
+        if self.manifest.is_encrypted() {
+            let mut ciphertext = Ciphertext::default();
+            self.frames.refill(&mut ciphertext).await?;
+            self.decryption = Some(Decryption::new(&self.manifest, ciphertext, identities)?);
+        }
+        Ok(())
+    }
+
+    /// Whether `next_chunk` yields the state's rows instead of ciphertext.
+    pub fn yields_state(&self) -> bool {
+        !self.manifest.is_encrypted() || self.decryption.is_some()
     }
 
     /// The next rows, in ascending order of (group, table, key). `None` means that the trailer
     /// matched: until then, treat what was read as provisional.
     pub async fn next_chunk(&mut self) -> Result<Option<Chunk>, Error> {
+        let Some(decryption) = &mut self.decryption else { return self.frames.next_chunk().await };
+        loop {
+            if let Some(chunk) = decryption.next_chunk()? {
+                return Ok(Some(chunk));
+            }
+            self.frames.refill(&mut decryption.ciphertext).await?;
+            if !decryption.decrypt_more()? {
+                return decryption.finish().map(|_| None);
+            }
+        }
+    }
+
+    /// Checks whatever was not read yet. Returns the file's size and hash, and the number of rows
+    /// that `next_chunk` yields.
+    pub async fn finish(&mut self) -> Result<Summary, Error> {
+        while self.next_chunk().await?.is_some() {}
+        let mut summary = self.frames.decoder.finish()?;
+        if let Some(decryption) = &mut self.decryption {
+            summary.rows = decryption.finish()?.rows;
+        }
+        Ok(summary)
+    }
+}
+
+/// The frames of a file, as they are stored.
+struct Frames {
+    source: Source,
+    position: u64,
+    decoder: Decoder,
+}
+
+impl Frames {
+    async fn next_chunk(&mut self) -> Result<Option<Chunk>, Error> {
         loop {
             if let Some(chunk) = self.decoder.next_chunk()? {
                 return Ok(Some(chunk));
@@ -110,9 +161,10 @@ impl Reader {
         }
     }
 
-    /// Checks whatever was not read yet, and returns the totals.
-    pub async fn finish(&mut self) -> Result<Summary, Error> {
-        while self.next_chunk().await?.is_some() {}
-        self.decoder.finish()
+    async fn refill(&mut self, ciphertext: &mut Ciphertext) -> Result<(), Error> {
+        while ciphertext.is_low() {
+            ciphertext.push(self.next_chunk().await?);
+        }
+        Ok(())
     }
 }

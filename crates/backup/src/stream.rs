@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::encode::Encoder;
+use crate::envelope::Encryption;
 use crate::error::Error;
 use crate::frame::TABLES;
 use crate::snapshot::Snapshot;
@@ -51,7 +52,8 @@ pub fn stream(snapshot: impl Snapshot) -> BoxStream<'static, Result<Bytes, Error
 
 async fn produce(snapshot: Box<dyn Snapshot>, sender: &mpsc::Sender<Bytes>) -> Result<(), String> {
     let bytes_per_s_max = snapshot.bytes_per_s_max();
-    let mut scan = Scan { snapshot, encoder: None, tables_done: 0, from: Vec::new() };
+    let mut scan =
+        Scan { snapshot, encoder: None, encryption: None, tables_done: 0, from: Vec::new() };
     let mut waited = Duration::ZERO;
     loop {
         let started = Instant::now();
@@ -81,6 +83,8 @@ struct Scan {
     snapshot: Box<dyn Snapshot>,
     /// `None` before the first piece.
     encoder: Option<Encoder>,
+    /// Set with `encoder` if the manifest has recipients.
+    encryption: Option<Encryption>,
     /// Counts through the tables of all groups.
     tables_done: usize,
     /// The lowest key of the current table that was not read yet.
@@ -95,14 +99,21 @@ impl Scan {
         let mut encoder = match self.encoder.take() {
             Some(encoder) => encoder,
             None => {
-                let mut encoder = Encoder::new(&self.snapshot.manifest()?);
-                return Ok((encoder.take(), Some(Scan { encoder: Some(encoder), ..self })));
+                let manifest = self.snapshot.manifest()?;
+                if manifest.is_encrypted() {
+                    self.encryption = Some(Encryption::new(&manifest)?);
+                }
+                return self.take_piece(Encoder::new(&manifest.unencrypted()));
             }
         };
         while encoder.ready_bytes() < PIECE_BYTES {
             let (group, table) = (self.tables_done / TABLES.len(), self.tables_done % TABLES.len());
             let Some(view) = self.snapshot.views().get(group) else {
-                return Ok((encoder.finish(), None));
+                let last = match self.encryption {
+                    Some(encryption) => encryption.finish(&encoder.finish())?,
+                    None => encoder.finish(),
+                };
+                return Ok((last, None));
             };
             let mut resume = None;
             let scanned =
@@ -118,6 +129,14 @@ impl Scan {
             self.tables_done += usize::from(resume.is_none());
             self.from = resume.unwrap_or_default();
         }
-        Ok((encoder.take(), Some(Scan { encoder: Some(encoder), ..self })))
+        self.take_piece(encoder)
+    }
+
+    fn take_piece(mut self, mut encoder: Encoder) -> Result<(Vec<u8>, Option<Scan>), String> {
+        let piece = match &mut self.encryption {
+            Some(encryption) => encryption.push(&encoder.take())?,
+            None => encoder.take(),
+        };
+        Ok((piece, Some(Scan { encoder: Some(encoder), ..self })))
     }
 }

@@ -28,6 +28,8 @@ pub struct BackupOptions {
     pub cluster_id: String,
     /// Per backup; 0 for no limit.
     pub bytes_per_s_max: u64,
+    /// The age public keys that every backup is encrypted to; none for no encryption.
+    pub recipients: Vec<String>,
 }
 
 /// A node's schedule, and what the node knows of its results.
@@ -49,6 +51,7 @@ pub struct BackupStatus {
     pub schedule: BackupSchedule,
     /// Backups that this node is streaming.
     pub running: u32,
+    pub recipients: Vec<String>,
 }
 
 #[derive(Default)]
@@ -99,6 +102,7 @@ impl Service {
             node: self.groups.first().consensus.status().me,
             schedule: self.backup_schedule().clone(),
             running: requested.load(Ordering::Relaxed) + scheduled.load(Ordering::Relaxed),
+            recipients: self.options.backups.recipients.clone(),
         })
     }
 
@@ -170,6 +174,7 @@ impl BackupSnapshot {
             cluster_version: groups.iter().map(|group| group.cluster_version).fold(0, u32::max),
             groups,
             encryption_key_ids: keys.into_iter().collect(),
+            recipients: self.service.options.backups.recipients.clone(),
         })
     }
 }

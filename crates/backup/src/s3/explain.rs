@@ -5,7 +5,7 @@ use std::error::Error;
 use super::settings;
 
 /// An error response may be a whole web page.
-const DETAIL_CHARS_MAX: usize = 600;
+const DETAIL_BYTES_MAX: usize = 600;
 /// Text in an error, and what it means. The first match applies. `object_store` exposes neither
 /// the status nor the error code of a response.
 const CAUSES: [(&[&str], &str); 7] = [
@@ -55,8 +55,8 @@ pub(super) fn cause(doing: &str, error: &(dyn Error + 'static), is_authenticated
         }
         None => "the request failed. Check AWS_REGION, AWS_ENDPOINT_URL and the store",
     };
-    let detail = text.chars().take(DETAIL_CHARS_MAX);
-    let detail: String = detail.map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let detail = bessemer_model::text::abridged(&text, DETAIL_BYTES_MAX);
+    let detail = detail.replace(char::is_control, " ");
     format!("{remedy}. ({detail})")
 }
 

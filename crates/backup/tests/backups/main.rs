@@ -1,6 +1,7 @@
 //! The format, the stream of a snapshot, and backups in a directory.
 
 mod directory;
+mod encrypted;
 mod format;
 mod streaming;
 
@@ -21,6 +22,7 @@ fn manifest() -> Manifest {
         cluster_version: 2,
         groups: vec![GroupPosition { applied: 7, log_time_ms: 9, cluster_version: 2 }; 2],
         encryption_key_ids: vec!["00000000000000bb".into()],
+        recipients: Vec::new(),
     }
 }
 

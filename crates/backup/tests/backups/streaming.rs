@@ -12,14 +12,29 @@ use tokio::time::{Instant, sleep};
 use crate::{Row, decode, manifest, rows};
 
 #[derive(Clone)]
-struct Views {
-    views: Vec<Arc<dyn KvRead>>,
-    bytes_per_s_max: u64,
+pub struct Views {
+    pub views: Vec<Arc<dyn KvRead>>,
+    pub bytes_per_s_max: u64,
+    pub recipients: Vec<String>,
+}
+
+impl Views {
+    pub fn of(rows: &[Row]) -> Views {
+        let view = |group| {
+            let (kv, mut batch) = (MemoryKv::default(), WriteBatch::default());
+            for (_, table, key, value) in rows.iter().filter(|row| row.0 == group) {
+                batch.put(*table, key.clone(), value.clone());
+            }
+            kv.write(batch).unwrap();
+            Arc::new(kv.view()) as Arc<dyn KvRead>
+        };
+        Views { views: vec![view(0), view(1)], bytes_per_s_max: 0, recipients: Vec::new() }
+    }
 }
 
 impl Snapshot for Views {
     fn manifest(&self) -> Result<Manifest, String> {
-        Ok(manifest())
+        Ok(Manifest { recipients: self.recipients.clone(), ..manifest() })
     }
 
     fn views(&self) -> &[Arc<dyn KvRead>] {
@@ -41,15 +56,7 @@ fn large(bytes_per_s_max: u64) -> (Views, Vec<Row>) {
     rows.extend((1..=60).map(|length| (1, Table::Body, vec![0; length], vec![7; 100 << 10])));
     rows.push((0, Table::Body, b"large".into(), vec![8; 2 << 20]));
     rows.sort();
-    let view = |group| {
-        let (kv, mut batch) = (MemoryKv::default(), WriteBatch::default());
-        for (_, table, key, value) in rows.iter().filter(|row| row.0 == group) {
-            batch.put(*table, key.clone(), value.clone());
-        }
-        kv.write(batch).unwrap();
-        Arc::new(kv.view()) as Arc<dyn KvRead>
-    };
-    (Views { views: vec![view(0), view(1)], bytes_per_s_max }, rows)
+    (Views { bytes_per_s_max, ..Views::of(&rows) }, rows)
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,12 +3,15 @@
 //! Not here: the format, files and S3 (crate `backup`), and the schedule (`node/backups.rs`).
 
 mod create;
+pub mod identity;
 mod list;
 mod progress;
 mod report;
 pub mod restore;
 
-use bessemer_backup::{Error, Location, Reader};
+use std::path::PathBuf;
+
+use bessemer_backup::{Error, Identities, Location, Reader};
 
 use self::progress::Progress;
 use super::output::escaped;
@@ -41,6 +44,9 @@ pub enum BackupCommand {
     Verify {
         /// A file or s3://BUCKET/KEY, or a directory or prefix for its newest backup.
         source: String,
+        /// Also decrypt an encrypted backup, with this age private key file.
+        #[arg(long, value_name = "FILE")]
+        identity: Option<PathBuf>,
     },
     /// Write a backup into the empty data directory of a new cluster's node. Needs no server.
     ///
@@ -65,7 +71,10 @@ pub enum BackupCommand {
 pub async fn run(command: BackupCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         BackupCommand::Create { target } => create::run(&location(&target)?, access).await,
-        BackupCommand::Verify { source } => verify(&location(&source)?, access.json).await,
+        BackupCommand::Verify { source, identity } => {
+            let identities = identity::read(identity.as_deref())?;
+            verify(open(&location(&source)?, identities.as_ref()).await?, access.json).await
+        }
         BackupCommand::Restore(args) => restore::run(&args, access.json).await,
         BackupCommand::List { target } => list::run(target.as_deref(), access).await,
         BackupCommand::Status => list::status(access).await,
@@ -88,8 +97,19 @@ pub fn failed(error: Error) -> anyhow::Error {
     ended(exit, escaped(&error.to_string()))
 }
 
-async fn verify(source: &Location, json: bool) -> anyhow::Result<()> {
+async fn open(source: &Location, identities: Option<&Identities>) -> anyhow::Result<Reader> {
     let mut reader = Reader::open(source).await.map_err(failed)?;
+    if let Some(identities) = identities {
+        let name = escaped(&reader.location().to_string());
+        if !reader.manifest().is_encrypted() {
+            eprintln!("warning: {name} is not encrypted, so --identity is not used");
+        }
+        reader.decrypt_with(identities).await.map_err(|error| failed(error).context(name))?;
+    }
+    Ok(reader)
+}
+
+async fn verify(mut reader: Reader, json: bool) -> anyhow::Result<()> {
     let name = escaped(&reader.location().to_string());
     let mut progress = Progress::new("verifying", Some(reader.total_bytes()));
     let checked = async {
@@ -100,6 +120,10 @@ async fn verify(source: &Location, json: bool) -> anyhow::Result<()> {
     };
     let summary = checked.await.map_err(|error| failed(error).context(name))?;
     drop(progress);
-    report::show(json, "verified", reader.location(), reader.manifest(), &summary);
+    let has_rows = reader.yields_state();
+    report::show(json, "verified", reader.location(), reader.manifest(), &summary, has_rows);
+    if !has_rows {
+        eprintln!("warning: only checksums were verified. Add --identity FILE to test decryption");
+    }
     Ok(())
 }

@@ -37,6 +37,10 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
             return Err(problem.to_owned());
         }
     }
+    if !config.backup_recipients.is_empty() {
+        let checked = bessemer_backup::check_recipients(&config.backup_recipients);
+        checked.map_err(|why| format!("backup_recipients: {why}"))?;
+    }
     if !(1..=INTERVAL_S_MAX).contains(&config.backup_interval_s) {
         return Err(format!("backup_interval_s must be 1 to {INTERVAL_S_MAX}"));
     }

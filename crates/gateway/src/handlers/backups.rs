@@ -15,7 +15,8 @@ use crate::respond::Refusal;
 
 impl Handler for GetBackupStatusRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let BackupStatus { node, schedule, running } = cx.service.backup_status(&cx.caller)?;
+        let BackupStatus { node, schedule, running, recipients } =
+            cx.service.backup_status(&cx.caller)?;
         Ok(v1::BackupStatus {
             node: node.0,
             target: schedule.target,
@@ -30,6 +31,7 @@ impl Handler for GetBackupStatusRequest {
                 .last_error
                 .map(|(at_ms, message)| BackupFailure { at_ms, message }),
             running,
+            recipients,
         })
     }
 }

@@ -42,7 +42,7 @@ pub async fn run(target: &Location, access: &Access) -> anyhow::Result<()> {
         ))),
     };
     let Saved { location, manifest, summary } = saved.map_err(failed)?;
-    report::show(access.json, "created", &location, &manifest, &summary);
+    report::show(access.json, "created", &location, &manifest, &summary, !manifest.is_encrypted());
     Ok(())
 }
 

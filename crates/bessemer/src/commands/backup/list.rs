@@ -87,6 +87,7 @@ pub async fn status(access: &Access) -> anyhow::Result<()> {
     if let Some(error) = &status.last_error {
         lines.push(format!("last error    {}, {}", moment(Some(error.at_ms)), error.message));
     }
+    lines.extend(status.recipients.iter().map(|key| format!("encrypted to  {key}")));
     lines.push(format!("running       {}", status.running));
     let lines: Vec<String> = lines.iter().map(|line| escaped(line)).collect();
     show(access.json, &status, lines.join("\n"));

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-use bessemer_backup::{Location, Manifest, Reader};
+use bessemer_backup::{Identities, Location, Manifest, Reader};
 use bessemer_model::{DataId, NodeId};
 use bessemer_replica::reseed::{self, Seed};
 use bessemer_seam::kv::{Kv, WriteBatch};
@@ -29,6 +29,9 @@ pub struct RestoreArgs {
     /// The new node's configuration file. Environment variables override it, as for the node.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The age private key file, if the backup is encrypted.
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
     #[command(flatten)]
     pauses: Pauses,
     /// Restore although encryption_key_file lacks a key that the backup's secrets need.
@@ -56,7 +59,8 @@ pub async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
         ));
     }
     check_empty(&config)?;
-    let mut reader = open(&args.source).await?;
+    let identities = super::identity::read(args.identity.as_deref())?;
+    let mut reader = open(&super::location(&args.source)?, identities.as_ref()).await?;
     let (manifest, location) = (reader.manifest().clone(), reader.location().to_string());
     let groups = manifest.groups.len();
     if groups != config.groups {
@@ -109,13 +113,17 @@ fn usage(message: impl Into<String>) -> anyhow::Error {
     ended(Exit::Usage, message)
 }
 
-/// Opens a backup and reads its manifest.
-pub async fn open(source: &str) -> anyhow::Result<Reader> {
-    reopen(&super::location(source)?).await
-}
-
-pub async fn reopen(location: &Location) -> anyhow::Result<Reader> {
-    Reader::open(location).await.map_err(failed)
+/// Opens a backup, reads its manifest, and checks that it can be decrypted.
+pub async fn open(location: &Location, identities: Option<&Identities>) -> anyhow::Result<Reader> {
+    let reader = super::open(location, identities).await?;
+    if !reader.yields_state() {
+        return Err(usage(format!(
+            "the backup is encrypted. Give --identity FILE with the private key of one of its \
+             recipients: {}",
+            reader.manifest().short_recipients()
+        )));
+    }
+    Ok(reader)
 }
 
 /// The ids of the keys that the backup needs and the node does not have.

@@ -75,6 +75,9 @@ pub struct DevArgs {
     /// pushes are paused until `bessemer cluster resume`. It has 1 node unless --nodes is given.
     #[arg(long, value_name = "SOURCE")]
     restore: Option<String>,
+    /// The age private key file for an encrypted --restore.
+    #[arg(long, value_name = "FILE", requires = "restore")]
+    identity: Option<PathBuf>,
     /// Print one line of JSON when the cluster is ready.
     #[arg(long)]
     json: bool,
@@ -93,8 +96,9 @@ pub fn run(args: &DevArgs) -> anyhow::Result<()> {
 async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let begun = Instant::now();
     let root = args.dir.clone().unwrap_or_else(cluster_file::default_dir);
+    let identities = super::backup::identity::read(args.identity.as_deref())?;
     let backup = match &args.restore {
-        Some(source) => Some(restore::open(source, &root).await?),
+        Some(source) => Some(restore::open(source, identities.as_ref(), &root).await?),
         None => None,
     };
     let nodes = args.nodes.or(backup.as_ref().map(|_| 1));
@@ -120,7 +124,7 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
     let project_id = known.as_ref().map_or_else(random_hex::<12>, |it| it.project_id.clone());
     dir.write_configs(&containers, &project_id)?;
     if let Some(backup) = backup {
-        restore::all(&dir, backup).await?;
+        restore::all(&dir, backup, identities.as_ref()).await?;
     }
     if std::io::stderr().is_terminal() {
         let (nodes, root) = (dir.plan.nodes.len(), dir.root().display());

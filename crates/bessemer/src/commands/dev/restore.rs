@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
-use bessemer_backup::Reader;
+use bessemer_backup::{Identities, Reader};
 use bessemer_storage::Restoring;
 
 use super::layout::DevDir;
-use crate::commands::backup::restore;
+use crate::commands::backup::{self, restore};
 use crate::commands::cluster::quoted;
 use crate::commands::node::offline::Pauses;
 use crate::config::{self, NodeConfig};
@@ -19,7 +19,11 @@ use crate::exit::{Exit, ended};
 const NODES_MAX: u64 = 9;
 
 /// Opens the backup. Refuses, and changes nothing, if `root` has a cluster's data.
-pub async fn open(source: &str, root: &Path) -> anyhow::Result<Reader> {
+pub async fn open(
+    source: &str,
+    identities: Option<&Identities>,
+    root: &Path,
+) -> anyhow::Result<Reader> {
     for id in 1..=NODES_MAX {
         if Restoring::check(&root.join(format!("node-{id}/data"))).is_err() {
             let why = format!(
@@ -30,11 +34,15 @@ pub async fn open(source: &str, root: &Path) -> anyhow::Result<Reader> {
             return Err(ended(Exit::Usage, why));
         }
     }
-    restore::open(source).await
+    restore::open(&backup::location(source)?, identities).await
 }
 
 /// Restores the backup of `first` on every node. Their configurations are written.
-pub async fn all(dir: &DevDir, first: Reader) -> anyhow::Result<()> {
+pub async fn all(
+    dir: &DevDir,
+    first: Reader,
+    identities: Option<&Identities>,
+) -> anyhow::Result<()> {
     let configs =
         dir.plan.nodes.iter().map(|node| config::of_a_node(Some(&dir.config_file(node.id))));
     let configs: Vec<NodeConfig> = configs.collect::<anyhow::Result<_>>()?;
@@ -46,7 +54,7 @@ pub async fn all(dir: &DevDir, first: Reader) -> anyhow::Result<()> {
     for (directory, config) in claimed.iter().zip(&configs) {
         let mut reader = match first.take() {
             Some(reader) => reader,
-            None => restore::reopen(&location).await?,
+            None => restore::open(&location, identities).await?,
         };
         start = Some(restore::write(directory, config, &mut reader, pauses).await?);
     }

@@ -27,6 +27,7 @@ import {
  * @property {{location: string, created_at_ms: number, bytes: number}} [last_success]
  * @property {{at_ms: number, message: string}} [last_error]
  * @property {number} running
+ * @property {string[]} [recipients]
  */
 
 /** @param {{backups: BackupStatus}} props */
@@ -67,6 +68,7 @@ function render(backups) {
       ["Target", h(Text, { value: target, mono: true, max: 1024 })],
       ["Interval", formatDuration(backups.interval_ms)],
       ["Kept", keep ? `The newest ${plural(keep, "backup")}` : "All backups"],
+      ["Encrypted", backups.recipients ? `To ${plural(backups.recipients.length, "key")}` : "No"],
     ],
   });
   return h(
