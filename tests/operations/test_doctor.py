@@ -16,6 +16,7 @@ from tls_support import GeneratedNode, GeneratingTest
 # Their verdicts depend on the machine that runs the tests.
 OF_HOST = {"fsync", "disk", "open_files", "cgroups"}
 OF_NODE = OF_HOST | {"members", "clock", "config", "certificates", "file_modes", "engine", "egress"}
+OF_NODE |= {"images"}
 
 
 class Report:
@@ -148,6 +149,7 @@ class DoctorTest(GeneratingTest):
     def test_a_node_that_lost_its_disk_is_to_be_replaced(self):
         self.start_cluster()
         leader = self.leader()
+        operator = self.cli("token", "create", "--operator", "--name", "o").stdout.strip()
         wiped = next(node for node in self.nodes if node is not leader)
         wiped.kill()
         shutil.rmtree(wiped.directory / "data")
@@ -159,6 +161,8 @@ class DoctorTest(GeneratingTest):
         report = self.wait_for("members", wiped.id, "a peer rejected", nodes=[leader])
         self.assertRegex(report.of("members", wiped.id), expected)
         self.assertRegex(self.local(wiped.write_config()).of("quorum"), expected)
+        self.assertRegex(self.doctor(token=operator).of("members", wiped.id), expected)
+        self.assertIn("disk lost data", self.doctor(token=operator, nodes=[wiped]).of("connection"))
 
     def test_a_certificate_for_another_host(self):
         port = free_ports(3)
@@ -199,7 +203,8 @@ class DoctorTest(GeneratingTest):
         engine = FakeEngine(self.work / "engine")
         self.addCleanup(engine.close)
         engine.replies = {"/version": {"ApiVersion": "1.41"}, "/info": {}}
-        self.wait_for("engine", 2, "ok: ")
+        report = self.wait_for("engine", 2, "ok: ")
+        self.assertRegex(report.of("images", 2), "^warning: .*bessemer/sh.*container_images")
         engine.replies["/info"] = {"Driver": "vfs"}
         self.wait_for("engine", 2, "| Use overlay2")
 
@@ -260,5 +265,5 @@ class DoctorTest(GeneratingTest):
             file.write_text(text)
             printed = self.run_program(binary(), "doctor", "--config", file, status=1).stdout
             self.assertRegex(printed, r"failure +config +the next start will fail")
-            self.assertRegex(printed, r"1 failure, 0 warnings, 0 ok, 8 skipped")
+            self.assertRegex(printed, r"1 failure, 0 warnings, 0 ok, 9 skipped")
             self.assertNotIn("\x1b", printed)

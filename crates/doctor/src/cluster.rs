@@ -19,6 +19,8 @@ pub struct Survey {
     pub statuses: BTreeMap<u64, ClusterStatus>,
     /// Why each of the other members gave no status.
     pub errors: BTreeMap<u64, String>,
+    /// Those of them that responded, but do not know the token and reach no leader to ask.
+    pub unverified: BTreeSet<u64>,
 }
 
 /// Nodes of release 0.1 report neither health nor groups.
@@ -37,7 +39,13 @@ fn sees_quorum(health: Health) -> bool {
 
 /// Whether the node knows that its peers will never accept it again.
 fn is_rejected(status: &ClusterStatus) -> bool {
-    status.warnings.iter().any(|text| text.starts_with("a peer rejected this node"))
+    status.warnings.iter().any(|text| reports_rejection(text))
+}
+
+/// Whether a node's warning or error says so. A node that lost its data knows no operator token,
+/// and responds to one with this error instead of its status.
+pub fn reports_rejection(text: &str) -> bool {
+    text.starts_with("a peer rejected this node")
 }
 
 impl Survey {
@@ -152,6 +160,12 @@ pub fn quorum(survey: &Survey) -> Vec<Finding> {
             check.warning(message, "Repair the other members first, and restart no healthy one"),
         );
     }
+    if voters.len() == 1 {
+        found.push(check.warning(
+            "there is only 1 voter: its failure stops the cluster, and its disk has the only copy",
+            "Add two nodes: see docs/operations.md#membership",
+        ));
+    }
     if voters.len().is_multiple_of(2) {
         let message = format!("{of_all} survive no more failures than {}", voters.len() - 1);
         found.push(check.warning(message, "Add a node: see docs/operations.md#membership"));
@@ -203,8 +217,18 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
         true => check.failure(message, fix),
         false => check.warning(format!("{message} (a learner)"), fix),
     };
-    if survey.statuses.get(&member.node).is_some_and(is_rejected) {
+    if survey.statuses.get(&member.node).is_some_and(is_rejected)
+        || survey.errors.get(&member.node).is_some_and(|why| reports_rejection(why))
+    {
         return bad(format!("a peer rejected it: {REJECTED}"), REPLACE);
+    }
+    if survey.unverified.contains(&member.node) {
+        return bad(
+            "it runs, but has no record of this token: it lost its data, or has had no contact \
+             with the leader since the token was created"
+                .to_owned(),
+            "Run the command with the admin token, which tells which",
+        );
     }
     let peer = &member.peer_address;
     match (health, survey.errors.get(&member.node)) {

@@ -7,6 +7,8 @@
 pub mod cluster;
 pub mod machine;
 pub mod services;
+pub mod settings;
+pub mod smoke;
 
 pub use bessemer_wire::v1::{Finding, FindingStatus as Status};
 
@@ -18,6 +20,7 @@ impl Check {
     pub const QUORUM: Check = Check("quorum");
     pub const MEMBERS: Check = Check("members");
     pub const VERSIONS: Check = Check("versions");
+    pub const SETTINGS: Check = Check("settings");
     pub const CLUSTER: Check = Check("cluster");
     pub const NODE: Check = Check("node");
     pub const RUNNERS: Check = Check("runners");
@@ -32,14 +35,20 @@ impl Check {
     pub const FSYNC: Check = Check("fsync");
     pub const CGROUPS: Check = Check("cgroups");
     pub const ENGINE: Check = Check("engine");
+    pub const IMAGES: Check = Check("images");
     pub const PROCESS: Check = Check("process");
     pub const DATA: Check = Check("data");
     pub const PORTS: Check = Check("ports");
     pub const ISOLATION: Check = Check("isolation");
     pub const CONNECTION: Check = Check("connection");
+    pub const SMOKE_MESSAGE: Check = Check("smoke_message");
+    pub const SMOKE_TASK: Check = Check("smoke_task");
+
+    /// The checks of `--smoke`.
+    pub const OF_SMOKE: [Check; 2] = [Check::SMOKE_MESSAGE, Check::SMOKE_TASK];
 
     /// The checks that run on each machine.
-    pub const OF_MACHINE: [Check; 9] = [
+    pub const OF_MACHINE: [Check; 10] = [
         Check::CONFIG,
         Check::CERTIFICATES,
         Check::FILE_MODES,
@@ -48,6 +57,7 @@ impl Check {
         Check::FSYNC,
         Check::CGROUPS,
         Check::ENGINE,
+        Check::IMAGES,
         Check::EGRESS,
     ];
 

@@ -296,3 +296,40 @@ pub fn clock_against_own(node_ms: u64, sent_ms: u64, received_ms: u64) -> Option
         )
     })
 }
+
+/// An image for code packages that name none.
+#[derive(Clone, Debug)]
+pub struct Image {
+    pub name: String,
+    /// On the engine, or as an archive.
+    pub is_local: bool,
+    pub may_pull: bool,
+}
+
+/// The first of `images` is that of shell scripts, which `--smoke` pulls.
+pub fn images(images: &[Image]) -> Finding {
+    let check = Check::IMAGES;
+    let absent = |may_pull: bool| {
+        let absent = images.iter().filter(|it| !it.is_local && it.may_pull == may_pull);
+        absent.map(|it| &*it.name).collect::<Vec<_>>().join(", ")
+    };
+    let (missing, unpulled) = (absent(false), absent(true));
+    if !missing.is_empty() {
+        check.warning(
+            format!(
+                "tasks that need {missing} cannot start: not on this machine, and never pulled"
+            ),
+            "Name a registry's images in container_images, such as sh=debian:stable-slim: see \
+             docs/containers.md",
+        )
+    } else if images.first().is_some_and(|shell| !shell.is_local) {
+        check.unknown(
+            format!("not pulled yet, so not known to work: {unpulled}"),
+            "Run `bessemer doctor --smoke`, or pull them with `docker pull`",
+        )
+    } else if unpulled.is_empty() {
+        check.ok(format!("{} on this machine", counted(images.len(), "image")))
+    } else {
+        check.ok(format!("shell scripts have their image; pulled on first use: {unpulled}"))
+    }
+}

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    BackupStatus, EgressResult, EgressState, ListEgressResponse, Pool, RunnerInfo, RunnerState,
+    BackupStatus, EgressAddress, EgressResult, EgressState, ListEgressResponse, Pool, QueueType,
+    RunnerInfo, RunnerState, list_queues_response,
 };
 
 use crate::{Check, Finding, Status, counted, node_names, or_else, span};
@@ -126,6 +127,35 @@ pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
     or_else(found, ok)
 }
 
+/// Projects that have egress addresses, of which no node holds any. Only nodes send pushes.
+pub fn projects_without_push(list: &ListEgressResponse) -> impl Iterator<Item = &str> {
+    let on_node = |one: &&EgressAddress| one.holders.iter().any(|it| it.starts_with("node-"));
+    let held: BTreeSet<&String> =
+        list.addresses.iter().filter(on_node).map(|it| &it.address).collect();
+    let blocked = list.projects.iter().filter(move |project| {
+        !project.addresses.is_empty() && !project.addresses.iter().any(|it| held.contains(it))
+    });
+    blocked.map(|project| &*project.project)
+}
+
+/// The verdict on such a project, if any of its `queues` is a push queue.
+pub fn blocked_pushes(project: &str, queues: &[list_queues_response::Entry]) -> Option<Finding> {
+    let mut pushing =
+        queues.iter().filter(|it| matches!(it.r#type(), QueueType::Unicast | QueueType::Multicast));
+    let waiting: u64 = pushing.clone().map(|it| it.size()).sum();
+    let (count, first) = (pushing.clone().count(), &pushing.next()?.name);
+    let message = format!(
+        "project {project} cannot push, because no node holds one of its egress addresses: {} in \
+         {}, such as {first}",
+        counted(waiting as usize, "message"),
+        counted(count, "push queue"),
+    );
+    let fix = "Dedicated runners send no pushes. Assign the project an address that only nodes \
+               list in egress_addresses: see docs/egress.md";
+    let check = Check::EGRESS;
+    Some(if waiting > 0 { check.failure(message, fix) } else { check.warning(message, fix) })
+}
+
 /// Tasks that wait for a pool without slots wait forever, and a drain is easily forgotten.
 pub fn runners(pools: &[Pool], runners: &[RunnerInfo]) -> Vec<Finding> {
     let check = Check::RUNNERS;
@@ -148,7 +178,7 @@ pub fn runners(pools: &[Pool], runners: &[RunnerInfo]) -> Vec<Finding> {
         }
     };
     warn(
-        &|it| matches!(it.state(), RunnerState::Draining | RunnerState::Drained),
+        &|it| it.drained && matches!(it.state(), RunnerState::Draining | RunnerState::Drained),
         "drained",
         "After the maintenance, run `bessemer runner undrain NAME`",
     );

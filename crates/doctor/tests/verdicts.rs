@@ -5,12 +5,13 @@ use std::time::Duration;
 use bessemer_doctor::Status::{Failure, Ok as Fine, Skipped, Warning};
 use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::machine::{self, Clock, Disk, OpenFiles, PrivatePath};
+use bessemer_doctor::smoke::Trial;
 use bessemer_doctor::{Check, Finding, Status, services};
 use bessemer_seam::health::LogTimeOffset;
 use bessemer_wire::v1::{
-    BackupFailure, BackupStatus, ClusterStatus, EgressAddress, EgressProblem, EgressState,
-    GroupStatus, Health, ListEgressResponse, Member, Pool, RunnerInfo, RunnerState,
-    ScheduledBackup,
+    Attempt, BackupFailure, BackupStatus, ClusterStatus, EgressAddress, EgressProblem,
+    EgressProjectSummary, EgressState, GroupStatus, Health, ListEgressResponse, Member, Pool,
+    QueueType, RunnerInfo, RunnerState, ScheduledBackup, Task, TaskState, list_queues_response,
 };
 
 const GIB: u64 = 1 << 30;
@@ -228,7 +229,7 @@ fn survey(nodes: &str) -> Survey {
 #[test]
 fn quorums() {
     for (nodes, status, words) in [
-        ("h", Fine, "survives 0 failures"),
+        ("h", Warning, "only 1 voter"),
         ("hhh", Fine, "survives 1 failure"),
         ("hff", Fine, "3 of 3"),
         ("hhhhd", Fine, "survives 1 failure"),
@@ -379,12 +380,119 @@ fn runners() {
         ("a", RunnerState::Lost, 2 * HOUR_MS, 1, Fine, "1 pool"),
         ("node-1", RunnerState::Unavailable, 0, 1, Fine, "1 pool"),
         ("node-1", RunnerState::Drained, 0, 1, Warning, "1 runner drained: node-1"),
+        ("a", RunnerState::Draining, 0, 1, Fine, "1 pool"),
         ("a", RunnerState::Unavailable, 0, 1, Warning, "without slots"),
         ("a", RunnerState::Lost, 60_000, 50, Warning, "50 runners lost: a, a, a, a, a, ... |"),
     ] {
+        let drained = state == RunnerState::Drained;
         let (name, state, last_contact_ms) = (name.into(), state.into(), Some(contact_ms));
-        let runner = RunnerInfo { name, state, last_contact_ms, ..RunnerInfo::default() };
+        let runner = RunnerInfo { name, state, drained, last_contact_ms, ..RunnerInfo::default() };
         let pools = [Pool { slots: 4, ..Pool::default() }];
         expect(services::runners(&pools, &vec![runner; count]), status, words);
     }
+}
+
+#[test]
+fn a_member_that_does_not_know_the_token() {
+    let mut survey = survey("hhd");
+    survey.unverified.insert(3);
+    expect([cluster::member(&survey, &survey.members()[2])], Failure, "with the admin token");
+    survey.errors.insert(3, bessemer_seam::health::REJECTED_BY_PEER.into());
+    expect([cluster::member(&survey, &survey.members()[2])], Failure, "| Replace it");
+}
+
+#[test]
+fn images() {
+    let (local, unpulled, missing) = ((true, false), (false, true), (false, false));
+    for (shell, other, status, words) in [
+        (local, local, Fine, "2 images"),
+        (local, unpulled, Fine, "first use: b"),
+        (unpulled, local, Skipped, "--smoke"),
+        (missing, unpulled, Warning, "need a cannot start"),
+        (local, missing, Warning, "need b cannot start"),
+    ] {
+        let image = |name: &str, (is_local, may_pull)| machine::Image {
+            name: name.into(),
+            is_local,
+            may_pull,
+        };
+        expect([machine::images(&[image("a", shell), image("b", other)])], status, words);
+    }
+}
+
+#[test]
+fn pushes_need_a_node_as_holder() {
+    let held = |address: &str, holder: &str| EgressAddress {
+        address: address.into(),
+        holders: vec![holder.into()],
+        ..Default::default()
+    };
+    let project = |addresses: &str| EgressProjectSummary {
+        project: addresses.into(),
+        addresses: addresses.chars().map(String::from).collect(),
+        ..Default::default()
+    };
+    let list = ListEgressResponse {
+        addresses: vec![held("a", "node-1"), held("b", "gpu")],
+        projects: ["", "a", "ab", "b"].map(project).into(),
+        ..Default::default()
+    };
+    assert_eq!(services::projects_without_push(&list).collect::<Vec<_>>(), ["b"]);
+    let with = |kind: QueueType, size| {
+        let queue = list_queues_response::Entry {
+            r#type: kind.into(),
+            size: Some(size),
+            ..Default::default()
+        };
+        services::blocked_pushes("b", &[queue])
+    };
+    assert_eq!(with(QueueType::Pull, 5), None);
+    expect(with(QueueType::Unicast, 0), Warning, "b cannot push");
+    expect(with(QueueType::Multicast, 5), Failure, "5 messages in 1 push queue");
+}
+
+#[test]
+fn smoke_tasks() {
+    use TaskState::{Complete, Error, Preparing, Running, Waiting};
+    let trial = |state: TaskState, message: &str, ran_on: Option<&str>| {
+        let runner = RunnerInfo {
+            name: "a".into(),
+            slots: 2,
+            pools: vec!["p".into()],
+            ..Default::default()
+        };
+        let mut trial = Trial { runner, has_output: true, ..Trial::default() };
+        let attempts =
+            Vec::from_iter(ran_on.map(|it| Attempt { runner: it.into(), ..Attempt::default() }));
+        trial.observe(Task {
+            state: state.into(),
+            message: message.into(),
+            attempts,
+            ..Task::default()
+        });
+        trial
+    };
+    for (trial, status, words) in [
+        (trial(Complete, "", Some("a")), Fine, "runner a: ran"),
+        (Trial { has_output: false, ..trial(Complete, "", Some("a")) }, Failure, "payload"),
+        (trial(Complete, "", Some("b")), Skipped, "Upgrade"),
+        (trial(Error, "No sh. Install it", Some("a")), Failure, "No sh | Install it"),
+        (trial(Preparing, "Fetching image x", Some("a")), Skipped, "--smoke-timeout-secs"),
+        (trial(Preparing, "No image", Some("a")), Failure, "did not start: No image"),
+        (trial(Running, "", Some("a")), Failure, "still running"),
+        (trial(Waiting, "", None), Failure, "idle"),
+    ] {
+        expect([trial.verdict().unwrap_or_else(|| trial.overdue(&[], ""))], status, words);
+    }
+    let mut waiting = trial(Waiting, "", None);
+    expect([waiting.overdue(&[], "Paused. Resume")], Skipped, "Paused | Resume");
+    let pool =
+        Pool { name: "p".into(), slots: 2, reserved: [("x".into(), 2)].into(), ..Pool::default() };
+    expect([waiting.overdue(&[pool], "")], Skipped, "reserved");
+    waiting.runner.used = 2;
+    expect([waiting.overdue(&[], "")], Skipped, "in use");
+    waiting.runner.set_state(RunnerState::Draining);
+    expect([waiting.overdue(&[], "")], Skipped, "shutting down");
+    waiting.runner.drained = true;
+    expect([waiting.overdue(&[], "")], Skipped, "undrain a");
 }

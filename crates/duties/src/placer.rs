@@ -12,7 +12,7 @@ use std::time::Duration;
 use bessemer_engine::Fault;
 use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startable, warm_revision};
 use bessemer_engine::read_work::{self, RunnerView};
-use bessemer_engine::{read_pools, read_queues};
+use bessemer_engine::{read_pools, read_queues, read_smoke};
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{Assignment, MessageSlot, MessageTask};
 use bessemer_model::{
@@ -64,7 +64,7 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
             placer.affinity.expire(placer.runtime.elapsed());
         }
         // A state that cannot be read ends the node, and this with it.
-        if placer.act(is_over).await.is_err() {
+        if placer.act(is_over).await.is_err() || (is_over && placer.expire_smoke().await.is_err()) {
             return;
         }
     }
@@ -147,7 +147,11 @@ impl Placer {
             }
             for (runner, joins) in silent {
                 let lose = WorkCommand::LoseRunner { runner: runner.clone(), joins };
-                if self.propose(lose).await.is_some() {
+                let has_stopped = runners.iter().any(|it| {
+                    let is_stopping = it.capabilities.as_ref().is_some_and(|known| known.stopping);
+                    it.id == runner && it.used == 0 && is_stopping
+                });
+                if self.propose(lose).await.is_some() && !has_stopped {
                     let runner = runner.as_str();
                     tracing::warn!(runner, "a runner's lease expired; its tasks will run again");
                 }
@@ -189,6 +193,21 @@ impl Placer {
                 return Ok(());
             }
         }
+    }
+
+    /// Deletes a project that a killed `doctor --smoke` left, whose tasks could wait forever.
+    async fn expire_smoke(&self) -> Result<(), Fault> {
+        let (status, now) = (self.group.status(), self.group.log_time());
+        if status.leader == Some(status.me)
+            && let Some(project) = self.group.find(|rows| read_smoke::expired(rows, now))?
+        {
+            tracing::info!(%project, "deleting the expired project of a smoke test");
+            let command = Command::DeleteProject;
+            let request = Request { project, retry: None, origin: None, command };
+            // After a failure, the next period finds it again.
+            self.group.propose(request, PATIENCE).await.ok();
+        }
+        Ok(())
     }
 
     /// `ids` are those of `view.codes`.
@@ -250,6 +269,10 @@ impl Placer {
             patience /= 4;
         }
         let first = if mutants::on(Mutant::NewLeaderLosesAll) { Duration::ZERO } else { now };
+        if self.heard.len() > runners.len() {
+            // They are in the order of their names.
+            self.heard.retain(|id, _| runners.binary_search_by(|it| it.id.cmp(id)).is_ok());
+        }
         let mut silent = Vec::new();
         for runner in runners.iter().filter(|runner| !runner.lost) {
             let new = Heard { joins: runner.joins, at: first, until: first };
@@ -364,7 +387,9 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
     let Startable { code, project, room, tasks } = startable;
     let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
     let restricts = images.restricts();
-    for WaitingTask { id, revision, priority, pool, in_line_since, before, memory_mib } in tasks {
+    for task in tasks {
+        let WaitingTask { id, revision, priority, pool, in_line_since, before, runner, memory_mib } =
+            task;
         let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
             None => None,
             Some(Entry::Occupied(known)) => Option::clone(known.get()),
@@ -372,6 +397,7 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
                 .insert(images.only(&pool, &read_work::requirements(rows, code, revision)?))
                 .clone(),
         };
+        let only = both(&only, &runner.map(|runner| [runner].into()));
         waiting.push(Waiting { id, priority, pool, in_line_since, before, only, memory_mib });
     }
     Ok(Code {

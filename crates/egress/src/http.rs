@@ -161,10 +161,9 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
     causes.last().unwrap_or(error).to_string()
 }
 
-/// The start of another program's text, as one line of printable ASCII.
+/// Another program's text, shortened, as one line of printable ASCII.
 pub(crate) fn excerpt(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut chars = line.chars().map(|c| if c == ' ' || c.is_ascii_graphic() { c } else { '?' });
-    let start: String = chars.by_ref().take(EXCERPT_CHARS_MAX).collect();
-    if chars.next().is_some() { start + "..." } else { start }
+    let line = line.replace(|c: char| c != ' ' && !c.is_ascii_graphic(), "?");
+    bessemer_model::text::abridged(&line, EXCERPT_CHARS_MAX).replace('…', "...")
 }

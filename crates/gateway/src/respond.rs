@@ -212,7 +212,7 @@ fn status_of(error: &ServiceError, door: DoorKind) -> StatusCode {
         ServiceError::NotDone(NotDone::RateLimited) if door == DoorKind::Native => {
             StatusCode::TOO_MANY_REQUESTS
         }
-        ServiceError::NotDone(_) => StatusCode::SERVICE_UNAVAILABLE,
+        ServiceError::NotDone(_) | ServiceError::NodeRejected => StatusCode::SERVICE_UNAVAILABLE,
         ServiceError::Unknown | ServiceError::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         ServiceError::TooManyBackups { .. } => StatusCode::SERVICE_UNAVAILABLE,
         // A plan's limit is 403 in the IronMQ API.
@@ -262,7 +262,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::EgressSetMissing { .. }
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
-        Rejection::TaskEnded { .. } | Rejection::PoolTooSmall { .. }
+        Rejection::TaskEnded { .. }
+        | Rejection::PoolTooSmall { .. }
+        | Rejection::PoolRestricted { .. }
             if door == DoorKind::IronWorker =>
         {
             StatusCode::BAD_REQUEST
@@ -283,6 +285,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::ResourceOwned { .. }
         | Rejection::QueueNotEmpty { .. }
         | Rejection::PoolTooSmall { .. }
+        | Rejection::PoolRestricted { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }

@@ -111,8 +111,7 @@ fn detail(status: StatusCode, body: &[u8]) -> Box<str> {
 pub(crate) fn one_line(text: &str) -> Box<str> {
     let words = text.split(|c: char| c.is_control() || c.is_whitespace());
     let line = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
-    let end = (0..=PUSH_DETAIL_BYTES_MAX).rfind(|end| line.is_char_boundary(*end));
-    line[..end.unwrap_or(0)].into()
+    bessemer_model::text::abridged(&line, PUSH_DETAIL_BYTES_MAX).into()
 }
 
 #[cfg(test)]
@@ -124,6 +123,6 @@ mod tests {
         let quoted = |body: &[u8]| detail(StatusCode::BAD_GATEWAY, body);
         assert_eq!(&*quoted(b"\x1b[2J no\r\n\tdatabase \xff"), "[2J no database \u{fffd}");
         assert_eq!(&*quoted(b"\n"), "Bad Gateway");
-        assert_eq!(&*quoted("€".repeat(1000).as_bytes()), "€".repeat(85));
+        assert_eq!(&*quoted("€".repeat(1000).as_bytes()), "€".repeat(84) + "…");
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bessemer_model::PackageId;
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE_BYTES_MAX};
+use bessemer_model::text::abridged;
 use bessemer_model::work::{End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, Ran, Took};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -39,6 +40,8 @@ pub(crate) struct Attempt {
     orders: Arc<Orders>,
     /// As in its job.
     may_defer_start: bool,
+    /// Its number without the planned stops before it, once its job is known.
+    counted: u32,
     reporter: Reporter,
     /// Its user was told what it waits for.
     awaited: AtomicBool,
@@ -51,6 +54,7 @@ impl Attempt {
         let reporter = Reporter::new(&shared, &held);
         Attempt {
             shared,
+            counted: held.attempt,
             held,
             orders,
             may_defer_start: false,
@@ -69,6 +73,7 @@ impl Attempt {
         };
         self.reporter.set_job(&job);
         self.may_defer_start = job.may_defer_start;
+        self.counted = self.held.attempt.saturating_sub(job.planned_stops);
         let attempt = Arc::new(Attempt { project: Some(job.project), ..self });
         let preparing: BoxFuture<'static, _> = {
             let attempt = attempt.clone();
@@ -84,7 +89,7 @@ impl Attempt {
         let mut place = match place {
             Ok(place) => place,
             // The last one tells why.
-            Err(NoPlace::Machine(why)) if self.held.attempt < TASK_ATTEMPTS_MAX => {
+            Err(NoPlace::Machine(why)) if self.counted < TASK_ATTEMPTS_MAX => {
                 tracing::warn!(task = %self.held.task, why, "cannot run a task on this machine");
                 self.tell_awaited(&why).await;
                 return self.pass_on().await;
@@ -138,7 +143,7 @@ impl Attempt {
 
     /// Leaves it to others, in a while, or once nobody wants it any more.
     async fn pass_on(&self) {
-        let pause = UNFIT_PAUSE * (1 << self.held.attempt.min(TASK_ATTEMPTS_MAX).saturating_sub(1));
+        let pause = UNFIT_PAUSE * (1 << self.counted.min(TASK_ATTEMPTS_MAX).saturating_sub(1));
         select(self.shared.runtime.sleep(pause), pin!(self.orders.unwanted())).await;
         self.tell_lost().await;
     }
@@ -228,7 +233,7 @@ impl Attempt {
     }
 
     async fn tell_awaited(&self, what: &str) {
-        let message = cut(what, TASK_MESSAGE_BYTES_MAX).into();
+        let message = abridged(what, TASK_MESSAGE_BYTES_MAX).into();
         self.reporter.tell(vec![Event::Awaiting(message)]).await;
     }
 
@@ -359,7 +364,7 @@ fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
     let message = if needs_log { with_last_words(&why, log) } else { why };
     Ran {
         end,
-        message: cut(&message, TASK_MESSAGE_BYTES_MAX).into(),
+        message: abridged(&message, TASK_MESSAGE_BYTES_MAX).into(),
         took,
         result: None,
         retry: None,
@@ -373,13 +378,6 @@ fn with_last_words(why: &str, log: &Log) -> String {
     let words = String::from_utf8_lossy(&log.tail[from..]);
     let words = words.trim();
     if words.is_empty() { why.to_owned() } else { format!("{why}: {words}") }
-}
-
-/// At most so many bytes of a text.
-fn cut(text: &str, bytes_max: usize) -> &str {
-    let ends = (0..=bytes_max.min(text.len())).rev();
-    let end = ends.into_iter().find(|end| text.is_char_boundary(*end));
-    &text[..end.expect("every text begins")]
 }
 
 #[cfg(test)]
@@ -398,6 +396,6 @@ mod tests {
             "exit code 3: no such thing"
         );
         assert_eq!(told(End::Error, "exit code 3", ""), "exit code 3");
-        assert_eq!(told(End::Error, &"é".repeat(2_000), "").len(), TASK_MESSAGE_BYTES_MAX);
+        assert_eq!(told(End::Error, &"é".repeat(2_000), ""), "é".repeat(510) + "…");
     }
 }

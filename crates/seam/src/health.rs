@@ -6,6 +6,11 @@ use std::fmt;
 
 use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
 
+/// The warning of a node whose disk lost data. Clients recognize it by the words before the colon.
+pub const REJECTED_BY_PEER: &str = "a peer rejected this node: its disk lost data, or the cluster \
+    was recovered without it, so it must not vote or serve again. Replace it with a new node id \
+    and an empty data directory (bessemer cluster replace)";
+
 /// Whether a node can serve requests of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
@@ -100,6 +105,15 @@ pub struct Program {
 
 /// Returns a node's current `Program::encryption_keys`.
 pub type KeySource = Box<dyn Fn() -> Vec<KeyId> + Send + Sync>;
+
+/// A configuration value on which nodes should agree. Never a secret.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PolicySetting {
+    pub key: String,
+    /// The pool whose tasks it affects; empty if it concerns the whole node.
+    pub pool: String,
+    pub value: String,
+}
 
 /// The members of a group as its leader saw them, up to about a second ago. Without a recent report
 /// from a leader, as this node sees them.

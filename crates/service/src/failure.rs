@@ -8,6 +8,7 @@ use std::time::Duration;
 use bessemer_engine::Fault;
 use bessemer_model::{Failure, NotDone, Rejection, RunnerId};
 use bessemer_seam::consensus::MembershipError;
+use bessemer_seam::health::REJECTED_BY_PEER;
 
 use crate::caller::Denial;
 use crate::cluster_admin::UpgradeBlocked;
@@ -26,6 +27,8 @@ pub enum ServiceError {
     Rejected(Rejection),
     /// Certainly not applied.
     NotDone(NotDone),
+    /// This node cannot verify a token, and never will: its peers rejected it.
+    NodeRejected,
     /// May have been applied.
     Unknown,
     /// The project has `limit` long polls on this node already.
@@ -57,6 +60,7 @@ impl ServiceError {
             ServiceError::Forbidden(_) => "Forbidden",
             ServiceError::RunnerTaken { .. } => "RunnerTaken",
             ServiceError::NotDone(NotDone::NoLeader)
+            | ServiceError::NodeRejected
             | ServiceError::Membership(MembershipError::NotLeader { leader: None }) => "NoLeader",
             ServiceError::NotDone(NotDone::Overloaded) | ServiceError::TooManyBackups { .. } => {
                 "Overloaded"
@@ -120,6 +124,7 @@ impl fmt::Display for ServiceError {
             ),
             ServiceError::Rejected(rejection) => rejection.fmt(f),
             ServiceError::NotDone(why) => why.fmt(f),
+            ServiceError::NodeRejected => f.write_str(REJECTED_BY_PEER),
             ServiceError::Unknown => Failure::Unknown.fmt(f),
             ServiceError::TooManyWaiters { limit } => write!(
                 f,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_security;
 use bessemer_model::{Command, Millis, Outcome, Role, SecurityCommand, TokenId, TokenRecord};
+use bessemer_seam::health::REJECTED_BY_PEER;
 
 use crate::audit::cluster;
 use crate::authorize::Secret;
@@ -69,6 +70,9 @@ impl Service {
         let confirmed = group.consensus.barrier(CONFIRM_WAIT).await;
         let found = group.consensus.find(|rows| read_security::operator(rows, &secret.id))?;
         let Some(record) = found else {
+            if group.consensus.warnings().iter().any(|warning| warning == REJECTED_BY_PEER) {
+                return Err(ServiceError::NodeRejected);
+            }
             confirmed?;
             return Err(ServiceError::Unauthorized);
         };

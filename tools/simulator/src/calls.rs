@@ -141,7 +141,9 @@ fn refused(error: ServiceError) -> Answer {
         ServiceError::Forbidden(_) => Answer::Forbidden,
         ServiceError::Rejected(rejection) => Answer::Refused(rejection),
         // Only after `Unknown` may something have been applied.
-        ServiceError::NotDone(_) | ServiceError::Damaged(_) => Answer::NotDone,
+        ServiceError::NotDone(_) | ServiceError::NodeRejected | ServiceError::Damaged(_) => {
+            Answer::NotDone
+        }
         ServiceError::Unknown => Answer::Unknown,
         other @ (ServiceError::TooManyWaiters { .. }
         | ServiceError::TooManyBackups { .. }

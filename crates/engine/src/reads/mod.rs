@@ -3,6 +3,7 @@
 pub mod explain;
 pub mod read;
 pub mod read_applications;
+pub mod read_demand;
 pub mod read_dependents;
 pub mod read_egress;
 mod read_job;
@@ -19,6 +20,7 @@ pub mod read_queues;
 pub mod read_routing;
 pub mod read_running;
 pub mod read_security;
+pub mod read_smoke;
 pub mod read_stats;
 pub mod read_task_groups;
 pub mod read_traces;

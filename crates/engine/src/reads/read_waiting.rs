@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bessemer_model::work::{Priority, Share};
-use bessemer_model::{CodeId, Millis, PoolName, ProjectId, RunnerId, TaskId};
+use bessemer_model::{CodeId, Millis, PoolName, ProjectId, RunnerId, TaskId, smoke};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::read_pools::admits;
+use crate::read_smoke::is_smoke;
 use crate::read_work::{Page, each, number_of};
 use crate::reads::read_turns::Turns;
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -69,6 +71,8 @@ pub struct WaitingTask {
     pub in_line_since: Millis,
     /// Who had it last, if somebody had.
     pub before: Option<RunnerId>,
+    /// The only runner that may take it: set for the tasks of `doctor --smoke`.
+    pub runner: Option<RunnerId>,
 }
 
 /// The number of the code package's newest revision, if that is warm.
@@ -126,8 +130,12 @@ fn startable_code(
     let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?.ok_or_else(missing)?;
     let usage = read(view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
     let project = Competitor::new(row.project, &usage.unwrap_or_default());
+    let is_pinned = row.name.as_str() == smoke::CODE && is_smoke(view, row.project)?;
+    // The tasks for busy runners must not hide the others.
+    let tasks_max = if is_pinned { BLOCKED_TASKS_MAX } else { tasks_max };
     let waiting = |task: TaskId| {
         let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?.ok_or_else(missing)?;
+        let runner = is_pinned.then(|| RunnerId::new(&*row.label));
         let TaskRow { revision, priority, pool, in_line_since, mut attempts, memory_mib, .. } = row;
         let before = attempts.pop().map(|attempt| attempt.holder.runner);
         Ok::<_, Fault>(WaitingTask {
@@ -137,12 +145,16 @@ fn startable_code(
             pool,
             in_line_since,
             before,
+            runner,
             memory_mib,
         })
     };
-    let mut tasks = Vec::new();
+    let (mut tasks, mut allowed) = (Vec::new(), Vec::new());
+    for pool in pools {
+        allowed.extend(admits(view, pool, row.project)?.then_some(pool));
+    }
     for priority in Priority::ALL.into_iter().rev().filter(|_| project.room != Some(0)) {
-        for pool in pools {
+        for &pool in &allowed {
             let load = &|task| {
                 let task = waiting(task)?;
                 let is_passed = task.revision < row.revision

@@ -85,7 +85,9 @@ impl Reply {
             // Closing makes the client reconnect, which takes it to another node.
             ServiceError::NotDone(NotDone::ShuttingDown) | ServiceError::Unknown => CLOSE,
             ServiceError::NotDone(NotDone::TooLarge) => JOB_TOO_BIG,
-            ServiceError::NotDone(_) | ServiceError::TooManyWaiters { .. } => OUT_OF_MEMORY,
+            ServiceError::NotDone(_)
+            | ServiceError::NodeRejected
+            | ServiceError::TooManyWaiters { .. } => OUT_OF_MEMORY,
             ServiceError::Rejected(rejection) => match rejection {
                 Rejection::QueueMissing { .. }
                 | Rejection::MessageMissing { .. }

@@ -110,7 +110,7 @@ fn code_of_service(error: &ServiceError) -> Code {
         ServiceError::RunnerTaken { .. } => Code::AlreadyExists,
         ServiceError::Rejected(rejection) => code_of_rejection(rejection),
         ServiceError::NotDone(NotDone::TooLarge | NotDone::RateLimited) => Code::ResourceExhausted,
-        ServiceError::NotDone(_) => Code::Unavailable,
+        ServiceError::NotDone(_) | ServiceError::NodeRejected => Code::Unavailable,
         ServiceError::Unknown => Code::Unknown,
         ServiceError::Damaged(_) => Code::DataLoss,
         ServiceError::TooManyBackups { .. } => Code::Unavailable,
@@ -170,6 +170,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::ResourceOwned { .. }
         | Rejection::QueueNotEmpty { .. }
         | Rejection::PoolTooSmall { .. }
+        | Rejection::PoolRestricted { .. }
         | Rejection::GroupInitialized
         | Rejection::EncryptionKeyChanged { .. }
         | Rejection::QueueTypeFixed { .. }
@@ -208,6 +209,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
             ServiceError::NotDone(NotDone::TooLarge) => Outcome::Refused,
             // Another node may well read its state.
             ServiceError::NotDone(_)
+            | ServiceError::NodeRejected
             | ServiceError::Damaged(_)
             | ServiceError::TooManyWaiters { .. }
             | ServiceError::TooManyBackups { .. }
@@ -328,7 +330,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::ResourceOwned { application, .. } => {
             vec![("application", application.to_string())]
         }
-        Rejection::PoolMissing { pool } => vec![("pool", pool.to_string())],
+        Rejection::PoolMissing { pool } | Rejection::PoolRestricted { pool } => {
+            vec![("pool", pool.to_string())]
+        }
         Rejection::RunnerMissing { runner } => vec![("runner", runner.to_string())],
         Rejection::PoolTooSmall { pool, slots, slots_max } => vec![
             ("pool", pool.to_string()),

@@ -35,6 +35,29 @@ pub struct AddressReport {
     pub verification: Option<Verification>,
 }
 
+/// The result of the path check is the start of `detail`, which nodes of every release store and
+/// show. The election reads these texts, so they must never change.
+impl AddressReport {
+    pub const PATH_BROKEN: &str = "cannot reach the echo server";
+    pub const PATH_WORKS: &str = "reaches the echo server";
+
+    /// Whether the machine may be elected as the address's holder.
+    pub fn can_hold(&self) -> bool {
+        self.provider != Provider::External
+            && !matches!(self.state, AddressState::Mismatch | AddressState::Failed)
+    }
+
+    /// It is a holder whose verifications have been unable to connect for some time.
+    pub fn has_broken_path(&self) -> bool {
+        self.state == AddressState::Ready && self.detail.starts_with(Self::PATH_BROKEN)
+    }
+
+    /// It is a standby that has been able to connect to the echo server for some time.
+    pub fn has_working_path(&self) -> bool {
+        self.state == AddressState::Standby && self.detail.starts_with(Self::PATH_WORKS)
+    }
+}
+
 /// How an address gets to its holder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Provider {
@@ -109,6 +132,8 @@ pub enum Unsuitable {
     Claiming,
     /// It has not applied the project's present settings yet.
     Outdated,
+    /// One of the project's addresses is moving away from it.
+    Moving,
 }
 
 impl EgressReport {
@@ -140,8 +165,7 @@ impl EgressReport {
 
 fn shorten(text: &mut Box<str>) {
     if text.len() > EGRESS_DETAIL_BYTES_MAX {
-        let end = (0..=EGRESS_DETAIL_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
-        *text = text[..end.unwrap_or(0)].into();
+        *text = crate::text::abridged(text, EGRESS_DETAIL_BYTES_MAX).into();
     }
 }
 

@@ -371,10 +371,7 @@ pub(crate) async fn keep<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
 }
 
 /// What the operator is told of a node whose disk lost data.
-pub(crate) const CONDEMNED: &str = "a peer rejected this node: its disk lost data, or the cluster \
-                                    was recovered without it, so it must not vote or serve again. \
-                                    Replace it with a new node id and an empty data directory \
-                                    (bessemer cluster replace)";
+pub(crate) const CONDEMNED: &str = bessemer_seam::health::REJECTED_BY_PEER;
 
 /// A peer has shown that this node's disk lost data. What it has under way ends with the process;
 /// when it starts again it keeps away from all peers. Done by a task of its own: the caller may be

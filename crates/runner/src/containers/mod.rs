@@ -24,7 +24,7 @@ mod registry;
 mod stuck;
 mod user_home;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
@@ -157,6 +157,17 @@ impl Settings {
     /// Whether an image is available without a registry: on the engine, or as an archive.
     pub async fn has_image(&self, name: &str) -> bool {
         images::has_archive(&self.archives, name) || self.engine().image(name).await.is_ok()
+    }
+
+    /// The image of shell scripts, then the other configured ones; each with whether a registry
+    /// may supply it.
+    pub fn images_needed(&self) -> Vec<(String, bool)> {
+        let script = Detected { runtime: Some("sh"), has_shebang: false };
+        let shell = choice::image(&self.images, &CodeSettings::default(), script).ok();
+        let others: BTreeSet<&String> =
+            self.images.values().filter(|name| Some(*name) != shell.as_ref()).collect();
+        let names = shell.iter().chain(others);
+        names.map(|name| (name.clone(), !name.starts_with(images::OWN))).collect()
     }
 
     fn engine(&self) -> Engine {

@@ -94,7 +94,7 @@ pub struct Subject {
 
 /// The findings of `Check::OF_MACHINE`, within `PROBE_TIMEOUT`.
 pub async fn examine(subject: &Arc<Subject>) -> Vec<Finding> {
-    let (config, certificates, modes, files, disk, fsync, cgroups, engine, egress) = tokio::join!(
+    let (config, certificates, modes, files, disk, fsync, cgroups, engine, images, egress) = tokio::join!(
         probe(subject, Check::CONFIG, Subject::config),
         probe(subject, Check::CERTIFICATES, Subject::certificates),
         probe(subject, Check::FILE_MODES, Subject::file_modes),
@@ -103,9 +103,11 @@ pub async fn examine(subject: &Arc<Subject>) -> Vec<Finding> {
         probe(subject, Check::FSYNC, Subject::fsync),
         probe(subject, Check::CGROUPS, Subject::cgroups),
         subject.engine(),
+        subject.images(),
         subject.egress(),
     );
-    [config, certificates, modes, files, disk, fsync, cgroups, vec![engine], egress].concat()
+    [config, certificates, modes, files, disk, fsync, cgroups, vec![engine, images], egress]
+        .concat()
 }
 
 /// Runs `probe` off the async threads. An error means that the check could not run.
@@ -357,6 +359,35 @@ impl Subject {
                 format!("the container engine at {socket} does not respond"),
                 "Restart the engine",
             ),
+        }
+    }
+
+    async fn images(&self) -> Finding {
+        let check = Check::IMAGES;
+        let settings = of_either!(&self.role, config => {
+            config.container_images.containers(self.role.engine(), &config.container_images_dir)
+        });
+        let mut settings = match settings {
+            Ok(Some(settings)) if self.role.runs_tasks() => settings,
+            Ok(_) => return check.unused("no task runs in a container"),
+            Err(why) => return check.unknown(why, "Correct the configuration first"),
+        };
+        settings.allows_insecure =
+            of_either!(&self.role, config => config.insecure_container_engine);
+        let listed = async {
+            settings.check().await.ok()?;
+            let mut images = Vec::new();
+            for (name, may_pull) in settings.images_needed() {
+                let is_local = settings.has_image(&name).await;
+                images.push(judge::Image { name, is_local, may_pull });
+            }
+            Some(images)
+        };
+        match timeout(PROBE_TIMEOUT, listed).await {
+            Ok(Some(images)) => judge::images(&images),
+            Ok(None) | Err(_) => {
+                check.unknown("the container engine did not list them", "Repair the engine first")
+            }
         }
     }
 

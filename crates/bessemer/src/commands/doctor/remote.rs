@@ -12,15 +12,16 @@ use bessemer_doctor::{Check, Finding, Status, services};
 use bessemer_wire::operation::Routed;
 use bessemer_wire::reflect::Object;
 use bessemer_wire::v1::{
-    CheckNodeRequest, ClusterStatus, GetBackupStatusRequest, GetStatusRequest, ListEgressRequest,
-    ListPoolsRequest, ListRunnersRequest,
+    CheckNodeRequest, ClusterStatus, GetBackupStatusRequest, GetStatusRequest, Health,
+    ListEgressRequest, ListPoolsRequest, ListQueuesRequest, ListRunnersRequest,
 };
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::now_ms;
 use super::report::{Report, Scope};
 use crate::client::access::Target;
+use crate::client::pages::{Page, Paging};
 use crate::client::session::{Session, TLS_FAILED};
 use crate::exit::{Exit, code_of, ended, has_code};
 
@@ -79,7 +80,7 @@ impl Nodes<'_> {
         let asked = sessions.iter().map(|it| ask(it, GetStatusRequest {}, STATUS_TIMEOUT));
         self.replies.extend(addresses.into_iter().zip(join_all(asked).await));
         let statuses = self.replies.values().flatten().map(|status| (status.me, status.clone()));
-        self.survey = Survey { statuses: statuses.collect(), errors: BTreeMap::new() };
+        self.survey = Survey { statuses: statuses.collect(), ..Survey::default() };
     }
 
     /// Asks the given URLs and the members that they name, until the picture is stable.
@@ -101,11 +102,22 @@ impl Nodes<'_> {
             let why = match self.replies.get(&address) {
                 _ if self.survey.statuses.contains_key(&node) => continue,
                 Some(Ok(other)) => format!("node {} responds at its address {address}", other.me),
-                Some(Err(error)) => reason(error),
+                Some(Err(error)) => {
+                    self.survey.unverified.extend(has_code(error, "NoLeader").then_some(node));
+                    reason(error)
+                }
                 None => format!("{address} was not asked"),
             };
             self.survey.errors.insert(node, why);
         }
+    }
+
+    /// A session that fails over between all addresses, and starts with a healthy node.
+    fn healthy_session(&self) -> Session {
+        let mut addresses: Vec<String> = self.replies.keys().cloned().collect();
+        let is_healthy = |status: &ClusterStatus| status.health() == Health::Healthy;
+        addresses.sort_by_key(|address| !self.replies[address].as_ref().is_ok_and(is_healthy));
+        Session::new(&addresses, &self.token).trusting(&self.target.trust)
     }
 
     /// A session with `node`: at its own address, or else at a given URL that led to it.
@@ -116,7 +128,8 @@ impl Nodes<'_> {
     }
 }
 
-pub async fn examine(target: &Target) -> anyhow::Result<Report> {
+/// With `smoke`, it also runs the smoke test, and waits that long for its tasks.
+pub async fn examine(target: &Target, smoke: Option<Duration>) -> anyhow::Result<Report> {
     let token = target.admin_token()?;
     let mut nodes = Nodes { target, token, replies: BTreeMap::new(), survey: Survey::default() };
     nodes.survey().await;
@@ -130,8 +143,18 @@ pub async fn examine(target: &Target) -> anyhow::Result<Report> {
     }
     report.add(Scope::Cluster, urls(&nodes));
     report.add(Scope::Cluster, cluster::versions(survey));
+    report.add(Scope::Cluster, bessemer_doctor::settings::agreement(survey));
     for (node, status) in &survey.statuses {
         report.add(Scope::Node(*node), cluster::warnings(status));
+    }
+    // Before the nodes' checks, which then see the images that it pulled.
+    match smoke.zip(survey.reference()) {
+        Some((wait, status)) if survey.has_quorum() => {
+            let found = super::smoke::run(nodes.healthy_session(), status, wait).await?;
+            report.add(Scope::Cluster, found);
+        }
+        Some(_) => report.add(Scope::Cluster, Check::OF_SMOKE.map(needs_quorum)),
+        None => {}
     }
     let mut ids: Vec<u64> = survey.statuses.keys().chain(survey.errors.keys()).copied().collect();
     ids.sort_unstable();
@@ -161,8 +184,10 @@ fn unreachable(mut errors: Vec<anyhow::Error>) -> anyhow::Result<Report> {
     let fix = if errors.iter().all(|error| has_code(error, TLS_FAILED)) {
         "Check --ca-file and the URLs. `bessemer doctor --config FILE` on a node's machine checks \
          its certificates"
+    } else if errors.iter().any(|error| cluster::reports_rejection(&reason(error))) {
+        "Give the URL of another node, and see docs/operations.md#replacing-a-node"
     } else if errors.iter().any(|error| has_code(error, "NoLeader")) {
-        "The cluster has no quorum, and cannot verify this token. Use the admin token"
+        "These nodes reach no leader, and cannot verify this token. Use the admin token"
     } else {
         "Check the URLs and the network, and run `bessemer doctor --config FILE` on each machine"
     };
@@ -198,7 +223,7 @@ async fn node_checks(node: u64, session: Option<&Session>) -> Vec<Finding> {
     let skipped =
         |why: &str, fix: &str| vec![Check::NODE.unknown(format!("not examined: {why}"), fix)];
     let locally = "Run `bessemer doctor --config FILE` on its machine";
-    let Some(session) = session else { return skipped("it did not respond", locally) };
+    let Some(session) = session else { return skipped("it gave no status", locally) };
     let sent_ms = now_ms();
     let checks = match ask(session, CheckNodeRequest {}, CHECKS_TIMEOUT).await {
         Ok(checks) if checks.node == node => checks,
@@ -236,8 +261,34 @@ async fn egress(session: &Session, survey: &Survey) -> Vec<Finding> {
     if survey.statuses.values().all(|status| status.cluster_version < 2) {
         return vec![Check::EGRESS.unused("egress needs cluster version 2")];
     }
-    let list = ask(session, ListEgressRequest::default(), CHECKS_TIMEOUT).await;
-    list.map_or_else(|error| vec![not_read(Check::EGRESS, &error)], |it| services::egress(&it))
+    let deadline = Instant::now() + CHECKS_TIMEOUT;
+    let list = match ask(session, ListEgressRequest::default(), CHECKS_TIMEOUT).await {
+        Ok(list) => list,
+        Err(error) => return vec![not_read(Check::EGRESS, &error)],
+    };
+    let mut found = services::egress(&list);
+    for project in services::projects_without_push(&list) {
+        match timeout_at(deadline, pushes(session, project)).await {
+            Ok(Ok(blocked)) => found.extend(blocked),
+            Ok(Err(error)) if has_code(&error, "ProjectMissing") => {}
+            Ok(Err(error)) => found.push(not_read(Check::EGRESS, &error)),
+            Err(_) => {
+                let message = "the push queues of some projects were not read in time";
+                found.push(Check::EGRESS.unknown(message, "Run the command again"));
+                break;
+            }
+        }
+    }
+    found
+}
+
+async fn pushes(session: &Session, project: &str) -> anyhow::Result<Option<Finding>> {
+    let (mut session, paging) = (session.clone().in_project_with_id(project), Paging::ALL);
+    let queues = paging.fetch(async |previous, per_page| {
+        let request = ListQueuesRequest { previous, per_page, counts: true, ..Default::default() };
+        Ok(Page::new(session.call(request).await?.queues, per_page, |it| it.name.clone()))
+    });
+    Ok(services::blocked_pushes(project, &queues.await?.entries))
 }
 
 async fn runners(session: &Session, survey: &Survey) -> Vec<Finding> {

@@ -25,7 +25,7 @@ use crate::exit::{Exit, code_of, ended};
 /// Requests spent on filling one page of `task list`.
 const REQUESTS_MAX: usize = 10;
 /// Characters of a message or a log line in the table of failures.
-const CELL_CHARS_MAX: usize = 80;
+const CELL_BYTES_MAX: usize = 80;
 
 #[derive(Debug, clap::Args)]
 pub struct Filters {
@@ -216,7 +216,11 @@ pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> 
         row![group.cause, group.count, group.code, last, group.example_task, message, line]
     });
     let text = table(["cause", "count", "code", "last", "example", "message", "last_line"], rows);
+    let is_cut = groups.iter().any(|group| group.message.len() > CELL_BYTES_MAX);
     show(json, &ListTaskFailuresResponse { groups, examined, partial: false, next: None }, text);
+    if is_cut && !json {
+        eprintln!("long messages are shortened; --json shows them in full");
+    }
     Ok(())
 }
 
@@ -236,10 +240,7 @@ fn merge(groups: &mut BTreeMap<String, TaskFailureGroup>, older: TaskFailureGrou
 }
 
 fn cut(text: &str) -> String {
-    match text.char_indices().nth(CELL_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => dash_if_empty(text).to_owned(),
-    }
+    bessemer_model::text::abridged(dash_if_empty(text), CELL_BYTES_MAX).into()
 }
 
 /// Follows a task through its retries. `None` if one is gone, or the token may not read it.
