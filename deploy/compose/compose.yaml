@@ -40,7 +40,9 @@ x-environment: &environment
   BESSEMER_TASK_API_URL: https://localhost:8080
   # Shell scripts use BusyBox in Bessemer's image. The others are pulled on first use.
   BESSEMER_CONTAINER_IMAGES: "=debian:stable-slim,sh=${NODE_IMAGE:-bessemer:0.2.0},\
-    bash=debian:stable-slim,python=python:3-slim,node=node:lts-slim,ruby=ruby:slim"
+    bash=debian:stable-slim,python=python:3-slim,node=node:lts-slim,ruby=ruby:slim,\
+    binary=debian:stable-slim,go=debian:stable-slim,php=php:cli,perl=perl:slim,\
+    java=eclipse-temurin:21-jre"
 
 services:
   # Writes the certificates, keys and configurations, once.

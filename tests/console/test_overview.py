@@ -56,6 +56,15 @@ class Overview(OverviewTest):
         page.reload()
         expect(page.get_by_role("heading", level=1)).to_have_text("<i>a/b%2F?#é⟨U+202E⟩</i>")
 
+    def test_nodes_that_differ_lead_an_operator_to_the_cluster(self) -> None:
+        item = {"kind": "nodes_differ", "subject": "task_user", "detail": "unset on node 4"}
+        page = self.open(role="admin")
+        page.route("**/attention", lambda route: route.fulfill(json={"items": [item]}))
+        page.reload()
+        link = page.get_by_role("link", name="Nodes differ in a setting: task_user")
+        expect(link).to_contain_text("unset on node 4")
+        expect(link).to_have_attribute("href", "/ui/cluster")
+
 
 class Charts(OverviewTest):
     def test_counts_become_rates_and_bars(self) -> None:

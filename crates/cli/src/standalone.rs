@@ -18,6 +18,7 @@ pub const SERVER_COMMANDS: &[&str] = &[
     "bench limit",
     "bench peers",
     "cluster add-node",
+    "cluster configure",
     "cluster init",
     "cluster recover",
     "cluster renew",

@@ -2,6 +2,7 @@
 
 use bessemer_model::limits::ENTRY_BYTES_MAX;
 use bessemer_model::{BootCount, ClusterVersion, DataId, GroupId, NodeId};
+use bessemer_seam::health::PolicySetting;
 
 use crate::cluster::addresses::OwnAddress;
 
@@ -25,6 +26,8 @@ pub struct ReplicaOptions {
     /// Highest cluster version that this node supports and advertises. Tests lower it to stand in
     /// for an older program; at version 1 the node sends no reports, like that program.
     pub cluster_version_max: ClusterVersion,
+    /// What this node reports to its peers for comparison. If empty, it does not request theirs.
+    pub policy: Vec<PolicySetting>,
     /// This node's addresses by its configuration. If given, the membership is checked against them.
     pub peer_address: Option<OwnAddress>,
     pub http_address: Option<OwnAddress>,
@@ -117,6 +120,7 @@ impl ReplicaOptions {
             boot,
             data,
             cluster_version_max: ClusterVersion::NEWEST,
+            policy: Vec::new(),
             peer_address: None,
             http_address: None,
             election_timeout_ms_min: ELECTION_TIMEOUT_MS.0,

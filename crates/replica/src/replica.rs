@@ -21,7 +21,7 @@ use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
 };
 use bessemer_seam::cpu::Step;
-use bessemer_seam::health::{GroupReport, KeySource, MemberCheck};
+use bessemer_seam::health::{GroupReport, KeySource, MemberCheck, PolicySetting};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
@@ -610,6 +610,10 @@ impl<W: World> Consensus for Replica<W> {
 
     fn check_members(&self) -> BoxFuture<'_, Vec<MemberCheck>> {
         Box::pin(crate::cluster::probes::check_members(&self.shared))
+    }
+
+    fn policies(&self) -> BTreeMap<NodeId, Vec<PolicySetting>> {
+        crate::cluster::probes::policies(&self.shared)
     }
 
     fn origin(&self) -> String {

@@ -2,6 +2,7 @@
 //!
 //! Not here: Raft's words. Implemented by `replica`; use cases hold `Arc<dyn Consensus>`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use bessemer_model::{
 };
 
 use crate::BoxFuture;
-use crate::health::{GroupReport, Health, KeySource, LogTimeOffset, MemberCheck};
+use crate::health::{GroupReport, Health, KeySource, LogTimeOffset, MemberCheck, PolicySetting};
 use crate::kv::KvRead;
 
 /// One node's part in the cluster's agreement.
@@ -78,6 +79,11 @@ pub trait Consensus: Send + Sync + 'static {
     /// disagree, each with its remedy. Never waits.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The policy of this node, and of each connected member that reports one. Never waits.
+    fn policies(&self) -> BTreeMap<NodeId, Vec<PolicySetting>> {
+        BTreeMap::new()
     }
 
     /// Changes the membership; see `MembershipChange`.

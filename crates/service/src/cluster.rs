@@ -11,6 +11,7 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::fleet::Pause;
 use crate::groups::Group;
+use crate::node_policies::{self, PolicyComparison};
 use crate::service::Service;
 
 /// How often is looked whether the other groups have followed a change.
@@ -31,6 +32,7 @@ pub struct ClusterView {
     pub peer_warnings: Vec<String>,
     /// What is paused in any group.
     pub paused: Pause,
+    pub policies: PolicyComparison,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,6 +112,7 @@ impl Service {
             origin,
             peer_warnings,
             paused: self.paused(),
+            policies: node_policies::compare(&first.policies()),
         })
     }
 

@@ -3,13 +3,16 @@
 //! Not here: the commands for a running cluster (crate `cli`).
 
 mod certificates;
+mod configure;
 mod files;
 mod host;
 mod init;
 mod inventory;
+mod node_file;
 mod recover;
 mod renew;
 mod report;
+mod settings;
 
 use bessemer_cli::commands::cluster::{RemoteCommand, run_remote};
 
@@ -56,6 +59,12 @@ pub enum LocalCommand {
         "cluster add-node mq3.example.com --replaces 3",
     ]))]
     AddNode(init::AddNodeArgs),
+    /// Rewrite each node's bessemer.toml from the settings in inventory.toml.
+    ///
+    /// The table `[settings]` has the configuration keys of all nodes, including those that you add
+    /// later. `[nodes.settings]` below a node overrides them for that node. Needs no server or token.
+    #[command(after_help = examples(&["cluster configure", "cluster configure --out trial"]))]
+    Configure(configure::ConfigureArgs),
     /// Renew the certificates that `cluster init` wrote, or rotate their CA.
     ///
     /// A CA rotation has three steps: `renew --new-ca`, `renew`, and `renew --drop-old-ca`. Install
@@ -80,6 +89,7 @@ fn run_local(command: &LocalCommand, access: &Access) -> anyhow::Result<()> {
     let report = match command {
         LocalCommand::Init(args) => init::init(args),
         LocalCommand::AddNode(args) => init::add_node(args),
+        LocalCommand::Configure(args) => configure::configure(args),
         LocalCommand::Renew(args) => renew::renew(args),
     };
     report?.print(access.json)

@@ -66,6 +66,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::MultiplyingLoop => v1::AttentionKind::MultiplyingLoop,
         AttentionKind::TaskGroupFailed => v1::AttentionKind::TaskGroupFailed,
         AttentionKind::CodeMissing => v1::AttentionKind::CodeMissing,
+        AttentionKind::NodesDiffer => v1::AttentionKind::NodesDiffer,
     };
     let AttentionItem { subject, count, age, detail, .. } = item;
     v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }

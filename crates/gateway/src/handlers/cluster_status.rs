@@ -23,6 +23,7 @@ pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
         cluster_version: view.version().0,
         log_time_offset_ms: view.log_time_offset().0,
         warnings: view.warnings(),
+        node_settings: node_settings(view),
         origin: Some(view.origin.clone()).filter(|origin| !origin.is_empty()),
         tasks_paused: view.paused.tasks,
         pushes_paused: view.paused.pushes,
@@ -74,4 +75,12 @@ fn health(health: Health) -> i32 {
         Health::Unreachable => v1::Health::Unreachable,
     };
     shown.into()
+}
+
+fn node_settings(view: &ClusterView) -> Option<v1::NodeSettingsComparison> {
+    let differences = (view.policies.differences.iter())
+        .map(|it| v1::NodeSettingDifference { key: it.key.clone(), detail: it.detail.clone() });
+    let nodes: Vec<u64> = view.policies.nodes.iter().map(|node| node.0).collect();
+    (!nodes.is_empty())
+        .then(|| v1::NodeSettingsComparison { nodes, differences: differences.collect() })
 }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_model::{ClusterVersion, NodeId};
-use bessemer_seam::health::{MemberCheck, Program};
+use bessemer_seam::health::{MemberCheck, PolicySetting, Program};
 use bessemer_seam::net::Channel;
 use futures_util::future::{join_all, select};
 
@@ -58,6 +58,8 @@ struct Peer {
     contact: Option<Contact>,
     /// When it last responded without reporting a fault.
     healthy_at: Option<Duration>,
+    /// `None` while it is unreachable, or if its program reports none.
+    policy: Option<Vec<PolicySetting>>,
 }
 
 /// What the members last responded. Has an entry for each peer that is being polled.
@@ -82,6 +84,13 @@ impl Directory {
         }
         is_healthy
     }
+}
+
+/// See `Consensus::policies`.
+pub(crate) fn policies<W: World>(shared: &Shared<W>) -> BTreeMap<NodeId, Vec<PolicySetting>> {
+    let peers = lock(&shared.directory.0);
+    let known = peers.iter().filter_map(|(id, peer)| Some((*id, peer.policy.clone()?)));
+    known.chain([(shared.options.node, shared.options.policy.clone())]).collect()
 }
 
 /// Keeps one polling task per peer, as long as the replica runs.
@@ -118,6 +127,7 @@ async fn poll<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
             Some(probe) => probe.repeat(shared).await,
             None => None,
         };
+        let is_new = reused.is_none();
         open = match reused {
             Some(probe) => Some(probe),
             None => Probe::open(shared, peer, &address).await.ok(),
@@ -126,12 +136,32 @@ async fn poll<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
             let contact = Contact { at: shared.runtime.elapsed(), report: probe.report.clone() };
             shared.directory.record(peer, contact)
         });
+        // A policy changes only with a restart, which ends the stream.
+        if is_new && !shared.options.policy.is_empty() {
+            refresh_policy(shared, peer, &mut open).await;
+        }
         let role = shared.role.get();
         let is_urgent = !is_healthy
             && role.leader == Some(peer)
             && crate::cluster::health::receives_heartbeats(shared, &role);
         let pause = if is_urgent { RETRY_INTERVAL } else { POLL_INTERVAL };
         select(role_changed, shared.runtime.sleep(pause)).await;
+    }
+}
+
+/// Closes the stream if the request fails, so that the next poll repeats it.
+async fn refresh_policy<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut Option<Probe<W>>) {
+    let mut policy = None;
+    if let Some(probe) = open
+        && program_of(probe.report.as_deref()).cluster_version_max >= ClusterVersion::V3
+    {
+        match ask(shared, &mut probe.link, &Message::PolicyRequest).await {
+            Ok(Message::Policy(reported)) => policy = Some(reported),
+            _ => *open = None,
+        }
+    }
+    if let Some(known) = lock(&shared.directory.0).get_mut(&peer) {
+        known.policy = policy;
     }
 }
 

@@ -1,15 +1,17 @@
-//! The bytes of a `Report`.
+//! The bytes of a `Report`, and of a node's policy.
 //!
 //! Invariant: each report has one encoding. A report with more fields needs a new message kind.
 
 use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
-use bessemer_seam::health::{DiskSpace, Health, MemberReport, Program};
+use bessemer_seam::health::{DiskSpace, Health, MemberReport, PolicySetting, Program};
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::cluster::reports::Report;
 
 /// Node, health and four absent options.
 const MEMBER_BYTES_MIN: usize = 13;
+/// Three empty strings.
+const SETTING_BYTES_MIN: usize = 12;
 
 pub(crate) fn put_report(w: &mut Writer, report: &Report) {
     put_program(w, &report.program);
@@ -43,6 +45,21 @@ pub(crate) fn get_report(r: &mut Reader<'_>) -> Result<Report, DecodeError> {
             .map(|_| get_member(r))
             .collect::<Result<_, _>>()?,
     })
+}
+
+pub(crate) fn put_policy(w: &mut Writer, policy: &[PolicySetting]) {
+    w.length(policy.len());
+    for PolicySetting { key, pool, value } in policy {
+        w.text(key);
+        w.text(pool);
+        w.text(value);
+    }
+}
+
+pub(crate) fn get_policy(r: &mut Reader<'_>) -> Result<Vec<PolicySetting>, DecodeError> {
+    (0..r.count(SETTING_BYTES_MIN)?)
+        .map(|_| Ok(PolicySetting { key: r.text()?, pool: r.text()?, value: r.text()? }))
+        .collect()
 }
 
 fn get_member(r: &mut Reader<'_>) -> Result<MemberReport, DecodeError> {

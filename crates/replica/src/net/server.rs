@@ -249,6 +249,7 @@ async fn answer<W: World>(
         Message::ReportRequest => Message::Report(
             crate::cluster::reports::own(shared).ok_or_else(|| unexpected(&question))?,
         ),
+        Message::PolicyRequest => Message::Policy(shared.options.policy.clone()),
         Message::ReadIndex => {
             let index = crate::applied::reads::leader_index(shared).await;
             Message::ReadIndexAnswer { index: index.map(|index| index.0) }

@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId};
+use bessemer_seam::health::PolicySetting;
 use bessemer_seam::state_store::SnapshotFile;
 use bytes::Bytes;
 
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::cluster::report_codec::{get_report, put_report};
+use crate::cluster::report_codec::{get_policy, get_report, put_policy, put_report};
 use crate::cluster::reports::Report;
 use crate::raft::codec::{
     RECORD_HEADER_BYTES, decode_record, encode_record, get_log_id, get_option_log_id,
@@ -141,6 +142,9 @@ pub enum Message {
     /// A program that supports only cluster version 1 closes the stream on this.
     ReportRequest,
     Report(Arc<Report>),
+    /// Only for a peer that supports cluster version 3; others close the stream.
+    PolicyRequest,
+    Policy(Vec<PolicySetting>),
     SnapshotOffer {
         vote: Vote,
         meta: SnapshotMeta,
@@ -192,6 +196,8 @@ mod kind {
     pub const REPORT_REQUEST: u8 = 27;
     pub const REPORT: u8 = 28;
     pub const TRANSFER_REQUEST: u8 = 29;
+    pub const POLICY_REQUEST: u8 = 30;
+    pub const POLICY: u8 = 31;
 }
 
 impl Message {
@@ -258,6 +264,11 @@ impl Message {
             Message::NotLeader => w.u8(kind::NOT_LEADER),
             Message::Hold(hold) => put_hold(&mut w, hold),
             Message::Noted => w.u8(kind::NOTED),
+            Message::PolicyRequest => w.u8(kind::POLICY_REQUEST),
+            Message::Policy(policy) => {
+                w.u8(kind::POLICY);
+                put_policy(&mut w, policy);
+            }
             Message::ReportRequest => w.u8(kind::REPORT_REQUEST),
             Message::Report(report) => {
                 w.u8(kind::REPORT);
@@ -369,6 +380,8 @@ impl Message {
             kind::NOTED => Message::Noted,
             kind::REPORT_REQUEST => Message::ReportRequest,
             kind::REPORT => Message::Report(Arc::new(get_report(&mut r)?)),
+            kind::POLICY_REQUEST => Message::PolicyRequest,
+            kind::POLICY => Message::Policy(get_policy(&mut r)?),
             kind::TRANSFER_REQUEST => Message::TransferRequest { to: NodeId(r.u64()?) },
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {

@@ -110,6 +110,12 @@ fn samples() -> Vec<Message> {
         Message::SnapshotChunk { file: 1, offset: 2, bytes: vec![9; 10] },
         Message::SnapshotEnd,
         Message::SnapshotInstalled { vote },
+        Message::PolicyRequest,
+        Message::Policy(vec![PolicySetting {
+            key: "k".into(),
+            pool: "p".into(),
+            value: "v".into(),
+        }]),
     ]
 }
 

@@ -19,7 +19,7 @@ use super::origins::{Origin, Origins};
 use super::private::Private;
 use super::{Settings, Why};
 
-/// Begins the names of images that an operator makes (`./dev stacks`). They are never fetched: who knows what others
+/// Begins the names of images that an operator makes. They are never fetched: who knows what others
 /// publish under that name.
 pub(crate) const OWN: &str = "bessemer/";
 /// Names of images that this runner has brought, each behind the time of its last use.
@@ -274,8 +274,9 @@ impl Images {
         if name.starts_with(OWN) {
             // Another runner may have it.
             return Err(of_machine(format!(
-                "Image {name} is not on this runner. Build it (`./dev stacks`), set another image \
-                 for the code's runtime in container_images, or upload the code with an image"
+                "Image {name} is not on this runner. Set an image for the code's runtime in \
+                 container_images, such as sh=debian:stable-slim or python=python:3-slim, or \
+                 upload the code with an image"
             )));
         }
         tracing::info!(name, "pulling an image");

@@ -23,6 +23,7 @@ use bessemer_seam::kv::KvRead;
 use super::QUEUES_EXAMINED_MAX;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
 use crate::work::sees_group;
 
@@ -63,6 +64,7 @@ pub enum AttentionKind {
     MultiplyingLoop,
     TaskGroupFailed,
     CodeMissing,
+    NodesDiffer,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -121,6 +123,7 @@ impl Examination {
         search.schedules()?;
         search.task_groups()?;
         search.missing_codes()?;
+        search.node_policies();
         Ok(search.finish())
     }
 
@@ -377,6 +380,22 @@ impl Search<'_> {
             self.add((AttentionKind::CodeMissing, code), dependents.len() as u64, None, detail);
         }
         Ok(())
+    }
+
+    fn node_policies(&mut self) {
+        if self.of.caller.may_read_cluster().is_err() {
+            return;
+        }
+        let compared = node_policies::compare(&self.of.service.groups.first().consensus.policies());
+        for PolicyDifference { key, values, detail } in compared.differences {
+            let detail = match self.of.caller.may_inspect_cluster() {
+                Ok(()) => format!("{detail}. Align them with `bessemer cluster configure`."),
+                Err(_) => "Tasks, pushes or backups depend on the node. Ask an operator to \
+                           run `bessemer doctor`."
+                    .to_owned(),
+            };
+            self.add((AttentionKind::NodesDiffer, &key), values as u64, None, detail);
+        }
     }
 
     fn finish(self) -> Attention {

@@ -9,15 +9,16 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::builder::NonEmptyStringValueParser;
 use clap::value_parser;
+use toml::Table;
 
 use super::certificates::{CA_DAYS, Source, SourceArgs, new_ca, read_certificates, read_secret};
 use super::files::{self, Entry};
 use super::host::Host;
 use super::inventory::{
-    ADMIN_TOKEN, CA_KEY, CONFIG, ENCRYPTION_KEY, ISSUER, Inventory, Node, TRUSTED,
+    ADMIN_TOKEN, CA_KEY, CONFIG, ENCRYPTION_KEY, INVENTORY, ISSUER, Inventory, Node, TRUSTED,
 };
 use super::report::{Report, quoted};
-use super::{DEFAULT_OUT, usage};
+use super::{DEFAULT_OUT, node_file, settings, usage};
 use crate::config::{self, NodeConfig};
 use crate::random::random_hex;
 
@@ -75,10 +76,20 @@ pub struct InitArgs {
           value_parser = NonEmptyStringValueParser::new())]
     task_user: String,
     /// Run tasks in containers, using the Docker Engine at /var/run/docker.sock or at SOCKET.
+    /// Each runtime gets its official image, such as python:3-slim.
     #[arg(long, value_name = "SOCKET", num_args = 0..=1, require_equals = true,
           default_missing_value = "/var/run/docker.sock", conflicts_with = "task_user",
           value_parser = NonEmptyStringValueParser::new())]
     containers: Option<String>,
+    /// With --containers, pull the official images from this mirror instead of Docker Hub, such as
+    /// registry.example.com/library.
+    #[arg(long, value_name = "PREFIX", requires = "containers",
+          value_parser = NonEmptyStringValueParser::new())]
+    image_registry: Option<String>,
+    /// A configuration key for all nodes, such as push_allow_networks=10.0.0.0/8. Repeatable. It is
+    /// kept in inventory.toml; see `cluster configure`.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
     /// Run no tasks on the nodes, which then do not need root. Dedicated runners still can.
     #[arg(long, conflicts_with_all = ["task_user", "containers"])]
     no_tasks: bool,
@@ -101,7 +112,8 @@ pub struct AddNodeArgs {
     #[arg(long, value_name = "NODE",
           value_parser = value_parser!(u64).range(1..=u64::from(u32::MAX)))]
     id: Option<u64>,
-    /// Id of a node that the new one replaces. Both may have the same host.
+    /// Id of a node that the new one replaces. Both may have the same host. The new node gets the
+    /// settings that the inventory has for the old one.
     #[arg(long, value_name = "NODE")]
     replaces: Option<u64>,
     #[command(flatten)]
@@ -203,10 +215,9 @@ fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
     }
     let is_local = args.hosts.iter().all(|host| host.loopback().is_some());
     let default_dir = (!args.in_place && !is_local).then(|| PathBuf::from("/etc/bessemer"));
-    let has_task_user = args.containers.is_none() && !args.no_tasks;
-    let slots = NodeConfig::default().runner_slots.max(args.groups.into());
     Ok(Inventory {
         root: std::path::absolute(&args.out).context("cannot resolve --out")?,
+        text: String::new(),
         cluster_id: (args.cluster_id.clone())
             .unwrap_or_else(|| format!("bessemer-{}", random_hex::<4>())),
         groups: args.groups.into(),
@@ -218,11 +229,32 @@ fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
         ops_port,
         names: args.names.clone(),
         days: args.days,
-        task_user: if has_task_user { args.task_user.clone() } else { String::new() },
-        container_engine: args.containers.clone().unwrap_or_default(),
-        runner_slots: if args.no_tasks { 0 } else { slots },
-        nodes: (1..).zip(&args.hosts).map(|(id, host)| Node { id, host: host.clone() }).collect(),
+        task_user: None,
+        container_engine: None,
+        runner_slots: None,
+        settings: shared_settings(args)?,
+        nodes: (1..).zip(&args.hosts).map(|(id, host)| Node::new(id, host)).collect(),
+        unknown: Table::new(),
     })
+}
+
+fn shared_settings(args: &InitArgs) -> anyhow::Result<Table> {
+    let mut shared = Table::new();
+    let slots = NodeConfig::default().runner_slots.max(args.groups.into());
+    shared.insert("runner_slots".into(), if args.no_tasks { 0 } else { slots }.into());
+    if let Some(socket) = &args.containers {
+        shared.insert("container_engine".into(), socket.as_str().into());
+    } else if !args.no_tasks {
+        shared.insert("task_user".into(), args.task_user.as_str().into());
+    }
+    for text in &args.set {
+        shared.extend([settings::parse(text)?]);
+    }
+    if args.image_registry.is_some() && shared.contains_key("container_images") {
+        return Err(usage("give --image-registry or --set container_images, not both"));
+    }
+    settings::add_images(&mut shared, args.image_registry.as_deref());
+    Ok(shared)
 }
 
 fn check_reachable(host: &Host, other: &Host) -> anyhow::Result<()> {
@@ -243,7 +275,7 @@ fn other_files(
     shared: &Shared,
 ) -> anyhow::Result<impl Iterator<Item = Entry> + use<>> {
     let directory = inventory.directory(node);
-    let config = Entry::secret(directory.join(CONFIG), inventory.config(node, members)?);
+    let config = node_file::entry(directory.join(CONFIG), &inventory.config(node, members)?)?;
     Ok(shared.entries(&directory).into_iter().chain([config]))
 }
 
@@ -259,7 +291,7 @@ fn exports(inventory: &Inventory, nodes: &[&Node]) -> Vec<String> {
 }
 
 pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
-    let (mut inventory, _lock) = Inventory::open(&args.out)?;
+    let (inventory, _lock) = Inventory::open(&args.out)?;
     let (root, node) = (inventory.root.clone(), new_node(&inventory, args)?);
     config::encryption_keys(&root.join(ENCRYPTION_KEY))?;
     let shared = Shared {
@@ -286,7 +318,12 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
     );
     if let Some(old) = old {
         let data_dir = inventory.data_dir(old);
-        report.step(format!("Stop node {}, and move {} aside.", old.id, data_dir.display()), []);
+        let (id, shown) = (old.id, data_dir.display());
+        report.step(format!("Stop node {id}, disable its service, and move {shown} aside."), []);
+    }
+    if !node.settings.is_empty() {
+        let text = format!("In {INVENTORY}, check the settings taken from the replaced node:");
+        report.step(text, node.settings.keys().cloned());
     }
     report.start(&inventory, &[&node]);
     let mut others = inventory.present();
@@ -299,21 +336,47 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
         [exports(&inventory, &others), vec![join.clone()]].concat(),
     );
     report.join_command = Some(join);
+    report.step("Check that its settings agree with the others:", ["bessemer doctor".into()]);
     if let Some(old) = old {
         let directory = inventory.directory(old);
         report.step(format!("Once node {id} is a voter, delete {}.", directory.display()), []);
     }
     let mut entries = Vec::from(certificate.entries);
     entries.extend(other_files(&inventory, &node, &[], &shared)?);
-    inventory.nodes.push(node);
-    entries.push(inventory.entry()?);
+    warn_of_differences(&inventory);
+    entries.push(inventory.entry_with(node)?);
     files::write(&entries)?;
     Ok(report)
 }
 
+/// Never an error: a replacement must not depend on the files of the other nodes.
+fn warn_of_differences(inventory: &Inventory) {
+    for node in inventory.present() {
+        match node_file::compare(inventory, node) {
+            Ok(file) if file.changed.is_empty() => {}
+            Ok(file) => eprintln!(
+                "warning: {} differs from the inventory in {}, and the new node follows the \
+                 inventory. Before you install it, update [settings] in {INVENTORY} and run \
+                 `bessemer cluster configure`",
+                file.path.display(),
+                file.changed.join(", ")
+            ),
+            Err(why) => {
+                eprintln!("warning: cannot compare the settings of node {}: {why}", node.id)
+            }
+        }
+    }
+}
+
 fn new_node(inventory: &Inventory, args: &AddNodeArgs) -> anyhow::Result<Node> {
     let next = inventory.nodes.iter().map(|node| node.id).max().unwrap_or(0).saturating_add(1);
-    let node = Node { id: args.id.unwrap_or(next), host: args.host.clone() };
+    let mut node = Node::new(args.id.unwrap_or(next), &args.host);
+    if let Some(old) = args.replaces.map(|old| inventory.node(old)).transpose()? {
+        node.settings.clone_from(&old.settings);
+        if !old.host.is_same(&node.host) {
+            node.settings.retain(|key, value| !settings::is_host_address(key, value));
+        }
+    }
     if let Ok(old) = inventory.node(node.id) {
         return Err(usage(format!(
             "node id {} was given to {}, and an id cannot be reused. Omit --id to get {next}",

@@ -3,19 +3,21 @@
 //!
 //! Invariant: a node stays listed after it has left the cluster, so that its id is never reused.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use toml::Table;
 
 use super::files::{self, Entry};
 use super::host::Host;
-use super::usage;
-use crate::config::{self, Keys, MemberConfig, NodeConfig};
+use super::{settings, usage};
+use crate::config::{self, MemberConfig, NodeConfig};
 
-const INVENTORY: &str = "inventory.toml";
+pub const INVENTORY: &str = "inventory.toml";
 pub const CONFIG: &str = "bessemer.toml";
 /// The CAs to trust: two during a rotation.
 pub const TRUSTED: &str = "ca.pem";
@@ -26,14 +28,18 @@ pub const NODE_CERT: &str = "node.pem";
 pub const NODE_KEY: &str = "node.key";
 pub const ADMIN_TOKEN: &str = "admin.token";
 pub const ENCRYPTION_KEY: &str = "encryption.key";
-/// Written even at their default, since operators look for them.
-const ALWAYS_WRITTEN: [&str; 4] = ["cluster_id", "http_listen", "ops_listen", "peer_listen"];
+const HEADER: &str = "\
+# [settings] has the configuration keys of all nodes; [nodes.settings] below a node overrides them.
+# After a change, run `bessemer cluster configure`. `add-node` and `renew` also read this file.";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Inventory {
     /// The output directory, as an absolute path.
     #[serde(skip)]
     pub root: PathBuf,
+    /// The file as it was read; empty for a new inventory.
+    #[serde(skip)]
+    pub text: String,
     pub cluster_id: String,
     pub groups: usize,
     /// Where a node's files are on its machine; `None` if they stay in the output directory.
@@ -47,16 +53,33 @@ pub struct Inventory {
     /// Names in every certificate besides the node's host.
     pub names: Vec<Host>,
     pub days: u16,
-    pub task_user: String,
-    pub container_engine: String,
-    pub runner_slots: u32,
+    /// Like the next two, only in inventories of 0.2.0. `settings` overrides it.
+    pub task_user: Option<String>,
+    pub container_engine: Option<String>,
+    pub runner_slots: Option<u32>,
+    /// Configuration keys of all nodes.
+    #[serde(default)]
+    pub settings: Table,
     pub nodes: Vec<Node>,
+    #[serde(flatten)]
+    pub unknown: Table,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Node {
     pub id: u64,
     pub host: Host,
+    /// Configuration keys of this node, which override the shared ones.
+    #[serde(default, skip_serializing_if = "Table::is_empty")]
+    pub settings: Table,
+    #[serde(flatten)]
+    unknown: Table,
+}
+
+impl Node {
+    pub fn new(id: u64, host: &Host) -> Node {
+        Node { id, host: host.clone(), settings: Table::new(), unknown: Table::new() }
+    }
 }
 
 impl Inventory {
@@ -74,14 +97,40 @@ impl Inventory {
         path.metadata().map_err(|error| unreadable(error.to_string()))?;
         let lock = files::lock(&root)?;
         let text = crate::text::read_file(&path).map_err(|error| unreadable(error.to_string()))?;
-        let inventory = toml::from_str(&text).map_err(|e| unreadable(config::one_line(&e)))?;
-        Ok((Inventory { root, ..inventory }, lock))
+        let inventory: Inventory = toml::from_str(&text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = 1 + before.filter(|byte| *byte == b'\n').count();
+            let why = config::one_line(&error);
+            usage(format!("cannot read {} at line {line}: {why}", path.display()))
+        })?;
+        let of_nodes = inventory.nodes.iter().flat_map(|node| node.unknown.keys());
+        for key in inventory.unknown.keys().chain(of_nodes) {
+            eprintln!(
+                "warning: ignoring {key} in {INVENTORY}. Put configuration keys under [settings] \
+                 or [nodes.settings]"
+            );
+        }
+        Ok((Inventory { root, text, ..inventory }, lock))
     }
 
     pub fn entry(&self) -> anyhow::Result<Entry> {
-        let header = "# Read by `bessemer cluster add-node` and `bessemer cluster renew`.";
-        let text = toml::to_string(self).context("paths must be UTF-8")?;
-        Ok(Entry::secret(self.root.join(INVENTORY), format!("{header}\n{text}")))
+        let text = toml::to_string_pretty(self).context("paths must be UTF-8")?;
+        Ok(Entry::secret(self.root.join(INVENTORY), format!("{HEADER}\n{text}")))
+    }
+
+    /// The file with one more node. It keeps its comments, unless `nodes` is an inline array.
+    pub fn entry_with(mut self, node: Node) -> anyhow::Result<Entry> {
+        let added = toml::to_string(&BTreeMap::from([("nodes", [&node])]))?;
+        let text = format!("{}\n\n{added}", self.text.trim_end());
+        if text.parse::<Table>().is_ok() {
+            return Ok(Entry::secret(self.root.join(INVENTORY), text));
+        }
+        self.nodes.push(node);
+        self.entry()
+    }
+
+    fn setting<'a>(&'a self, node: &'a Node, key: &str) -> Option<&'a str> {
+        node.settings.get(key).or(self.settings.get(key))?.as_str().filter(|it| !it.is_empty())
     }
 
     pub fn node(&self, id: u64) -> anyhow::Result<&Node> {
@@ -107,7 +156,10 @@ impl Inventory {
     }
 
     pub fn member(&self, node: &Node) -> MemberConfig {
-        let [peer, http] = [self.peer_port, self.http_port].map(|port| node.host.with_port(port));
+        let both = [("peer_advertise", self.peer_port), ("http_advertise", self.http_port)];
+        let [peer, http] = both.map(|(key, port)| {
+            self.setting(node, key).map_or_else(|| node.host.with_port(port), str::to_owned)
+        });
         MemberConfig { id: node.id, peer, http }
     }
 
@@ -116,6 +168,9 @@ impl Inventory {
     }
 
     pub fn data_dir(&self, node: &Node) -> PathBuf {
+        if let Some(given) = self.setting(node, "data_dir") {
+            return given.into();
+        }
         match (&self.data_dir, &self.install_dir) {
             (Some(data_dir), Some(_)) => data_dir.clone(),
             (Some(parent), None) => parent.join(format!("node-{}", node.id)),
@@ -124,12 +179,17 @@ impl Inventory {
         }
     }
 
-    /// The node's configuration file. `members` is empty for a node that joins later.
-    pub fn config(&self, node: &Node, members: &[Node]) -> anyhow::Result<String> {
+    /// The node's configuration. `members` is empty for a node that joins later.
+    pub fn config(&self, node: &Node, members: &[Node]) -> anyhow::Result<NodeConfig> {
+        settings::apply(&self.base_config(node, members), &self.settings, &node.settings)
+    }
+
+    /// The configuration that the settings override.
+    pub fn base_config(&self, node: &Node, members: &[Node]) -> NodeConfig {
         let (installed, own) = (self.installed(node), self.member(node));
         let listen = self.listen.unwrap_or_else(|| node.host.listen_address());
         let ops = node.host.loopback().unwrap_or(Ipv4Addr::LOCALHOST.into());
-        let config = NodeConfig {
+        NodeConfig {
             node_id: node.id,
             cluster_id: self.cluster_id.clone(),
             groups: self.groups,
@@ -148,25 +208,10 @@ impl Inventory {
             members: members.iter().map(|member| self.member(member)).collect(),
             admin_token_file: installed.join(ADMIN_TOKEN),
             encryption_key_file: installed.join(ENCRYPTION_KEY),
-            runner_slots: self.runner_slots,
-            container_engine: self.container_engine.clone(),
-            task_user: self.task_user.clone(),
+            runner_slots: self.runner_slots.unwrap_or(NodeConfig::default().runner_slots),
+            container_engine: self.container_engine.clone().unwrap_or_default(),
+            task_user: self.task_user.clone().unwrap_or_default(),
             ..NodeConfig::default()
-        };
-        config::check(&config).map_err(usage)?;
-        let values = config::shown(&config, true)?;
-        let defaults = config::shown(&NodeConfig::default(), true)?;
-        let mut text = "# `bessemer node --help` describes these keys and all others.\n".to_owned();
-        for (key, _) in NodeConfig::KEYS {
-            match &values[*key] {
-                value if *value == defaults[*key] && !ALWAYS_WRITTEN.contains(key) => {}
-                toml::Value::Array(items) => {
-                    let lines: String = items.iter().map(|item| format!("  {item},\n")).collect();
-                    text += &format!("{key} = [\n{lines}]\n");
-                }
-                value => text += &format!("{key} = {value}\n"),
-            }
         }
-        Ok(text)
     }
 }

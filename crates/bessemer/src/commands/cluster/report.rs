@@ -1,4 +1,4 @@
-//! What `cluster init`, `add-node` and `renew` print: the nodes written, and the next steps.
+//! What `cluster init`, `add-node`, `configure` and `renew` print: the nodes, and the next steps.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -84,9 +84,11 @@ impl Report {
         let mut commands: Vec<_> =
             configs.map(|path| format!("bessemer node --config {path}")).collect();
         commands.dedup();
-        let user = if inventory.task_user.is_empty() { "" } else { " as root" };
+        let has_user =
+            |node: &&Node| inventory.config(node, &[]).is_ok_and(|it| !it.task_user.is_empty());
+        let user = if nodes.iter().any(has_user) { " as root" } else { "" };
         let service = match inventory.install_dir {
-            Some(_) => ", with bessemer.service (see docs/deployment.md) or",
+            Some(_) => ", with `systemctl enable --now bessemer` (see docs/deployment.md) or",
             None => "",
         };
         self.step(format!("Start each node{user}{service}:"), commands);

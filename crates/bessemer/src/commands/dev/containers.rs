@@ -4,24 +4,10 @@ use std::path::{Path, PathBuf};
 
 use bessemer_runner::process::ContainerSettings;
 
+use crate::config::images::IMAGES;
 use crate::exit::{Exit, ended};
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-const DEBIAN: &str = "debian:stable-slim";
-/// A runtime, the local image that is preferred for it, and the official image to pull otherwise.
-const IMAGES: [(&str, &str, &str); 11] = [
-    ("", "sh", DEBIAN),
-    ("sh", "sh", DEBIAN),
-    ("bash", "sh", DEBIAN),
-    ("binary", "binary", DEBIAN),
-    ("go", "go", DEBIAN),
-    ("python", "python", "python:3-slim"),
-    ("node", "node", "node:lts-slim"),
-    ("ruby", "ruby", "ruby:slim"),
-    ("php", "php", "php:cli"),
-    ("perl", "perl", "perl:slim"),
-    ("java", "java", "eclipse-temurin:21-jre"),
-];
 
 /// The container settings of the nodes; all empty if tasks run as processes.
 #[derive(Clone, Debug, Default)]

@@ -20,7 +20,7 @@ import {
  * @typedef {(subject: string) => [string, string[], Record<string, string>?]} Target
  */
 
-/** The tone, title and view of each kind of ListAttention. @type {Record<string, [string, string, Target] | undefined>} */
+/** The tone, title and view of each kind of ListAttention. @type {Record<string, [string, string, Target?] | undefined>} */
 const KINDS = {
   quota: ["warn", "Quota nearly used", () => ["project", ["quotas"]]],
   dead_letters: ["bad", "Dead letters", (queue) => ["queues", [queue, "dead-letters"]]],
@@ -28,6 +28,7 @@ const KINDS = {
   tasks_failing: ["bad", "Tasks failing", (code) => ["tasks", ["failures"], { code }]],
   task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],
   code_missing: ["bad", "Code package missing", () => ["code", []]],
+  nodes_differ: ["bad", "Nodes differ in a setting"],
   schedule_missed: ["warn", "Schedule missed", (id) => ["schedules", [id]]],
   old_messages: ["warn", "Old messages", (queue) => ["queues", [queue]]],
   tasks_waiting: ["warn", "Tasks waiting", (code) => ["tasks", [], { code, state: "waiting" }]],
@@ -38,16 +39,22 @@ const KINDS = {
 };
 const TONES = ["bad", "warn", "info"];
 
-/** @param {string} project @param {{kind: string, subject: string, detail: string}} item @returns {Item} */
-function projectItem(project, { kind, subject, detail }) {
+/**
+ * @param {string} project
+ * @param {{kind: string, subject: string, detail: string}} item
+ * @param {boolean} operator
+ * @returns {Item}
+ */
+function projectItem(project, { kind, subject, detail }, operator) {
   // A newer node may report kinds that this console does not know.
   const [tone, title, target] = KINDS[kind] ?? ["warn", kind.replaceAll("_", " ")];
+  const page = kind === "nodes_differ" && operator ? href("", "cluster") : href(project);
   return {
     tone,
     title,
     subject,
     detail,
-    href: target ? href(project, ...target(subject)) : href(project),
+    href: target ? href(project, ...target(subject)) : page,
   };
 }
 
@@ -108,7 +115,7 @@ export function Attention({ project }) {
   const items = [
     ...(cluster.data && !cluster.error ? clusterItems(cluster.data) : []),
     ...(attention.error ? [] : (attention.data?.items ?? [])).map((/** @type {any} */ item) =>
-      projectItem(project, item),
+      projectItem(project, item, operator),
     ),
   ].sort((a, b) => TONES.indexOf(a.tone) - TONES.indexOf(b.tone));
 
