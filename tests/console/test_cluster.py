@@ -53,7 +53,8 @@ class Cluster(ActionTest):
         self.addCleanup(self.api, "DELETE", f"/v1/projects/{self.project}")
         self.addCleanup(self.api, "POST", f"tasks/{task}/cancel")
         pool = f"/v1/pools/{rig.segment(POOL)}"
-        self.api("PUT", pool, {"memory_mib": 4096, "start_within_ms": 5000})
+        settings = {"memory_mib": 4096, "start_within_ms": 5000, "project_only": self.project}
+        self.api("PUT", pool, settings)
         self.addCleanup(self.api, "DELETE", pool)
         [busy, *_] = self.until(
             lambda: [one for one in self.api("GET", "/v1/runners")["runners"] if one["used"]]
@@ -78,6 +79,10 @@ class Cluster(ActionTest):
 
         self.tab("Pools")
         expect(self.rows("Pools", POOL)).to_contain_text("4 GiB of memory per task")
+        expect(self.rows("Pools", POOL)).to_contain_text(f"Only for project {self.project}")
+        expect(
+            self.rows("Pools", "default").get_by_role("cell", name="1", exact=True)
+        ).to_be_visible()
         self.check_page()
         self.tab("Backups")
         expect(page.get_by_text("bessemer backup create")).to_be_visible()

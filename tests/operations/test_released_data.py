@@ -118,6 +118,9 @@ class ReleasedDataTest(ClusterTest):
             self.assertEqual(known_fields(found, keyed["response"]), keyed["response"], keyed)
         for read in self.record["reads"]:
             response = self.node.call("GET", read["path"])
+            if read["path"] == "/v1/pools" and "unserved" not in json.dumps(read):
+                # Up to 0.2.0, the list omitted a pool that had only waiting tasks.
+                self.assertEqual(response.body["pools"].pop()["name"], "unserved")
             found = (response.status, known_fields(response.body, read["body"]))
             self.assertEqual(found, (read["status"], read["body"]), read["path"])
         for path, digest in self.record["packages"].items():

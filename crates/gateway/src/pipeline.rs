@@ -95,7 +95,7 @@ impl Pipeline {
                 Err(ServiceError::Unauthorized) => continue,
                 caller => Caller { address: address.0.clone(), ..caller? },
             };
-            caller.may_enter(spec.action == operation::Action::Run)?;
+            caller.may_attempt(action(spec))?;
             return Ok(Identity { caller, token });
         }
         self.auth().failed(spec.name, has_token, address);
@@ -160,6 +160,7 @@ fn action(spec: &Spec) -> Action {
         operation::Action::Operate | operation::Action::Unspecified => Action::Operate,
         operation::Action::Run => Action::Run,
         operation::Action::Identify => Action::Identify,
+        operation::Action::Scale => Action::Scale,
     }
 }
 

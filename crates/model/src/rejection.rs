@@ -151,6 +151,10 @@ pub enum Rejection {
     PoolMissing {
         pool: PoolName,
     },
+    /// The pool is restricted to another project.
+    PoolRestricted {
+        pool: PoolName,
+    },
     /// The runners that serve the pool alone cannot keep so many slots for projects.
     PoolTooSmall {
         pool: PoolName,
@@ -317,6 +321,7 @@ impl Rejection {
             Rejection::ApplicationMissing { .. } => "ApplicationMissing",
             Rejection::TimetableInvalid { .. } => "TimetableInvalid",
             Rejection::PoolMissing { .. } => "PoolMissing",
+            Rejection::PoolRestricted { .. } => "PoolRestricted",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
             Rejection::RunnerMissing { .. } => "RunnerMissing",
             Rejection::PackageMissing { .. } => "PackageMissing",
@@ -480,6 +485,11 @@ impl fmt::Display for Rejection {
                 f,
                 "Runner {runner} is not known to the cluster. Check the name with `bessemer runner \
                  list`"
+            ),
+            Rejection::PoolRestricted { pool } => write!(
+                f,
+                "Pool {pool} is restricted to another project. Use another pool, or ask an \
+                 operator to lift the restriction"
             ),
             Rejection::PoolTooSmall { pool, slots, slots_max } => write!(
                 f,

@@ -5,7 +5,7 @@
 //! only. Use cases check again with the name: reads themselves, changes in `command_access.rs`.
 //! `Caller::may` refuses every scoped caller, so a use case that checks no name is closed to them.
 
-use bessemer_model::{NotDone, Permission, ProjectId, Role, ScopedAction};
+use bessemer_model::{NotDone, Permission, PoolName, ProjectId, Role, ScopedAction};
 
 use crate::caller::{Caller, Denial, Principal};
 use crate::failure::ServiceError;
@@ -25,6 +25,7 @@ pub enum Action {
     Operate,
     Run,
     Identify,
+    Scale,
 }
 
 /// What an action applies to. Names and ids are as the request gave them.
@@ -61,7 +62,7 @@ impl Caller {
     /// Refuses with `Forbidden`, or with `NoLeader` if the token may have been revoked and the
     /// action is not a read.
     pub fn authorize(&self, action: Action, resource: Resource<'_>) -> Result<(), ServiceError> {
-        self.may_enter(action == Action::Run)?;
+        self.may_attempt(action)?;
         let name = match resource {
             Resource::Queue(_, name) | Resource::Code(_, name) => Some(name),
             _ => None,
@@ -71,7 +72,11 @@ impl Caller {
             (Action::Identify, Some(project)) => return self.is_in(project),
             // A read of the cluster shows a token only what concerns its own project.
             (Action::Read, None) => return self.may_read_cluster(),
-            (Action::Operate, _) | (_, None) => return self.may_inspect_cluster(),
+            // The use case checks the pool.
+            (Action::Scale, _) if matches!(self.principal, Principal::Runner { .. }) => {
+                return Ok(());
+            }
+            (Action::Operate | Action::Scale, _) | (_, None) => return self.may_inspect_cluster(),
             (_, Some(project)) if self.is_own(action, resource) => return self.is_in(project),
             (Action::Read, Some(project)) => (ScopedAction::Read, project),
             (Action::Post, Some(project)) => (ScopedAction::Post, project),
@@ -247,6 +252,22 @@ impl Caller {
             }
             (None, Principal::Runner { .. }) => false,
             (None, _) => true,
+        }
+    }
+
+    /// `may_enter` for an action. Only `Scale` is open both to runners and to others.
+    pub fn may_attempt(&self, action: Action) -> Result<(), ServiceError> {
+        if action == Action::Scale { Ok(()) } else { self.may_enter(action == Action::Run) }
+    }
+
+    /// Refuses unless the caller is an operator, or may run tasks of `pool`.
+    pub(crate) fn may_scale(&self, pool: &PoolName) -> Result<(), ServiceError> {
+        match &self.principal {
+            Principal::Runner { pools: Some(own) } if !own.contains(pool) => {
+                deny(Denial::RunnerScope)
+            }
+            Principal::Runner { .. } => Ok(()),
+            _ => self.may_inspect_cluster(),
         }
     }
 

@@ -31,6 +31,8 @@ pub struct RunnerSummary {
     pub drained: bool,
     /// In every group that knows it.
     pub lost: bool,
+    /// It is leaving for good, in any group.
+    pub departing: bool,
     /// Of its program, if it reports one.
     pub version: Option<Box<str>>,
     /// Time since its newest join in any group; `None` if that is not recorded.
@@ -56,6 +58,7 @@ impl RunnerSummary {
             memory_used_mib: 0,
             drained: true,
             lost: true,
+            departing: false,
             version,
             last_contact,
         }
@@ -69,6 +72,7 @@ impl RunnerSummary {
         self.memory_used_mib += u64::from(view.memory_used_mib);
         self.drained &= view.drained;
         self.lost &= view.lost;
+        self.departing |= view.capabilities.as_ref().is_some_and(|it| it.is_departing());
         let age = view.joined_at.map(|at| Millis(now.0.saturating_sub(at.0)));
         let is_newest = age.is_some_and(|age| self.last_contact.is_none_or(|known| age < known));
         if is_newest || self.pools.is_empty() {
@@ -91,10 +95,7 @@ impl Service {
         for group in self.groups.all() {
             self.catch_up(group, freshness).await?;
             let views = group.consensus.find(read_work::runners)?;
-            // Log time stands still between entries.
-            let offset_ms = group.consensus.status().log_time_offset.0;
-            let now = Millis(self.runtime.wall_ms().saturating_add_signed(offset_ms));
-            let now = now.max(group.consensus.log_time());
+            let now = self.present_log_time(group);
             for view in views {
                 runners.entry(view.id.clone()).or_insert_with(RunnerSummary::empty).add(view, now);
             }

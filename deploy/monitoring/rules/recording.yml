@@ -65,6 +65,8 @@ groups:
         expr: max by (cluster, pool) (bessemer_pool_slots)
       - record: pool:bessemer_pool_used_slots:max
         expr: max by (cluster, pool) (bessemer_pool_used_slots)
+      - record: pool:bessemer_pool_demand_slots:max
+        expr: max by (cluster, pool) (bessemer_pool_demand_slots)
       - record: pool:bessemer_pool_waiting_tasks:max
         expr: max by (cluster, pool) (bessemer_pool_waiting_tasks)
 

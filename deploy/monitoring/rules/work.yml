@@ -132,7 +132,9 @@ groups:
           runbook: docs/runbooks.md#bessemercodepaused
 
       - alert: BessemerPoolWithoutRunners
-        expr: pool:bessemer_pool_waiting_tasks:max > 0 and pool:bessemer_pool_slots:max == 0
+        expr: >-
+          pool:bessemer_pool_waiting_tasks:max > 0 and pool:bessemer_pool_slots:max == 0
+          unless pool:bessemer_pool_demand_slots:max == 0
         for: 10m
         labels: {severity: page}
         annotations:

@@ -250,6 +250,21 @@ tests:
       - series: bessemer_pool_waiting_tasks{cluster="a", instance="n1", pool="gpu"}
         values: 3x30
       - {series: 'bessemer_pool_slots{cluster="a", instance="n1", pool="gpu"}', values: 2x14 0x15}
+      - series: bessemer_pool_demand_slots{cluster="a", instance="n1", pool="gpu"}
+        values: 3x30
+      # Scaled to zero: one pool is idle, and the tasks of the other wait for a rate limit.
+      - series: bessemer_pool_slots{cluster="a", instance="n1", pool="idle"}
+        values: 0x30
+      - series: bessemer_pool_demand_slots{cluster="a", instance="n1", pool="idle"}
+        values: 0x30
+      - series: bessemer_pool_waiting_tasks{cluster="a", instance="n1", pool="idle"}
+        values: 0x30
+      - series: bessemer_pool_slots{cluster="a", instance="n1", pool="limited"}
+        values: 0x30
+      - series: bessemer_pool_demand_slots{cluster="a", instance="n1", pool="limited"}
+        values: 0x30
+      - series: bessemer_pool_waiting_tasks{cluster="a", instance="n1", pool="limited"}
+        values: 3x30
     alert_rule_test:
       - {alertname: BessemerPoolWithoutRunners, eval_time: 14m, exp_alerts: []}
       - alertname: BessemerPoolWithoutRunners

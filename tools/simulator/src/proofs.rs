@@ -105,9 +105,10 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries and task groups.
-pub const OF_FLOW: [&str; 16] = [
+pub const OF_FLOW: [&str; 17] = [
     "backoffs doubled",
     "callbacks after a retry",
+    "tasks refused by a restricted pool",
     "deploys locked out",
     "deploys that lost their lock",
     "groups without a callback",
@@ -125,7 +126,8 @@ pub const OF_FLOW: [&str; 16] = [
 ];
 
 /// What a thousand runs show of egress.
-pub const OF_EGRESS: [&str; 7] = [
+pub const OF_EGRESS: [&str; 8] = [
+    "addresses handed over",
     "addresses moved after a failure",
     "addresses moved after a lease",
     "addresses used by both projects",

@@ -1,12 +1,15 @@
 //! `bessemer pool`: runner pools and their reservations.
 
 use bessemer_wire::v1::{
-    DeletePoolRequest, GetPoolTokenRequest, ListPoolsRequest, Pool, PutPoolRequest,
+    DeletePoolRequest, GetPoolDemandRequest, GetPoolTokenRequest, ListPoolsRequest,
+    ListRunnersRequest, Pool, PutPoolRequest, RunnerState,
 };
+use clap::builder::NonEmptyStringValueParser;
 
 use super::output::{or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::Access;
+use crate::client::session::Session;
 use crate::exit::has_code;
 use crate::text::whole_number;
 
@@ -14,7 +17,14 @@ use crate::text::whole_number;
 pub enum PoolCommand {
     /// List pools with their runners, slots and reservations.
     List,
-    /// Replace a pool's settings; those not given are removed. Requires an operator token.
+    /// Print the slots that a pool could use now. Requires an operator token or its runner token.
+    #[command(after_help = examples(&["pool demand gpu"]))]
+    Demand {
+        /// Pool name.
+        name: String,
+    },
+    /// Replace a pool's settings; those not given are removed, except --project-only. Requires an
+    /// operator token.
     #[command(after_help = examples(&["pool set gpu --reserve shop=2 --memory-mib 4096"]))]
     Set {
         /// Pool name.
@@ -32,6 +42,12 @@ pub enum PoolCommand {
         /// Disk limit per task in MiB. Default: the runner's task_disk_bytes_max.
         #[arg(long, value_name = "MIB")]
         disk_mib: Option<u32>,
+        /// Run only the tasks of this project, by id or name. Lasts until --all-projects.
+        #[arg(long, value_name = "PROJECT", value_parser = NonEmptyStringValueParser::new())]
+        project_only: Option<String>,
+        /// Lift the restriction of --project-only.
+        #[arg(long, conflicts_with = "project_only")]
+        all_projects: bool,
     },
     /// Remove a pool's settings. Its runners and tasks continue. Requires an operator token.
     Unset {
@@ -60,9 +76,36 @@ pub async fn run(command: PoolCommand, access: &Access) -> anyhow::Result<()> {
             let all = session.call(ListPoolsRequest::default()).await?;
             show(json, &all, list(&all.pools));
         }
-        PoolCommand::Set { name: pool, reserve, start_within_ms, memory_mib, disk_mib } => {
+        PoolCommand::Demand { name: pool } => {
+            let request = GetPoolDemandRequest { pool, stale: false };
+            let demand = target.admin_session()?.call(request).await?;
+            show(json, &demand, demand.demand_slots.to_string());
+        }
+        PoolCommand::Set {
+            name: pool,
+            reserve,
+            start_within_ms,
+            memory_mib,
+            disk_mib,
+            project_only,
+            all_projects,
+        } => {
             let (mut session, reserved) = (target.admin_session()?, reserve.into_iter().collect());
-            let request = PutPoolRequest { pool, reserved, start_within_ms, memory_mib, disk_mib };
+            let project_only = match project_only {
+                Some(typed) => {
+                    warn_of_shared_runners(&mut session, &pool).await?;
+                    session.project_ids(&[&typed]).await?.pop()
+                }
+                None => all_projects.then(String::new),
+            };
+            let request = PutPoolRequest {
+                pool,
+                reserved,
+                start_within_ms,
+                memory_mib,
+                disk_mib,
+                project_only,
+            };
             let done = match session.call(request.clone()).await {
                 Err(error) if has_code(&error, "ProjectMissing") => {
                     let typed: Vec<&str> = request.reserved.keys().map(String::as_str).collect();
@@ -76,12 +119,28 @@ pub async fn run(command: PoolCommand, access: &Access) -> anyhow::Result<()> {
         }
         PoolCommand::Unset { name: pool } => {
             let mut session = target.admin_session()?;
-            target.confirm(&format!("Remove the settings and reservations of pool {pool:?}"))?;
+            target.confirm(&format!(
+                "Remove the settings, reservations and restriction of pool {pool:?}"
+            ))?;
             show(json, &session.call(DeletePoolRequest { pool }).await?, "forgotten");
         }
         PoolCommand::Token { name: pool } => {
             let found = target.admin_session()?.call(GetPoolTokenRequest { pool }).await?;
             show(json, &found, &found.token);
+        }
+    }
+    Ok(())
+}
+
+async fn warn_of_shared_runners(session: &mut Session, pool: &str) -> anyhow::Result<()> {
+    for runner in session.call(ListRunnersRequest::default()).await?.runners {
+        let is_shared = runner.pools.len() > 1 && runner.pools.iter().any(|own| own == pool);
+        if is_shared && runner.state() != RunnerState::Lost {
+            eprintln!(
+                "warning: runner {:?} also serves other pools, through which it can still run \
+                 other projects' tasks",
+                runner.name
+            );
         }
     }
     Ok(())
@@ -94,7 +153,11 @@ fn list(pools: &[Pool]) -> String {
         let (reserved, within) =
             (reserved.collect::<Vec<_>>().join(" "), or_dash(pool.start_within_ms));
         let [memory, disk] = [pool.memory_mib, pool.disk_mib].map(or_dash);
-        row![name, runners, slots, used, waiting, reserved, within, punctual, late, memory, disk]
+        let (demand, only) = (pool.demand_slots, or_dash(pool.project_only.as_ref()));
+        row![
+            name, runners, slots, used, waiting, reserved, within, punctual, late, memory, disk,
+            demand, only
+        ]
     });
     let columns = [
         "name",
@@ -108,6 +171,8 @@ fn list(pools: &[Pool]) -> String {
         "late",
         "memory_mib",
         "disk_mib",
+        "demand_slots",
+        "project_only",
     ];
     table(columns, rows)
 }

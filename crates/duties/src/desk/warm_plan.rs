@@ -64,20 +64,28 @@ fn stale(
     versions: &[WarmVersion],
 ) -> Result<Vec<WarmVersion>, Fault> {
     let versions = &versions[..versions.len().min(WARM_VERSIONS_MAX)];
-    if versions.is_empty()
-        || cluster.tasks_paused
-        || !read_work::runners(rows)?.iter().any(|it| it.id == *runner && !it.lost && !it.drained)
-    {
+    if versions.is_empty() || cluster.tasks_paused {
         return Ok(versions.to_vec());
     }
+    let runners = read_work::runners(rows)?;
+    let Some(own) = runners.iter().find(|it| it.id == *runner && !it.lost && !it.drained) else {
+        return Ok(versions.to_vec());
+    };
     let mut stale = Vec::new();
     for version in versions {
-        let newest = read_warm::newest_job(rows, version.code, runner)?.and_then(|job| job.warm);
+        let newest = match read_warm::newest_job(rows, version.code, runner)? {
+            Some(job) if any_admits(rows, &own.pools, job.project)? => job.warm,
+            Some(_) | None => None,
+        };
         if newest.is_none_or(|newest| newest.version != *version) {
             stale.push(*version);
         }
     }
     Ok(stale)
+}
+
+fn any_admits(rows: &dyn KvRead, pools: &[PoolName], project: u64) -> Result<bool, Fault> {
+    pools.iter().try_fold(false, |any, pool| Ok(any || read_pools::admits(rows, pool, project)?))
 }
 
 /// Without secrets and credentials.
@@ -99,6 +107,9 @@ fn standby_jobs(
     for code in codes {
         let Some(mut job) = read_warm::newest_job(rows, code, runner)? else { continue };
         let pool = job.settings.defaults.pool_for(PoolName::inherited());
+        if !read_pools::admits(rows, &pool, job.project)? {
+            continue;
+        }
         if let Some(mib) = job.settings.defaults.memory_mib
             && mib > memory.largest_mib(read_pools::limits(rows, &pool)?.memory_mib)
         {

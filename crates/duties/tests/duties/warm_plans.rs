@@ -7,7 +7,7 @@ use bessemer_duties::{Desk, Keyring};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{EgressOwner, EgressSource};
 use bessemer_model::work::{
-    Capabilities, CodeRef, CodeSettings, Offer, RunnerMemory, WarmPlan, WarmVersion,
+    Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, RunnerMemory, WarmPlan, WarmVersion,
 };
 use bessemer_model::{
     CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
@@ -87,7 +87,10 @@ async fn a_new_revision_replaces_the_version() {
 #[tokio::test]
 async fn nothing_is_kept_that_could_not_get_a_task() {
     let code = || CodeRef::Name(CodeName::new("job"));
+    let settings =
+        PoolSettings { project_only: Some(ProjectId::new("other")), ..Default::default() };
     for command in [
+        Command::Work(WorkCommand::PutPool { pool: PoolName::new("default"), settings }),
         Command::Work(WorkCommand::PauseCode { code: code(), paused: true }),
         Command::Work(WorkCommand::DeleteCode { code: code() }),
         Command::Work(WorkCommand::DrainRunner { runner: RunnerId::new("a"), drained: true }),

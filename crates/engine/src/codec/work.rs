@@ -339,7 +339,8 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             })?;
             let start_within = reader.option_var()?.map(Millis);
             let limits = if tag == PUT_POOL { TaskLimits::default() } else { take_limits(reader)? };
-            WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within, limits } }
+            let settings = PoolSettings { reserved, start_within, limits, project_only: None };
+            WorkCommand::PutPool { pool, settings }
         }
         DELETE_POOL => WorkCommand::DeletePool { pool: PoolName::new(reader.text()?) },
         ASSIGN_TASKS => {

@@ -3,7 +3,7 @@
 //! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
 
 use bessemer_model::work::{Capabilities, CodeSettings, Headers, RunnerMemory, TaskDefaults};
-use bessemer_model::{Millis, PoolName, WorkCommand};
+use bessemer_model::{Millis, PoolName, ProjectId, WorkCommand};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_destination, take_destination};
@@ -34,6 +34,8 @@ const ENV: u8 = 1;
 const TRACE: u8 = 2;
 /// Tag of a manual retry.
 const RETRY_POOL: u8 = 1;
+/// Tag of a pool's settings.
+const PROJECT_ONLY: u8 = 1;
 /// Tags of a runner. Its row continues them.
 const CAPABILITIES: u8 = 1;
 const EGRESS: u8 = 2;
@@ -41,6 +43,8 @@ const PROGRAM_VERSION: u8 = 3;
 /// Stays with the other capabilities, so in a row it precedes the row's own tags 4 and 5.
 const HANDLERS: u8 = 6;
 const MEMORY: u8 = 7;
+const STOPPING: u8 = 12;
+const TRANSIENT: u8 = 13;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
@@ -50,6 +54,10 @@ pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
         }
         WorkCommand::RetryTask { pool, .. } => {
             writer.field(RETRY_POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
+        }
+        WorkCommand::PutPool { settings, .. } => {
+            let project = settings.project_only.as_ref().map(ProjectId::as_str);
+            writer.field(PROJECT_ONLY, project, Writer::text);
         }
         WorkCommand::SubmitTasks { tasks } => {
             put_traces(writer, TRACE, tasks.iter().map(|task| task.trace.as_ref()));
@@ -76,6 +84,9 @@ pub(crate) fn take_command_fields(
         }
         WorkCommand::RetryTask { pool, .. } => {
             *pool = reader.field(RETRY_POOL, Reader::text)?.map(PoolName::new);
+        }
+        WorkCommand::PutPool { settings, .. } => {
+            settings.project_only = reader.field(PROJECT_ONLY, Reader::text)?.map(ProjectId::new);
         }
         WorkCommand::SubmitTasks { tasks } => {
             take_traces(reader, TRACE, tasks.iter_mut().map(|task| &mut task.trace))?;
@@ -158,6 +169,8 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
         writer.var(memory.total_mib.into());
         writer.option_var(memory.task_mib_max.map(u64::from));
     });
+    writer.flag_field(STOPPING, capabilities.is_some_and(|known| known.stopping));
+    writer.flag_field(TRANSIENT, capabilities.is_some_and(|known| known.transient));
 }
 
 pub(crate) fn take_capabilities(
@@ -177,6 +190,8 @@ pub(crate) fn take_capabilities(
                     task_mib_max: reader.option_var32()?,
                 })
             })?,
+            stopping: reader.flag_field(STOPPING)?,
+            transient: reader.flag_field(TRANSIENT)?,
         })
     })
 }

@@ -5,4 +5,5 @@
 pub(crate) mod aim;
 pub(crate) mod delete;
 pub(crate) mod put;
+pub(crate) mod restriction;
 pub(crate) mod standing;

@@ -33,7 +33,7 @@ pub(crate) fn apply(
 /// Gives the row as it is to be.
 fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<PoolRow, Refusal> {
     check_pool(pool)?;
-    let PoolSettings { reserved, start_within, limits } = settings;
+    let PoolSettings { reserved, start_within, limits, project_only } = settings;
     let (count, count_max) = (reserved.len() as u64, POOL_PROJECTS_MAX as u64);
     if count > count_max {
         let what = Counted::PoolProjects;
@@ -52,6 +52,14 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
             return Err(Rejection::OverQuota { what: Quotum::Pools, limit: POOLS_MAX }.into());
         }
     }
+    let project_only = project_only.clone().or_else(|| known.as_ref()?.project_only.clone());
+    let project_only = project_only.filter(|project| !project.as_str().is_empty());
+    if let Some(only) = &project_only
+        && reserved.iter().any(|one| one.slots > 0 && one.project != *only)
+    {
+        let why = format!("A pool that is restricted to {only} cannot reserve slots for others");
+        return Err(Rejection::setting(why).into());
+    }
     let mut projects: BTreeMap<u64, (ProjectId, u32)> = BTreeMap::new();
     for one in reserved.iter().filter(|one| one.slots > 0) {
         let number = state.project(&one.project)?.row.number;
@@ -65,7 +73,13 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
         return Err(Rejection::PoolTooSmall { pool: pool.clone(), slots, slots_max }.into());
     }
     let (start_within, limits) = (*start_within, *limits);
-    Ok(PoolRow { reserved: projects, start_within, limits, ..known.unwrap_or_default() })
+    Ok(PoolRow {
+        reserved: projects,
+        start_within,
+        limits,
+        project_only,
+        ..known.unwrap_or_default()
+    })
 }
 
 pub(crate) fn check_mib(what: Counted, mib: Option<u32>) -> Result<(), Rejection> {

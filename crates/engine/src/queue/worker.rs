@@ -10,6 +10,7 @@ use bessemer_seam::kv::Table;
 
 use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
 use crate::fault::Refusal;
+use crate::pool::restriction;
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::queue;
@@ -36,6 +37,7 @@ pub(crate) fn check(
     if state.named_code(project.row.number, &worker.code)?.is_none() {
         return Err(Rejection::CodeMissing { code: worker.code.as_str().into() }.into());
     }
+    restriction::check_trigger(state, project.row.number, &worker.code, &worker.pool)?;
     Ok(Some(worker.clone()))
 }
 

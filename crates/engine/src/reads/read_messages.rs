@@ -320,7 +320,11 @@ pub(crate) fn indexed(
 }
 
 /// The first `limit` ready messages with the default priority.
-fn plain_ready(view: &dyn KvRead, queue: &QueueRow, limit: usize) -> Result<Vec<Position>, Fault> {
+pub(crate) fn plain_ready(
+    view: &dyn KvRead,
+    queue: &QueueRow,
+    limit: usize,
+) -> Result<Vec<Position>, Fault> {
     let count_max = queue.unsent() - queue.flow.sorted_ready();
     let limit = limit.min(usize::try_from(count_max).unwrap_or(usize::MAX));
     let from = message::ready_key(queue.store, queue.ready_from);

@@ -1,32 +1,32 @@
 //! Reads of pools: their runners, what is set for them, and how they stand.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bessemer_model::limits::POOLS_MAX;
 use bessemer_model::work::{PoolSettings, Reserved, RunnerMemory, Standing, TaskLimits};
-use bessemer_model::{CodeId, PoolName, RunnerId};
+use bessemer_model::{Millis, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::pool::standing::standing;
-use crate::read_monitoring::{WAITING_LINES_MAX, first_waiting};
-use crate::read_work::{Page, each, runners};
-use crate::tables::code::{self, CodeRow};
+use crate::read_demand::{self, Demand};
+use crate::read_smoke::is_smoke;
+use crate::read_work::{Page, each, number_of, runners};
 use crate::tables::pool::{self, PoolRow};
-use crate::tables::{end_of, number_at, read, task};
+use crate::tables::read;
 
-/// Counting costs as much as there is to count: ours.
-const WAITING_SEEN_MAX: usize = 10_000;
-const CODE_SEEN_MAX: u64 = 64;
+/// Pools that are listed only because work waits for them. Any project can invent such names.
+const UNDECLARED_POOLS_MAX: usize = 100;
 
-/// A pool that runners serve, or for which something is set.
+/// A pool that has runners, settings or work.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PoolView {
     /// Runners that serve it. One that serves several pools counts in each.
     pub runners: BTreeMap<RunnerId, Slots>,
-    /// Tasks that wait for it. A lower bound once `WAITING_SEEN_MAX` had to be counted one by one.
-    pub waiting: u64,
+    /// It has runners or settings. Otherwise only the projects that use its name may learn it.
+    pub is_declared: bool,
+    pub demand: Demand,
     /// Memory that its undrained runners offer, and that the tasks of all its runners declare.
     pub memory_mib: u64,
     pub memory_used_mib: u64,
@@ -63,12 +63,15 @@ impl PoolView {
         for (runner, slots) in other.runners {
             *self.runners.entry(runner).or_default() += slots;
         }
-        self.waiting += other.waiting;
+        self.is_declared |= other.is_declared;
+        self.demand.merge(other.demand);
         self.memory_mib += other.memory_mib;
         self.memory_used_mib += other.memory_used_mib;
         self.settings.reserved.extend(other.settings.reserved);
         self.settings.start_within = self.settings.start_within.or(other.settings.start_within);
         self.settings.limits = self.settings.limits.or(other.settings.limits);
+        self.settings.project_only =
+            self.settings.project_only.take().or(other.settings.project_only);
         self.punctual += other.punctual;
         self.late += other.late;
     }
@@ -90,8 +93,19 @@ pub fn limits(view: &dyn KvRead, name: &PoolName) -> Result<TaskLimits, Fault> {
     Ok(read(view, Table::Row, &pool::key(name), PoolRow::decode)?.unwrap_or_default().limits)
 }
 
-/// All of them.
-pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
+/// The project that a pool is restricted to.
+pub fn project_only(view: &dyn KvRead, name: &PoolName) -> Result<Option<ProjectId>, Fault> {
+    Ok(read(view, Table::Row, &pool::key(name), PoolRow::decode)?.and_then(|row| row.project_only))
+}
+
+/// Whether a pool may run tasks of the project with this number. An operator's smoke test may use any.
+pub fn admits(view: &dyn KvRead, name: &PoolName, project: u64) -> Result<bool, Fault> {
+    let Some(only) = project_only(view, name)? else { return Ok(true) };
+    Ok(number_of(view, &only)? == Some(project) || is_smoke(view, project)?)
+}
+
+/// All of them, with their demand at log time `now`.
+pub fn pools(view: &dyn KvRead, now: Millis) -> Result<Pools, Fault> {
     let mut pools = Pools::new();
     for runner in runners(view)?.into_iter().filter(|runner| !runner.lost) {
         let slots = Slots { all: runner.offered(), used: runner.used };
@@ -104,54 +118,24 @@ pub fn pools(view: &dyn KvRead) -> Result<Pools, Fault> {
         }
     }
     for (name, row) in rows(view)? {
-        let PoolRow { reserved, start_within, punctual, late, limits } = row;
+        let PoolRow { reserved, start_within, punctual, late, limits, project_only } = row;
         let reserved = reserved.into_values().map(|(project, slots)| Reserved { project, slots });
-        let settings = PoolSettings { reserved: reserved.collect(), start_within, limits };
+        let settings =
+            PoolSettings { reserved: reserved.collect(), start_within, limits, project_only };
         let set = PoolView { settings, punctual, late, ..PoolView::default() };
         pools.entry(name).or_default().add(set);
     }
-    count_waiting(view, &mut pools)?;
-    Ok(pools)
-}
-
-/// Counts index keys. After `CODE_SEEN_MAX` keys of a code whose tasks all wait for one pool, it
-/// takes the rest from the code's row instead.
-fn count_waiting(view: &dyn KvRead, pools: &mut Pools) -> Result<(), Fault> {
-    let mut add = |key: &[u8], count: u64| {
-        // Names that only tasks know are their projects' business.
-        let pool = task::waits_for(key).and_then(|name| pools.get_mut(&PoolName::new(name)));
-        pool.into_iter().for_each(|pool| pool.waiting += count);
-    };
-    let (mut from, to) = (task::WAITING.to_vec(), end_of(task::WAITING));
-    let (mut seen, mut current, mut seen_of_code) = (0, None, 0);
-    while seen < WAITING_SEEN_MAX {
-        let mut stopped_at = None;
-        view.scan(Table::Index, &from, &to, &mut |key, _| {
-            let code = number_at(key, 1).ok();
-            seen_of_code = if code == current { seen_of_code + 1 } else { 1 };
-            (seen, current) = (seen + 1, code);
-            add(key, 1);
-            if seen < WAITING_SEEN_MAX && seen_of_code != CODE_SEEN_MAX {
-                return ControlFlow::Continue(());
-            }
-            stopped_at = Some(key.to_vec());
-            ControlFlow::Break(())
-        })?;
-        let Some(key) = stopped_at else { break };
-        let id = CodeId(number_at(&key, 1)?);
-        let lines = first_waiting(view, id)?;
-        let has_one_pool = lines.len() < WAITING_LINES_MAX
-            && lines.iter().all(|line| task::waits_for(line) == task::waits_for(&key));
-        let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
-        from = match row.filter(|_| has_one_pool) {
-            Some(row) => {
-                add(&key, row.waiting.saturating_sub(seen_of_code));
-                end_of(&task::waiting_of(id))
-            }
-            None => [key.as_slice(), &[0]].concat(),
-        };
+    let declared: Vec<PoolName> = pools.keys().cloned().collect();
+    let mut demands = read_demand::of_all(view, &declared, now)?;
+    for (name, pool) in &mut pools {
+        (pool.is_declared, pool.demand) = (true, demands.remove(name).unwrap_or_default());
     }
-    Ok(())
+    let mut others: Vec<_> = demands.into_iter().collect();
+    others.sort_by_key(|(_, demand)| Reverse(demand.waiting));
+    for (name, demand) in others.into_iter().take(UNDECLARED_POOLS_MAX) {
+        pools.insert(name, PoolView { demand, ..PoolView::default() });
+    }
+    Ok(pools)
 }
 
 /// How those stand of which something is reserved.

@@ -13,6 +13,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::queue::reservation;
 use crate::read_messages::{indexed, ready_front};
+use crate::read_pools::admits;
 use crate::read_waiting::Competitor;
 use crate::reads::read_turns::unkeyed_ahead;
 use crate::state::core::{self, Core};
@@ -75,6 +76,18 @@ pub fn ready_queues(
     Ok((queues, next))
 }
 
+/// The project number, name and row of the queue that `key` lists as having a worker.
+pub(crate) fn worker_queue(
+    view: &dyn KvRead,
+    key: &[u8],
+) -> Result<(u64, QueueName, QueueRow), Fault> {
+    let missing = || Fault::corrupt("a queue with a worker is missing", key);
+    let number = number_at(key, 1)?;
+    let name = QueueName::new(std::str::from_utf8(&key[9..]).map_err(|_| missing())?);
+    let row = read(view, Table::Row, &queue::key(number, &name), QueueRow::decode)?;
+    Ok((number, name, row.ok_or_else(missing)?))
+}
+
 /// `None` while no task of it could begin, whatever slots there are.
 fn ready_queue(
     view: &dyn KvRead,
@@ -82,11 +95,7 @@ fn ready_queue(
     messages_max: usize,
 ) -> Result<Option<ReadyQueue>, Fault> {
     let missing = || Fault::corrupt("a queue with a worker is missing", key);
-    let number = number_at(key, 1)?;
-    let name = std::str::from_utf8(&key[9..]).map_err(|_| missing())?;
-    let name = QueueName::new(name);
-    let row = read(view, Table::Row, &queue::key(number, &name), QueueRow::decode)?;
-    let row = row.ok_or_else(missing)?;
+    let (number, name, row) = worker_queue(view, key)?;
     let worker = row.settings.worker.as_ref().ok_or_else(missing)?;
     if row.is_paused() {
         return Ok(None);
@@ -116,6 +125,9 @@ fn ready_queue(
     // A runner that returns no results could not report the messages that failed.
     requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
     let pool = revision.settings.defaults.pool_for(worker.pool.clone());
+    if !admits(view, &pool, number)? {
+        return Ok(None);
+    }
     let ahead_of_keys = unkeyed_ahead(view, id, &of.flow, revision.settings.priority, &pool)?;
     Ok(Some(ReadyQueue {
         project,

@@ -14,6 +14,7 @@ use bessemer_model::{Rejection, WorkOutcome};
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
+use crate::read_pools::admits;
 use crate::runner::{egress, image, memory};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
@@ -72,13 +73,16 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     let fits = runner.incarnation == one.incarnation
         && runner.has_room()
         && memory::admit(state, &runner, &row.pool, row.memory_mib)?
-        && runner.pools.contains(&row.pool);
+        && runner.pools.contains(&row.pool)
+        && admits(&state.rows, &row.pool, row.project)?;
     let is_open = state.work_usage(row.project)?.has_room() && !state.has_ended(row.project)?;
     if row.state != TaskState::Waiting || !fits || !is_open || state.core.cluster.tasks_paused {
         return Ok(None);
     }
     let Some(fit) = image::admit(state, &runner, row.code, row.revision)? else { return Ok(None) };
-    let Ok(address) = egress::admit(state, &runner, row.project)? else { return Ok(None) };
+    let Ok(address) = egress::admit(state, &one.runner, &runner, row.project)? else {
+        return Ok(None);
+    };
     row.without_image = fit == ImageFit::OnHost;
     let code = state.code_of(&row)?;
     let may_begin = code.row.may_begin()

@@ -21,6 +21,7 @@ use crate::codec::batch::MessageBatch;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
+use crate::read_pools::admits;
 use crate::runner::{egress, image, memory};
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
@@ -84,7 +85,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     let Some(fit) = image::admit(state, &runner, code.id, code.row.revision)? else {
         return Ok(None);
     };
-    let Ok(address) = egress::admit(state, &runner, number)? else { return Ok(None) };
+    let Ok(address) = egress::admit(state, &slot.runner, &runner, number)? else { return Ok(None) };
     let CodeSettings { defaults, warm, .. } = newest(state, &code)?.settings;
     // A handler always gets an SQS event. Neither setting exists before cluster version 3.
     let batch = worker.batch.or(warm.then_some(1));
@@ -94,6 +95,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         && runner.has_room()
         && memory::admit(state, &runner, &worker.pool, defaults.memory_mib.unwrap_or(0))?
         && runner.pools.contains(&worker.pool)
+        && admits(&state.rows, &worker.pool, number)?
         && code.row.has_room()
         && usage.has_room()
         && usage.tasks < TASKS_MAX

@@ -10,6 +10,7 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
 use crate::queue::{check_length, check_time};
 use crate::schedule::name;
 use crate::state::{OpenProject, State};
@@ -53,6 +54,7 @@ pub(crate) fn check_asked(
     check_task(&asked.task, &state.quota(project))?;
     unique::check_absent(&asked.task)?;
     check_timetable(&asked.timetable)?;
+    restriction::check_tasks(state, project.row.number, [&asked.task])?;
     let code = &asked.task.code;
     match state.named_code(project.row.number, code)? {
         Some(_) => Ok(()),

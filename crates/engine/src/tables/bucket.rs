@@ -60,6 +60,13 @@ impl Bucket {
         ((capacity(rate) - self.used(rate)) / TOKEN).max(1)
     }
 
+    /// The starts that it allows at `now`; any number without a rate.
+    pub fn starts_at(self, rate: Option<Rate>, now: Millis) -> u64 {
+        let Some(rate) = rate else { return u64::MAX };
+        let refilled = now.0.checked_sub(self.at.0).map_or(u64::MAX, |ms| refill(rate, ms));
+        (capacity(rate) - self.used(rate).saturating_sub(refilled)) / TOKEN
+    }
+
     /// Counts a start.
     pub fn charge(&mut self, rate: Rate, now: Millis) {
         let refilled = now.0.checked_sub(self.at.0).map_or(u64::MAX, |ms| refill(rate, ms));

@@ -10,6 +10,8 @@ use crate::codec::work::{put_limits, take_limits};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
+/// Precedes the limits, which have no tag and begin with 0 or 1.
+const PROJECT_ONLY: u8 = 2;
 pub(crate) const ALL: &[u8] = b"p";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,6 +23,8 @@ pub(crate) struct PoolRow {
     pub punctual: u64,
     pub late: u64,
     pub limits: TaskLimits,
+    /// By id, since the project may be in another Raft group. It outlasts the project's deletion.
+    pub project_only: Option<ProjectId>,
 }
 
 pub(crate) fn key(pool: &PoolName) -> Vec<u8> {
@@ -46,6 +50,7 @@ impl PoolRow {
         writer.option_var(self.start_within.map(|within| within.0));
         writer.var(self.punctual);
         writer.var(self.late);
+        writer.field(PROJECT_ONLY, self.project_only.as_ref().map(ProjectId::as_str), Writer::text);
         put_limits(&mut writer, self.limits);
         writer.finish()
     }
@@ -65,6 +70,7 @@ impl PoolRow {
             start_within: reader.option_var()?.map(Millis),
             punctual: reader.var()?,
             late: reader.var()?,
+            project_only: reader.field(PROJECT_ONLY, Reader::text)?.map(ProjectId::new),
             limits: if reader.left() == 0 {
                 TaskLimits::default()
             } else {

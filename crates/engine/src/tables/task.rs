@@ -65,7 +65,7 @@ pub(crate) struct TaskRow {
     /// Until then somebody looks whether it runs.
     pub start_by: Option<Millis>,
     pub ended_at: Option<Millis>,
-    /// The oldest first: `TASK_HOLDERS_MAX` at most.
+    /// The oldest first: fewer than `TASK_HOLDERS_MAX + TASK_PLANNED_STOPS_MAX`.
     pub attempts: Vec<AttemptRow>,
     /// It is to be stopped.
     pub cancelled: bool,
@@ -133,6 +133,11 @@ pub(crate) struct AttemptRow {
     pub egress_address: Option<Ipv4Addr>,
 }
 
+/// How many of the attempts ended in a planned stop.
+pub(crate) fn planned_stops(attempts: &[AttemptRow]) -> u32 {
+    attempts.iter().filter(|attempt| attempt.lost == Some(LostReason::PlannedStop)).count() as u32
+}
+
 /// A runner in one of its incarnations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Holder {
@@ -186,11 +191,16 @@ pub(crate) fn waiting(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<
     key
 }
 
+/// As `waiting`, for the tasks that have a key.
+pub(crate) fn waiting_keyed(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<u8> {
+    let mut key = waiting(code, priority, pool);
+    key[WAITING.len() + size_of::<CodeId>()] |= KEYED;
+    key
+}
+
 pub(crate) fn waiting_key(code: CodeId, row: &TaskRow, task: TaskId) -> Vec<u8> {
-    let mut key = waiting(code, row.priority, &row.pool);
-    if !row.flow.key.is_empty() {
-        key[WAITING.len() + size_of::<CodeId>()] |= KEYED;
-    }
+    let prefix = if row.flow.key.is_empty() { waiting } else { waiting_keyed };
+    let mut key = prefix(code, row.priority, &row.pool);
     key.extend_from_slice(&task.0.to_be_bytes());
     key
 }
@@ -432,6 +442,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::RunnerRestarted) => 3,
         Some(LostReason::Returned) => 4,
         Some(LostReason::Evicted) => 5,
+        Some(LostReason::PlannedStop) => 6,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -452,6 +463,7 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             3 => Some(LostReason::RunnerRestarted),
             4 => Some(LostReason::Returned),
             5 => Some(LostReason::Evicted),
+            6 => Some(LostReason::PlannedStop),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,

@@ -161,6 +161,11 @@ impl KeyRow {
         self.free_permits(limits).min(tokens).min(self.waiting)
     }
 
+    /// The starts that its limits allow at `now`.
+    pub fn starts_at(&self, limits: &CodeLimits, now: Millis) -> u64 {
+        self.free_permits(limits).min(self.bucket.starts_at(limits.key_rate, now))
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(64);
         writer.u8(VERSION);

@@ -11,6 +11,7 @@ use crate::apply::work::{OpenCode, check_pool};
 use crate::code::defaults;
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
 use crate::queue::check_time;
 use crate::state::State;
 use crate::tables::task::TaskRow;
@@ -28,6 +29,7 @@ pub(crate) fn apply(
 ) -> Result<WorkOutcome, Refusal> {
     let (code, row, quota) = check(state, project, task, delay, pool.as_ref())?;
     let new = Fresh { delay, ..next_try(state, &code, (task, &row), pool, &quota)? };
+    restriction::check(state, row.project, &new.pool)?;
     let again = change(state, code, task, row, new)?;
     Ok(tell(vec![again]))
 }

@@ -15,6 +15,7 @@ use crate::apply::work::{OpenCode, check_payload, check_text, submitted};
 use crate::code::defaults::{self, check_trigger_pool, check_trigger_timeout};
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
 use crate::queue::check_time;
 use crate::state::State;
 use crate::tables::task_flow::TaskFlow;
@@ -46,6 +47,7 @@ fn check(state: &State, project: &ProjectId, tasks: &[NewTask]) -> Result<u64, R
             return Err(Rejection::CodeMissing { code: task.code.as_str().into() }.into());
         }
     }
+    restriction::check_tasks(state, project, tasks)?;
     let bytes = tasks.iter().map(|task| task.payload.len() as u64).sum();
     check_room(state, project, count, bytes)?;
     Ok(project)

@@ -9,6 +9,7 @@ use bessemer_model::{ProjectId, TaskId, WorkOutcome};
 
 use crate::apply::work::{OpenCode, check_text, submitted};
 use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
 use crate::state::State;
 use crate::task::input::Addendum;
 use crate::task::life::begin;
@@ -41,6 +42,7 @@ fn check(
     check_options(task, &quota)?;
     unique::check_absent(task)?;
     let code = state.code_meant(&project, &CodeRef::Name(task.code.clone()))?;
+    restriction::check_tasks(state, project.row.number, [task])?;
     check_room(state, project.row.number, 1, (task.payload.len() + header_bytes) as u64)?;
     Ok(code)
 }

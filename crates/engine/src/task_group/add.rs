@@ -22,6 +22,7 @@ use super::open::OpenGroup;
 use super::{callback, closed, find, members};
 use crate::apply::work::{check_payload, check_text};
 use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
 use crate::push::settings::check_destination;
 use crate::queue::check_time;
 use crate::read_task_groups::{GroupRow, member, named, usage_in};
@@ -100,18 +101,18 @@ fn check_members(
     state: &State,
     project: &OpenProject,
     members: &[NewMember],
-) -> Result<(), Rejection> {
+) -> Result<(), Refusal> {
     check_at_most(Counted::Tasks, members.len() as u64, TASKS_COUNT_MAX as u64)?;
     let quota = state.quota(project);
     for NewMember { name, task } in members {
         check_text(Named::MemberName, name.len(), TASK_GROUP_NAME_BYTES_MAX)?;
         if task.options.unique.is_some() {
             let why = "A member of a task group cannot be unique. Give it a member name instead";
-            return Err(Rejection::setting(why));
+            return Err(Rejection::setting(why).into());
         }
         check_task(task, &quota)?;
     }
-    Ok(())
+    restriction::check_tasks(state, project.row.number, members.iter().map(|member| &member.task))
 }
 
 /// The caller was authorized for the request's callback, so the group must have no other.

@@ -270,7 +270,10 @@ impl Work {
         let reserved = vec![Reserved { project, slots: 1 + self.chance.below(2) as u32 }];
         let start_within = self.chance.pick(&[None, Some(Millis(500))]);
         let limits = TaskLimits { memory_mib: start_within.map(|_| 64), disk_mib: None };
-        WorkCommand::PutPool { pool, settings: PoolSettings { reserved, start_within, limits } }
+        WorkCommand::PutPool {
+            pool,
+            settings: PoolSettings { reserved, start_within, limits, project_only: None },
+        }
     }
 
     fn took(&mut self) -> Took {
@@ -574,7 +577,7 @@ fn end(mut world: World) {
     let again = request(&world, command);
     world.request(again).0.unwrap();
     assert_eq!(tasks(&world), []);
-    for pool in read_pools::pools(&world.engine.kv().view()).unwrap().into_values() {
+    for pool in read_pools::pools(&world.engine.kv().view(), Millis::ZERO).unwrap().into_values() {
         assert!(pool.settings.reserved.iter().all(|one| one.project.as_str() == OTHER));
     }
     let mut rows = world.engine.kv().dump();

@@ -5,7 +5,7 @@
 //! code hello [keep] [max=2] [retries=1/5s] [high] [package=k1]     pause c1   resume =hello   drop-code c1
 //! share [4] [weight=300]                       tasks of the project that may run; the project's share
 //! login r.io me xxxx                           what a registry is told: user, sealed password   logout r.io
-//! pool gpu p=2 other=1 within 5s              what projects have of it, and its aim   drop-pool gpu
+//! pool gpu p=2 other=1 within 5s [only:p]     what projects have of it, and its aim   drop-pool gpu
 //! submit hello a b+5s c!high d/gpu             + delay, ! priority, / pool
 //! cancel t1   progress t1 50 half   again t1 [after 5s]
 //! hook hello a [name=value …]                  a webhook request   input t1: what its worker gets
@@ -103,6 +103,10 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                     .collect(),
                 start_within: after_word(rest, "within"),
                 limits: TaskLimits { memory_mib: mib(rest, "memory"), disk_mib: mib(rest, "disk") },
+                project_only: rest
+                    .iter()
+                    .find_map(|it| it.strip_prefix("only:"))
+                    .map(ProjectId::new),
             },
         },
         ["drop-pool", name] => WorkCommand::DeletePool { pool: PoolName::new(*name) },
@@ -563,13 +567,13 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 });
                 let reserved = reserved.collect::<String>();
                 let read_pools::Slots { all: slots, used } = pool.slots();
-                let waits = match pool.waiting {
+                let waits = match pool.demand.waiting {
                     0 => String::new(),
                     waiting => format!(", {waiting} waiting"),
                 };
                 format!("{name} {used} of {slots}{reserved}{aim}{waits}")
             };
-            read_pools::pools(&view).unwrap().into_iter().map(words).collect()
+            read_pools::pools(&view, Millis::ZERO).unwrap().into_iter().map(words).collect()
         }
         ["share"] => {
             let (share, running) = read_waiting::share(&view, &world.project).unwrap().unwrap();

@@ -446,6 +446,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::PoolTooSmall { .. }
+        | Rejection::PoolRestricted { .. }
         | Rejection::SecretMissing { .. }
         | Rejection::SecretInvalid { .. }
         | Rejection::EncryptionKeyChanged { .. }

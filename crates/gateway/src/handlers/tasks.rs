@@ -233,6 +233,9 @@ pub(crate) async fn hint(
             return Ok(String::new());
         }
     }
+    if let Some(hint) = service.restriction_hint(project, &task.pool)? {
+        return Ok(hint);
+    }
     if let Some(hint) = service.maintenance_hint(project, &task.pool)? {
         return Ok(hint);
     }

@@ -107,7 +107,8 @@ impl Body {
         let mib = |bytes: u64| u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);
         let memory_mib = self.memory.positive().map(mib);
         let disk_mib = self.disk.positive().or(self.disk_space.positive()).map(mib);
-        PoolSettings { limits: TaskLimits { memory_mib, disk_mib }.or(known.limits), ..known }
+        let limits = TaskLimits { memory_mib, disk_mib }.or(known.limits);
+        PoolSettings { limits, project_only: None, ..known }
     }
 }
 
@@ -117,6 +118,7 @@ pub(super) async fn stacks(call: Call) -> Result<Reply, Refusal> {
 
 async fn clusters(call: &Call) -> Result<BTreeMap<PoolName, PoolView>, Refusal> {
     let mut pools = call.service.pools(&call.caller, Freshness::Current).await?;
+    pools.retain(|_, pool| pool.is_declared);
     pools.entry(PoolName::new(DEFAULT_POOL)).or_default();
     Ok(pools)
 }
@@ -137,7 +139,7 @@ fn show((name, pool): (PoolName, PoolView)) -> Shown {
         cpu_share: CPU_SHARE,
         shared_to: [],
         runners: pool.slots().into(),
-        queued: pool.waiting,
+        queued: pool.demand.waiting,
         instances: machines.clone(),
         machines,
     }

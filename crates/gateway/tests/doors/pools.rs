@@ -36,6 +36,7 @@ async fn slots_are_kept_for_projects_as_far_as_runners_can() {
     let shown = json!({"pools": [{
         "name": "media", "runners": 1, "slots": 2, "used": 0,
         "reserved": {"p": 2}, "start_within_ms": 500, "punctual": 0, "late": 0, "waiting": 0,
+        "demand_slots": 0,
     }]});
     assert_eq!(server.call("GET", "/v1/pools", "").await.json(), shown);
     // A second one may be lost, and with it as many slots.

@@ -167,7 +167,10 @@ impl WorkCommand {
                 ClusterVersion::V3
             }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
-                if known.handlers || known.memory.is_some() =>
+                if known.handlers
+                    || known.memory.is_some()
+                    || known.stopping
+                    || known.transient =>
             {
                 ClusterVersion::V3
             }
@@ -182,6 +185,9 @@ impl WorkCommand {
                         if ran.result.as_ref().is_some_and(|result| result.needs_version_3()))
                 }) =>
             {
+                ClusterVersion::V3
+            }
+            WorkCommand::PutPool { settings, .. } if settings.project_only.is_some() => {
                 ClusterVersion::V3
             }
             WorkCommand::PutCode { settings, .. }

@@ -14,6 +14,9 @@ pub struct PoolSettings {
     /// Where slots are reserved, it is for the tasks of those projects.
     pub start_within: Option<Millis>,
     pub limits: TaskLimits,
+    /// The only project whose tasks it runs. In a command, `None` keeps the present restriction, so
+    /// that no client lifts one by omission, and an empty id lifts it.
+    pub project_only: Option<ProjectId>,
 }
 
 /// What each task of a pool may take of its machine, in MiB; `None` leaves it to the runner that has the task.

@@ -55,6 +55,9 @@ impl Service {
         settings: &CodeSettings,
     ) -> Result<Option<String>, ServiceError> {
         let pool = settings.defaults.pool_for(PoolName::inherited());
+        if let Some(hint) = self.restriction_hint(project, &pool)? {
+            return Ok(Some(hint));
+        }
         let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
         if settings.defaults.pool.is_some()
             && !self.look(project, read_work::runners)?.iter().any(serves)

@@ -3,9 +3,12 @@
 //! Not here: which slots are free for whom (`engine`). Each group keeps the slots of its own projects.
 
 use bessemer_engine::Fault;
+use bessemer_engine::read_demand::{self, Demand};
 use bessemer_engine::read_pools::{self, Pools};
 use bessemer_model::work::{PoolSettings, Reserved};
-use bessemer_model::{AuditClass, Command, Outcome, PoolName, ProjectId, Rejection, WorkCommand};
+use bessemer_model::{
+    AuditClass, Command, Millis, Outcome, PoolName, ProjectId, Rejection, WorkCommand, smoke,
+};
 
 use crate::audit::Change;
 use crate::caller::Caller;
@@ -29,6 +32,7 @@ impl Service {
                 "reserved",
                 settings.reserved.iter().map(|one| format!("{}:{}", one.project, one.slots)),
             )
+            .with("project_only", settings.project_only.as_ref())
             .with("memory_mib", settings.limits.memory_mib)
             .with("disk_mib", settings.limits.disk_mib);
         self.audited(caller, change, self.put_pool_in_groups(pool, settings)).await
@@ -39,6 +43,10 @@ impl Service {
         pool: &PoolName,
         settings: PoolSettings,
     ) -> Result<(), ServiceError> {
+        // Every group stores the restriction, but only one knows the project.
+        if let Some(project) = settings.project_only.as_ref().filter(|id| !id.as_str().is_empty()) {
+            self.project(Caller::admin(), project, Freshness::Current).await?;
+        }
         for group in self.groups.all() {
             let is_its =
                 |one: &&Reserved| std::ptr::eq(self.groups.of_project(&one.project), group);
@@ -47,7 +55,7 @@ impl Service {
             // Where some have slots of their own, nobody else's tasks are waited for.
             let is_meant = settings.reserved.is_empty() || !reserved.is_empty();
             let start_within = settings.start_within.filter(|_| is_meant);
-            let settings = PoolSettings { reserved, start_within, limits: settings.limits };
+            let settings = PoolSettings { reserved, start_within, ..settings.clone() };
             let command = WorkCommand::PutPool { pool: pool.clone(), settings };
             self.do_in(group, command).await?;
         }
@@ -88,6 +96,9 @@ impl Service {
         }
         let mut pools = self.pools_here()?;
         if let Some(own) = caller.project() {
+            pools.retain(|_, pool| {
+                pool.is_declared && pool.settings.project_only.as_ref().is_none_or(|id| id == own)
+            });
             for pool in pools.values_mut() {
                 pool.settings.reserved.retain(|one| one.project == *own);
             }
@@ -99,11 +110,48 @@ impl Service {
     pub fn pools_here(&self) -> Result<Pools, Fault> {
         let mut pools = Pools::new();
         for group in self.groups.all() {
-            for (name, pool) in group.consensus.find(read_pools::pools)? {
+            let now = self.present_log_time(group);
+            for (name, pool) in group.consensus.find(|rows| read_pools::pools(rows, now))? {
                 pools.entry(name).or_default().add(pool);
             }
         }
         Ok(pools)
+    }
+
+    /// Of all groups together. For operators, and for the pool's runners.
+    pub async fn pool_demand(
+        &self,
+        caller: &Caller,
+        pool: &PoolName,
+        freshness: Freshness,
+    ) -> Result<Demand, ServiceError> {
+        caller.may_scale(pool)?;
+        let mut demand = Demand::default();
+        for group in self.groups.all() {
+            self.catch_up(group, freshness).await?;
+            let now = self.present_log_time(group);
+            demand.merge(group.consensus.find(|rows| read_demand::of_pool(rows, pool, now))?);
+        }
+        Ok(demand)
+    }
+
+    /// The log time that an entry would get now. The applied one stands still between entries.
+    pub(crate) fn present_log_time(&self, group: &Group) -> Millis {
+        let offset_ms = group.consensus.status().log_time_offset.0;
+        let now = Millis(self.runtime.wall_ms().saturating_add_signed(offset_ms));
+        now.max(group.consensus.log_time())
+    }
+
+    /// Says so if `pool` is restricted to another project than this one.
+    pub fn restriction_hint(
+        &self,
+        project: &ProjectId,
+        pool: &PoolName,
+    ) -> Result<Option<String>, ServiceError> {
+        let only = self.look(project, |rows| read_pools::project_only(rows, pool))?;
+        let is_excluded =
+            only.is_some_and(|only| only != *project) && smoke::expiry(project).is_none();
+        Ok(is_excluded.then(|| Rejection::PoolRestricted { pool: pool.clone() }.to_string()))
     }
 
     /// With the token whoever bears it takes tasks of this pool alone, for as long as the operator's token is the same.

@@ -181,5 +181,5 @@ async fn waiting_tasks_are_counted_for_their_pools() {
     submit(&world, "two-pools", "two", Priority::Low, 70).await;
     submit(&world, "few", "two", Priority::Low, 5).await;
     let pools = world.service.pools_here().expect("readable");
-    assert_eq!(names.map(|name| pools[&name].waiting), [420, 75]);
+    assert_eq!(names.map(|name| pools[&name].demand.waiting), [420, 75]);
 }

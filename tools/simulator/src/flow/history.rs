@@ -204,6 +204,7 @@ impl History {
 fn is_expected(rejection: &Rejection) -> bool {
     use Rejection::{AttemptEnded, TaskEnded, TaskGroupClosed};
     matches!(rejection, AttemptEnded { .. } | TaskEnded { .. } | TaskGroupClosed { .. })
+        || matches!(rejection, Rejection::PoolRestricted { .. })
         || super::deploys::is_conflict(rejection)
 }
 

@@ -9,6 +9,7 @@ mod clients;
 pub mod deploys;
 mod groups;
 pub mod history;
+mod restriction;
 mod runners;
 
 use std::sync::Arc;
@@ -25,11 +26,12 @@ use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_service::group_of;
-use futures_util::future::{join, join_all, select};
+use futures_util::future::{join_all, join3, select};
 use serde_json::Value;
 
 use self::check::Findings;
 use self::history::History;
+use self::restriction::RESTRICTED;
 use crate::node::PATIENCE;
 use crate::retention::pass_time;
 use crate::seed::Rng;
@@ -110,7 +112,7 @@ impl Client {
     pub(crate) async fn set_up(&mut self) {
         let create = Command::CreateProject { name: "flow".into(), quota: Quota::default() };
         self.send(create, None).await;
-        for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK] {
+        for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK, RESTRICTED] {
             let mut settings =
                 Box::new(CodeSettings { command: code.into(), ..CodeSettings::default() });
             settings.defaults.pool = Some(pool());
@@ -136,8 +138,9 @@ impl Client {
         let runners = join_all((0..RUNNERS).map(|number| self.fork().serve(number, until)));
         let clients = join_all((0..CLIENTS).map(|_| self.fork().add_work(until)));
         let deploys = join_all((0..CLIENTS).map(|_| self.fork().deploy(until)));
+        let restrictions = self.fork().restrict(until);
         let finished = async {
-            join(clients, deploys).await;
+            join3(clients, deploys, restrictions).await;
             while self.read(true, is_idle).await != Some(true) {
                 self.sleep(1_000).await;
             }
@@ -222,6 +225,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         let leftovers = leftovers(MemoryKv::load(rows.dump()), group)?;
         let mut findings = check::check(&History { leftovers, ..history });
         deploys::check(log, rows, &mut findings)?;
+        restriction::check(log, &mut findings);
         Ok(findings)
     });
     findings.unwrap_or_else(|fault| Findings {

@@ -9,11 +9,14 @@ use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
 use bessemer_model::work::{
     Capabilities, End, Event, HeldTask, Ran, Report, RetryHint, RunnerMemory, TaskResult, Took,
 };
-use bessemer_model::{AttemptId, Command, Millis, ProjectId, Request, RunnerId, WorkCommand};
+use bessemer_model::{
+    AttemptId, Command, Millis, PoolName, ProjectId, Request, RunnerId, WorkCommand,
+};
 use bessemer_seam::kv::KvRead;
 use serde_json::Value;
 
 use super::clients::{new_group, new_member};
+use super::restriction::RESTRICTED;
 use super::{Client, RUNNER_MEMORY_MIB, pool, text};
 use crate::runtime::Life;
 use crate::seed::Rng;
@@ -29,7 +32,7 @@ impl Client {
         let (runner, sim) = (RunnerId::new(format!("flow-{number}")), self.workload.sim.clone());
         let (mut boot, mut started) = (1, BTreeSet::new());
         loop {
-            self.join(&runner, boot).await;
+            self.join(&runner, boot, false).await;
             let next_join = sim.now() + JOIN_PERIOD;
             while sim.now() < next_join {
                 let own = runner.clone();
@@ -44,22 +47,41 @@ impl Client {
             }
             match self.rng.below(8) {
                 _ if sim.now() >= until => {}
-                0 => boot += 1,
-                1 if number == 0 => sim.sleep(SILENCE).await,
+                0 => {
+                    self.announce_stop(&runner, boot).await;
+                    boot += 1;
+                }
+                1 if number == 0 => {
+                    self.announce_stop(&runner, boot).await;
+                    sim.sleep(SILENCE).await;
+                }
                 _ => {}
             }
         }
     }
 
-    async fn join(&mut self, runner: &RunnerId, boot: u64) {
+    /// In every other start, a restart is a planned stop and a silence is a departure.
+    async fn announce_stop(&mut self, runner: &RunnerId, boot: u64) {
+        if !boot.is_multiple_of(2) {
+            self.join(runner, boot, true).await;
+        }
+    }
+
+    async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
         let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
         let join = WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
             seen: boot - 1,
-            slots: SLOTS,
-            pools: vec![pool()],
-            capabilities: Some(Capabilities { memory, handlers: true, ..Capabilities::default() }),
+            slots: if stopping { 0 } else { SLOTS },
+            pools: vec![pool(), PoolName::new(RESTRICTED)],
+            capabilities: Some(Capabilities {
+                memory,
+                handlers: true,
+                stopping,
+                transient: true,
+                ..Capabilities::default()
+            }),
         };
         self.send_as_runner(join).await;
     }

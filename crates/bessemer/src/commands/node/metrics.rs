@@ -166,8 +166,8 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
         }),
         (
             "bessemer_pool_waiting_tasks",
-            "Tasks waiting for a slot in the pool; a lower bound for large backlogs",
-            |p| p.waiting,
+            "Unpaused tasks waiting in the pool, including those that queue workers would create",
+            |pool| pool.demand.waiting,
         ),
         ("bessemer_pool_reserved_slots", "Slots of the pool reserved for projects", reserved),
         (
@@ -185,6 +185,16 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
         let gauge = |pool| ConstGauge::new(i64::try_from(value(pool)).unwrap_or(i64::MAX));
         out.by("pool", name, help, pools.iter().map(|(name, pool)| (name.as_str(), gauge(pool))))?;
     }
+    let demands = pools.iter().map(|(name, pool)| {
+        let slots = pool.demand.slots(service.group_count());
+        (name.as_str(), ConstGauge::new(i64::try_from(slots).unwrap_or(i64::MAX)))
+    });
+    out.by(
+        "pool",
+        "bessemer_pool_demand_slots",
+        "Slots that the pool could use now, for running tasks and those that limits allow to start",
+        demands,
+    )?;
     let counters: [(&str, &str, OfPool); 2] = [
         ("bessemer_pool_punctual_tasks", "Tasks that met the pool's start objective", |p| {
             p.punctual

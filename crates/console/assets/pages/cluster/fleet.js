@@ -35,7 +35,7 @@ import { serves } from "./model.js";
  *   memory_used_mib?: number}} Runner
  * @typedef {{name: string, runners: number, slots: number, used: number, waiting: number,
  *   reserved: Record<string, number>, start_within_ms?: number, punctual: number, late: number,
- *   memory_mib?: number, disk_mib?: number}} Pool
+ *   memory_mib?: number, disk_mib?: number, project_only?: string}} Pool
  */
 
 const PAGE_SIZE = 100;
@@ -194,6 +194,7 @@ function settings(pool) {
     ([project, slots]) => `${formatCount(slots)} for ${project}`,
   );
   const lines = [
+    pool.project_only && `Only for project ${pool.project_only}`,
     target(pool),
     pool.memory_mib && `${formatBytes(pool.memory_mib * MIB)} of memory per task`,
     pool.disk_mib && `${formatBytes(pool.disk_mib * MIB)} of disk per task`,
@@ -209,10 +210,11 @@ const POOL_COLUMNS = [
   {
     label: "Runners",
     numeric: true,
-    cell: ({ runners }) =>
-      runners > 0 ? formatCount(runners) : h(Badge, { tone: "warn" }, "None"),
+    cell: ({ runners, demand_slots: demand }) =>
+      runners > 0 || demand === 0 ? formatCount(runners) : h(Badge, { tone: "warn" }, "None"),
   },
   { label: "Waiting tasks", numeric: true, cell: ({ waiting }) => formatCount(waiting) },
+  { label: "Slots needed", numeric: true, cell: (pool) => formatCount(pool.demand_slots) },
   { label: "Slots", wide: true, cell: (pool) => h(Slots, { of: pool }) },
   { label: "Settings", wide: true, cell: settings },
 ];
@@ -222,7 +224,7 @@ export function Pools({ status }) {
   const empty = h(
     Empty,
     { icon: "cluster", title: "No pools", command: `${RUNNER_COMMAND} --pools gpu` },
-    "A pool exists while a runner serves it, or it has settings.",
+    "A pool exists while it has runners, settings or waiting tasks.",
   );
   return h(
     Card,

@@ -49,6 +49,7 @@ impl Identity {
             (_, Kind::Invalid) => return Verdict::Unauthorized,
             ("sign-in", kind) => *kind != Kind::Runner && !self.is_task(),
             ("runner", kind) => *kind == Kind::Runner,
+            ("scale", kind) => matches!(kind, Kind::Runner | Kind::Operator),
             (_, Kind::Runner) => false,
             (_, Kind::Operator) | ("identify-any", _) => true,
             (_, Kind::OtherOwner) => rule == "cluster",

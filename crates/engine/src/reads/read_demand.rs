@@ -1,0 +1,321 @@
+//! The work of each pool: what runs, what waits, and what could start if there were slots.
+//!
+//! A limit that spans pools counts in full for each, so that a pool without runners cannot hide
+//! another pool's demand.
+//! Invariant: the rows read are bounded whatever the backlog; past a bound, counts are too low.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use bessemer_model::limits::{POOL_NAME_BYTES_MAX, TASKS_MAX};
+use bessemer_model::work::Priority;
+use bessemer_model::{CodeId, Millis, PoolName, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read_messages::plain_ready;
+use crate::read_monitoring::{WAITING_LINES_MAX, first_waiting};
+use crate::read_pools::admits;
+use crate::read_queues::worker_queue;
+use crate::read_smoke::is_smoke;
+use crate::read_work::{Page, each, runners};
+use crate::state::core::{self, Core};
+use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::task::{self, TaskRow};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{end_of, garbage, number_at, read, task_key};
+
+/// Code packages with waiting tasks that are read, and queues with a worker.
+const SOURCES_MAX: usize = 10_000;
+/// Index entries that are counted one by one, per pool and in all. After that, a scan reads one.
+const POOL_ENTRIES_MAX: usize = 20_000;
+const ENTRIES_MAX: usize = 100_000;
+/// Keys with a limit that are read per code package, pool and priority.
+const KEYS_MAX: u64 = 2_000;
+
+/// In tasks. A queue worker's ready messages count as the tasks that they would become.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Demand {
+    /// Held by runners.
+    pub running: u64,
+    /// Neither delayed, paused nor excluded by the pool's restriction.
+    pub waiting: u64,
+    /// Those of `waiting` that all concurrency and rate limits allow now.
+    pub startable: u64,
+    /// The greatest `running + startable` of any Raft group.
+    busiest: u64,
+}
+
+impl Demand {
+    /// Adds another Raft group's demand for the same pool.
+    pub fn merge(&mut self, other: Demand) {
+        self.running += other.running;
+        self.waiting += other.waiting;
+        self.startable += other.startable;
+        self.busiest = self.busiest.max(other.busiest);
+    }
+
+    /// The slots that runners must offer. They divide them evenly among `groups` Raft groups.
+    pub fn slots(&self, groups: usize) -> u64 {
+        self.busiest * groups as u64
+    }
+}
+
+/// Of one pool at log time `now`. Other pools do not use up its budget of entries.
+pub fn of_pool(view: &dyn KvRead, pool: &PoolName, now: Millis) -> Result<Demand, Fault> {
+    if pool.as_str().len() > POOL_NAME_BYTES_MAX {
+        return Ok(Demand::default());
+    }
+    let census = Census { only: Some(pool), ..Census::new(view, now) };
+    Ok(census.take(std::slice::from_ref(pool))?.remove(pool).unwrap_or_default())
+}
+
+/// Of all pools with work. If one code's tasks name very many pools, only `known` are sure to count.
+pub(crate) fn of_all(
+    view: &dyn KvRead,
+    known: &[PoolName],
+    now: Millis,
+) -> Result<BTreeMap<PoolName, Demand>, Fault> {
+    Census::new(view, now).take(known)
+}
+
+#[derive(Default)]
+struct Tally {
+    demand: Demand,
+    entries: usize,
+    /// Starts counted so far, by the limits that they use up.
+    of_codes: BTreeMap<CodeId, u64>,
+    of_projects: BTreeMap<u64, u64>,
+}
+
+/// A code package that is not paused, with the starts that its limits and its project's allow.
+struct Code {
+    id: CodeId,
+    row: CodeRow,
+    starts: u64,
+    usage: WorkUsage,
+}
+
+struct Census<'a> {
+    view: &'a dyn KvRead,
+    now: Millis,
+    only: Option<&'a PoolName>,
+    entries: usize,
+    pools: BTreeMap<PoolName, Tally>,
+}
+
+impl<'a> Census<'a> {
+    fn new(view: &'a dyn KvRead, now: Millis) -> Census<'a> {
+        Census { view, now, only: None, entries: 0, pools: BTreeMap::new() }
+    }
+
+    fn take(mut self, known: &[PoolName]) -> Result<BTreeMap<PoolName, Demand>, Fault> {
+        let core = read(self.view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
+        let core = core.unwrap_or_default();
+        self.now = self.now.max(core.log_time);
+        self.add_running()?;
+        if !core.cluster.tasks_paused {
+            self.add_codes(known)?;
+            self.add_queues()?;
+        }
+        let all = self.pools.into_iter().map(|(pool, Tally { demand, .. })| {
+            (pool, Demand { busiest: demand.running + demand.startable, ..demand })
+        });
+        Ok(all.filter(|(_, demand)| *demand != Demand::default()).collect())
+    }
+
+    fn tally(&mut self, pool: &PoolName) -> &mut Tally {
+        self.pools.entry(pool.clone()).or_default()
+    }
+
+    /// The runners' slots bound the work.
+    fn add_running(&mut self) -> Result<(), Fault> {
+        for runner in runners(self.view)?.into_iter().filter(|runner| runner.used > 0) {
+            if let [pool] = &runner.pools[..] {
+                self.tally(pool).demand.running += u64::from(runner.used);
+                continue;
+            }
+            let (prefix, mut ids) = (task::held(&runner.id), Vec::new());
+            let page = Page::first(runner.used as usize);
+            each(self.view, Table::Index, &prefix, &page, &mut |key, _| {
+                ids.push(number_at(key, prefix.len()).map(TaskId));
+            })?;
+            for id in ids {
+                if let Some(row) = read(self.view, Table::Row, &task::key(id?), TaskRow::decode)? {
+                    self.tally(&row.pool).demand.running += 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if it is paused, or its project is deleted, or a smoke test of the present runners.
+    fn code(&self, id: CodeId) -> Result<Option<Code>, Fault> {
+        let row = read(self.view, Table::Row, &code::key(id), CodeRow::decode)?;
+        let Some(row) = row.filter(|row| !row.paused) else { return Ok(None) };
+        if self.view.show(Table::Row, &garbage::project_key(row.project), &mut |_| ())?
+            || is_smoke(self.view, row.project)?
+        {
+            return Ok(None);
+        }
+        let usage = read(self.view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
+        let permits = row.concurrency_max.map_or(u64::MAX, u64::from).saturating_sub(row.running);
+        let starts = permits.min(row.flow.bucket.starts_at(row.flow.limits.rate, self.now));
+        Ok(Some(Code { id, row, starts, usage: usage.unwrap_or_default() }))
+    }
+
+    fn counts(&self, code: &Code, pool: &PoolName) -> Result<bool, Fault> {
+        Ok(self.only.is_none_or(|only| only == pool) && admits(self.view, pool, code.row.project)?)
+    }
+
+    /// `ready` of the `waiting` tasks could start but for the limits of their code and project.
+    fn add(&mut self, code: &Code, pool: &PoolName, waiting: u64, ready: u64) {
+        let tally = self.tally(pool);
+        let of_code = tally.of_codes.entry(code.id).or_default();
+        let of_project = tally.of_projects.entry(code.row.project).or_default();
+        let project_starts = code.usage.room().unwrap_or(u64::MAX).saturating_sub(*of_project);
+        let starts = ready.min(code.starts.saturating_sub(*of_code)).min(project_starts);
+        *of_code += starts;
+        *of_project += starts;
+        tally.demand.waiting += waiting;
+        tally.demand.startable += starts;
+    }
+
+    fn add_codes(&mut self, known: &[PoolName]) -> Result<(), Fault> {
+        let (mut from, to) = (task::WAITING.to_vec(), end_of(task::WAITING));
+        for _ in 0..SOURCES_MAX {
+            let mut next = None;
+            self.view.scan(Table::Index, &from, &to, &mut |key, _| {
+                next = Some(number_at(key, task::WAITING.len()).map(CodeId));
+                ControlFlow::Break(())
+            })?;
+            let Some(id) = next.transpose()? else { break };
+            from = end_of(&task::waiting_of(id));
+            if let Some(code) = self.code(id)? {
+                self.add_tasks(&code, known)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_tasks(&mut self, code: &Code, known: &[PoolName]) -> Result<(), Fault> {
+        let (firsts, flow) = (first_waiting(self.view, code.id)?, &code.row.flow);
+        let names = firsts.iter().filter_map(|key| task::waits_for(key));
+        let mut pools: BTreeSet<PoolName> = names.map(PoolName::new).collect();
+        let is_complete = firsts.len() < WAITING_LINES_MAX;
+        if !is_complete && self.entries < ENTRIES_MAX {
+            pools.extend(known.iter().cloned());
+        }
+        for pool in &pools {
+            if !self.counts(code, pool)? {
+                continue;
+            }
+            let (unkeyed, keyed) = if is_complete && pools.len() == 1 {
+                (code.row.waiting.saturating_sub(flow.waiting), flow.waiting)
+            } else {
+                (
+                    self.count(pool, |priority| task::waiting(code.id, priority, pool))?,
+                    self.count(pool, |priority| task::waiting_keyed(code.id, priority, pool))?,
+                )
+            };
+            let has_limit = flow.limits.key_concurrency.is_some() || flow.limits.key_rate.is_some();
+            let of_keys = if has_limit && keyed > 0 { self.key_starts(code, pool)? } else { keyed };
+            self.add(code, pool, unkeyed + keyed, unkeyed + of_keys.min(keyed));
+        }
+        Ok(())
+    }
+
+    /// The starts in `pool` that the limits per key allow. A key at its limit has no turn.
+    fn key_starts(&mut self, code: &Code, pool: &PoolName) -> Result<u64, Fault> {
+        let (mut names, mut starts) = (Vec::new(), 0);
+        for priority in Priority::ALL {
+            let turns = task_key::turns(code.id, priority, pool);
+            self.scan(pool, &turns, code.starts.min(KEYS_MAX) as usize, &mut |name| {
+                names.push(task_key::decode_name(name));
+            })?;
+        }
+        for name in names.into_iter().collect::<Result<BTreeSet<_>, _>>()? {
+            let row = task_key::get(self.view, code.id, &name)?;
+            let waiting = if row.queues.iter().all(|queue| queue.pool == *pool) {
+                row.waiting
+            } else {
+                self.count(pool, |priority| task_key::queue(code.id, &name, priority, pool))?
+            };
+            starts += waiting.min(row.starts_at(&code.row.flow.limits, self.now));
+        }
+        Ok(starts)
+    }
+
+    /// Index entries of all priorities.
+    fn count(
+        &mut self,
+        pool: &PoolName,
+        prefix: impl Fn(Priority) -> Vec<u8>,
+    ) -> Result<u64, Fault> {
+        let mut count = 0;
+        for priority in Priority::ALL {
+            self.scan(pool, &prefix(priority), usize::MAX, &mut |_| count += 1)?;
+        }
+        Ok(count)
+    }
+
+    /// Shows the values of up to `wanted` index entries, within the budgets.
+    fn scan(
+        &mut self,
+        pool: &PoolName,
+        prefix: &[u8],
+        wanted: usize,
+        see: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), Fault> {
+        let (left, mut seen) = (self.budget(pool), 0);
+        each(self.view, Table::Index, prefix, &Page::first(wanted.min(left)), &mut |_, value| {
+            seen += 1;
+            see(value);
+        })?;
+        self.spend(pool, seen);
+        Ok(())
+    }
+
+    /// Entries that the next scan may read. Half of what is left is kept for later scans, so that a
+    /// large backlog under a limit cannot hide other work.
+    fn budget(&mut self, pool: &PoolName) -> usize {
+        let left = POOL_ENTRIES_MAX.saturating_sub(self.tally(pool).entries);
+        (left.min(ENTRIES_MAX.saturating_sub(self.entries)) / 2).max(1)
+    }
+
+    fn spend(&mut self, pool: &PoolName, entries: usize) {
+        self.tally(pool).entries += entries;
+        self.entries += entries.max(1);
+    }
+
+    fn add_queues(&mut self) -> Result<(), Fault> {
+        let mut keys = Vec::new();
+        each(self.view, Table::Index, b"q", &Page::first(SOURCES_MAX), &mut |key, _| {
+            keys.push(key.to_vec());
+        })?;
+        keys.iter().try_for_each(|key| self.add_queue(key))
+    }
+
+    fn add_queue(&mut self, key: &[u8]) -> Result<(), Fault> {
+        let (project, _, row) = worker_queue(self.view, key)?;
+        let has_work = row.unsent() > 0 && !row.is_paused();
+        let Some(worker) = row.settings.worker.as_ref().filter(|_| has_work) else { return Ok(()) };
+        let Some(id) = self.view.get(Table::Row, &code::name_key(project, &worker.code))? else {
+            return Ok(());
+        };
+        let Some(code) = self.code(CodeId(number_at(&id, 0)?))? else { return Ok(()) };
+        let key = code::revision_key(code.id, code.row.revision);
+        let newest = read(self.view, Table::Row, &key, RevisionRow::decode)?;
+        let newest = newest.ok_or_else(|| Fault::corrupt("a code has no newest revision", key))?;
+        let pool = newest.settings.defaults.pool_for(worker.pool.clone());
+        if self.counts(&code, &pool)? {
+            // Of an ordering key or a FIFO group, only the first message is ready.
+            let plain = plain_ready(self.view, &row, self.budget(&pool))?.len();
+            self.spend(&pool, plain);
+            let ready = plain as u64 + row.flow.sorted_ready();
+            let tasks = ready.div_ceil(worker.batch.map_or(1, u64::from));
+            self.add(&code, &pool, tasks, tasks.min(TASKS_MAX.saturating_sub(code.usage.tasks)));
+        }
+        Ok(())
+    }
+}
