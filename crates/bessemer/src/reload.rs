@@ -44,6 +44,7 @@ impl Reloadable for NodeConfig {
         "encryption_key_file",
         "drain_delay_ms",
         "drain_ms_max",
+        "drain_on_stop_ms",
         "tls_cert_file",
         "tls_key_file",
         "tls_ca_file",

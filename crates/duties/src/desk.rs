@@ -188,6 +188,8 @@ impl Dispatcher for Desk {
             let capabilities = capabilities.map(|known| Capabilities {
                 handlers: known.handlers && has_version_3,
                 memory: known.memory.filter(|_| has_version_3),
+                stopping: known.stopping && has_version_3,
+                transient: known.transient && has_version_3,
                 ..known
             });
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();

@@ -446,6 +446,10 @@ pub const TASK_ATTEMPTS_MAX: u32 = 5;
 ///
 /// Bounds the stored size of a task.
 pub const TASK_HOLDERS_MAX: u32 = 20;
+/// A task fails after this many planned stops of its runners, which count towards no other limit.
+///
+/// Bounds the stored size of a task, and ends one that takes longer than its machines live.
+pub const TASK_PLANNED_STOPS_MAX: u32 = 100;
 /// First redelivery delay of a message whose task failed, if the code package sets no retry delay.
 /// It doubles with each failure.
 ///

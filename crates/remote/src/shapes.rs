@@ -37,7 +37,16 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
     let Offer { runner: _, boot, slots, pools, capabilities } = offer;
     let pools = pools.iter().map(ToString::to_string).collect();
     let capabilities = capabilities.map(|known| {
-        let Capabilities { containers, stacks, egress, version, handlers, memory } = known;
+        let Capabilities {
+            containers,
+            stacks,
+            egress,
+            version,
+            handlers,
+            memory,
+            stopping,
+            transient,
+        } = known;
         let stacks = stacks.into_iter().map(Into::into).collect();
         v1::RunnerCapabilities {
             containers,
@@ -47,6 +56,8 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             handlers,
             memory_mib: memory.map(|memory| memory.total_mib),
             task_memory_mib_max: memory.and_then(|memory| memory.task_mib_max),
+            stopping,
+            transient,
         }
     });
     v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
@@ -67,6 +78,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             handlers,
             memory_mib,
             task_memory_mib_max: task_mib_max,
+            stopping,
+            transient,
         } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
@@ -78,6 +91,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             version: program_version.into(),
             handlers,
             memory,
+            stopping,
+            transient,
         })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
@@ -121,6 +136,7 @@ pub fn job_of(job: Job) -> v1::Job {
         payload,
         timeout,
         may_defer_start,
+        planned_stops,
         limits,
         login,
         schedule,
@@ -145,6 +161,7 @@ pub fn job_of(job: Job) -> v1::Job {
         payload: payload.into(),
         timeout_ms: timeout.0,
         may_defer_start,
+        planned_stops,
         memory_mib: limits.memory_mib,
         disk_mib: limits.disk_mib,
         login,
@@ -174,6 +191,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         payload,
         timeout_ms,
         may_defer_start,
+        planned_stops,
         memory_mib,
         disk_mib,
         login,
@@ -199,6 +217,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         payload: payload.into(),
         timeout: Millis(timeout_ms),
         may_defer_start,
+        planned_stops,
         limits: TaskLimits { memory_mib, disk_mib },
         login,
         schedule: schedule.map(ScheduleId),
@@ -509,6 +528,8 @@ mod tests {
             version: "1.2.3".into(),
             handlers: true,
             memory: Some(RunnerMemory { total_mib: 900, task_mib_max: Some(300) }),
+            stopping: true,
+            transient: true,
         });
         let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
         assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
@@ -554,6 +575,7 @@ mod tests {
                 payload: b"\xff".into(),
                 timeout: Millis(3),
                 may_defer_start: true,
+                planned_stops: 7,
                 limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
                 login: Some(Login { user: "user".into(), password: "password".into() }),
                 schedule: Some(ScheduleId(9)),

@@ -7,6 +7,7 @@
 //!   runner is sure to be heard; nothing of an attempt is left once it was told of. A runner that begins anew
 //!   goes on with what it finds, and begins nothing of it once more.
 
+mod activity;
 mod attempt;
 pub mod backend;
 #[cfg(feature = "process")]
@@ -22,4 +23,5 @@ mod report;
 mod runner;
 mod warm_plan;
 
+pub use activity::Activity;
 pub use runner::{LEAVE_TIME_MAX, Leaving, run};

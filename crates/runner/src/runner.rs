@@ -19,6 +19,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
+use crate::activity::Activity;
 use crate::attempt::Attempt;
 use crate::backend::{Backend, Place};
 use crate::orders::{Order, Orders, Wish};
@@ -32,6 +33,9 @@ const IDLE_PERIODS: u32 = 5;
 pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
 /// After that, for its containers to be removed: a tenth of a second each, and more on a busy machine.
 const CLEAR_TIME_MAX: Duration = Duration::from_secs(45);
+
+/// How long a draining runner without tasks waits for the cluster to confirm that it has none.
+const CONFIRM_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Between two looks for what is left of attempts that nobody has.
 const TIDY_PERIOD: Duration = Duration::from_secs(20);
@@ -56,10 +60,18 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// What each join reports.
-    fn capabilities(&self) -> Capabilities {
+    fn capabilities(&self, stopping: bool) -> Capabilities {
         let version = env!("CARGO_PKG_VERSION").into();
         let memory = self.offer.capabilities.as_ref().and_then(|offered| offered.memory);
-        Capabilities { version, handlers: true, memory, ..self.backend.capabilities() }
+        let transient = self.offer.capabilities.as_ref().is_some_and(|offered| offered.transient);
+        Capabilities {
+            version,
+            handlers: true,
+            memory,
+            stopping,
+            transient,
+            ..self.backend.capabilities()
+        }
     }
 }
 
@@ -69,16 +81,19 @@ pub async fn run(
     runtime: SharedRuntime,
     backend: Arc<dyn Backend>,
     dispatcher: Arc<dyn Dispatcher>,
+    activity: Arc<Activity>,
     stop: impl Future<Output = Leaving> + Send,
 ) {
     let outbox = Outbox::new(runtime.clone(), dispatcher.clone());
     let shared = Arc::new(Shared { offer, runtime, backend, dispatcher, outbox });
-    let mut runner = Runner::new(shared.clone());
+    activity.start();
+    let mut runner = Runner::new(shared.clone(), activity);
     let plans = runner.plans.clone().run();
     let leaving = match select(pin!(stop), select(pin!(runner.work()), pin!(plans))).await {
         Either::Left((leaving, _)) => leaving,
         Either::Right(_) => Leaving::HandOver,
     };
+    runner.activity.finish();
     let keeps = leaving == Leaving::Keep && runner.has_any();
     let too_long = shared.runtime.sleep(LEAVE_TIME_MAX);
     if let Either::Right(_) = select(pin!(runner.leave(keeps)), too_long).await {
@@ -111,6 +126,23 @@ struct Runner {
     /// When to look for what is left over.
     tidy_at: Duration,
     plans: Arc<PlanFollower>,
+    activity: Arc<Activity>,
+    /// When a drain was requested, by the runtime's `elapsed`, and how far it is.
+    drain: Option<(Duration, Drain)>,
+}
+
+/// A task can be assigned until the withdrawal of the slots is applied, so only a list that was
+/// requested after that is complete.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Drain {
+    /// A join that offers slots may be in flight.
+    Requested,
+    /// Every join offers no slots.
+    Withdrawing,
+    /// One of them was applied.
+    Withdrawn,
+    /// Every task of a complete list was started.
+    Confirmed,
 }
 
 /// A join whose time has not come, or that is under way.
@@ -136,19 +168,22 @@ impl Joining {
 }
 
 enum Event {
+    DrainRequested,
     Joined(Option<Joined>),
     /// What the runner has; `None` when there is nobody to give it any.
     Held(Option<Vec<HeldTask>>),
 }
 
 impl Runner {
-    fn new(shared: Arc<Shared>) -> Runner {
+    fn new(shared: Arc<Shared>, activity: Arc<Activity>) -> Runner {
         let (boot, until, known) = (shared.offer.boot, Duration::ZERO, BTreeMap::new());
         let (last_join, tidy_at) = ((Duration::ZERO, false), Duration::ZERO);
         let plans = PlanFollower::new(shared.clone());
         Runner {
             shared,
             plans,
+            activity,
+            drain: None,
             boot,
             found: None,
             incarnation: None,
@@ -171,17 +206,24 @@ impl Runner {
         let mut held = self.shared.dispatcher.held(self.shared.offer.runner.clone());
         let mut joining = self.join();
         loop {
-            let event = match select(pin!(joining.next()), held.next()).await {
-                Either::Left((joined, _)) => Event::Joined(joined),
-                Either::Right((tasks, _)) => Event::Held(tasks),
+            let drain = self.activity.drain_requested(self.drain.is_none());
+            let event = match select(pin!(drain), select(pin!(joining.next()), held.next())).await {
+                Either::Left(((), _)) => Event::DrainRequested,
+                Either::Right((Either::Left((joined, _)), _)) => Event::Joined(joined),
+                Either::Right((Either::Right((tasks, _)), _)) => Event::Held(tasks),
             };
             match event {
+                Event::DrainRequested => {
+                    self.drain = Some((self.shared.runtime.elapsed(), Drain::Requested));
+                }
                 Event::Joined(None) => joining = self.join(),
                 Event::Joined(Some((sent, joined))) => {
                     let is_first = self.incarnation.is_none();
                     self.last_join = (self.shared.runtime.elapsed(), joined.is_err());
+                    let has_withdrawn =
+                        joined.is_ok() && self.advance_drain(Drain::Withdrawing, Drain::Withdrawn);
                     self.joined(sent, joined);
-                    if is_first && self.found.is_some() {
+                    if has_withdrawn || is_first && self.found.is_some() {
                         // It is told at once what it has.
                         held = self.shared.dispatcher.held(self.shared.offer.runner.clone());
                     }
@@ -192,6 +234,9 @@ impl Runner {
                 Event::Held(Some(tasks)) => {
                     let was_idle = self.known.is_empty();
                     let waits = self.take(tasks);
+                    if !waits {
+                        self.advance_drain(Drain::Withdrawn, Drain::Confirmed);
+                    }
                     // One that is under way is waited for: its answer may be the lease.
                     if let Joining::Pausing(_) = joining {
                         if waits {
@@ -202,13 +247,43 @@ impl Runner {
                     }
                 }
             }
+            if matches!(joining, Joining::Pausing(_))
+                && self.advance_drain(Drain::Requested, Drain::Withdrawing)
+            {
+                joining = self.join();
+            }
+            self.publish_activity();
+        }
+    }
+
+    /// Returns whether the drain was at `from`.
+    fn advance_drain(&mut self, from: Drain, to: Drain) -> bool {
+        let Some((_, step)) = self.drain.as_mut().filter(|(_, step)| *step == from) else {
+            return false;
+        };
+        *step = to;
+        true
+    }
+
+    fn publish_activity(&self) {
+        let now = self.shared.runtime.elapsed();
+        self.activity.set_idle(self.incarnation.is_some() && !self.has_any(), now);
+        if let Some((since, step)) = self.drain
+            && (step == Drain::Confirmed || now >= since + CONFIRM_TIME_MAX)
+            && !self.runs_any()
+        {
+            self.activity.finish();
         }
     }
 
     fn has_any(&self) -> bool {
+        self.found.is_some() || self.runs_any()
+    }
+
+    fn runs_any(&self) -> bool {
         // An attempt that is over has let go of its orders.
         let runs = |orders: &Arc<Orders>| Arc::strong_count(orders) > 1;
-        self.found.is_some() || self.known.values().any(runs)
+        self.known.values().any(runs)
     }
 
     /// Says that nothing runs here any more, once that is so; or, where it `keeps` that, that nothing more is to begin.
@@ -221,7 +296,7 @@ impl Runner {
             self.end().await;
         }
         let boot = if keeps { self.boot } else { self.boot.wrapping_add(1) };
-        let capabilities = Some(self.shared.capabilities());
+        let capabilities = Some(self.shared.capabilities(true));
         let offer = Offer { boot, slots: 0, capabilities, ..self.shared.offer.clone() };
         let sent = self.shared.runtime.elapsed();
         // Unheard, it is lost when its lease is over.
@@ -241,11 +316,12 @@ impl Runner {
     }
 
     fn join(&self) -> Joining {
-        let (shared, boot) = (self.shared.clone(), self.boot);
+        let (shared, boot, stopping) = (self.shared.clone(), self.boot, self.drain.is_some());
         Joining::Sent(Box::pin(async move {
-            let slots = if shared.backend.is_fit().await { shared.offer.slots } else { 0 };
+            let is_fit = shared.backend.is_fit().await;
+            let slots = if is_fit && !stopping { shared.offer.slots } else { 0 };
             let sent = shared.runtime.elapsed();
-            let capabilities = Some(shared.capabilities());
+            let capabilities = Some(shared.capabilities(stopping));
             let offer = Offer { boot, slots, capabilities, ..shared.offer.clone() };
             (sent, shared.dispatcher.join(offer).await)
         }))
@@ -268,7 +344,8 @@ impl Runner {
         let period = Duration::from_millis(RUNNER_JOIN_PERIOD.0);
         // Egress plans and reports travel with joins.
         let is_idle = self.known.is_empty() && self.shared.backend.capabilities().egress.is_none();
-        let period = if is_idle && !has_failed { period * IDLE_PERIODS } else { period };
+        let is_urgent = has_failed || self.drain.is_some();
+        let period = if is_idle && !is_urgent { period * IDLE_PERIODS } else { period };
         let left = (joined_at + period).saturating_sub(self.shared.runtime.elapsed());
         Joining::Pausing(self.shared.runtime.sleep(left))
     }
@@ -341,7 +418,10 @@ impl Runner {
                     let orders = Arc::new(Orders::new(Order { wish, until: self.until }));
                     self.known.insert(key, orders.clone());
                     let attempt = Attempt::new(self.shared.clone(), task, orders);
-                    self.shared.runtime.spawn(Box::pin(attempt.run()));
+                    match self.activity.is_drained() {
+                        true => self.shared.runtime.spawn(Box::pin(attempt.give_back())),
+                        false => self.shared.runtime.spawn(Box::pin(attempt.run())),
+                    }
                 }
             }
         }

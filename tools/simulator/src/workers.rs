@@ -18,10 +18,10 @@ use bessemer_model::work::{Capabilities, End, Job, Offer, TaskResult, WarmPlan, 
 use bessemer_model::{Millis, NodeId, RunnerId, TaskId};
 use bessemer_node::Node;
 use bessemer_replica::Replica;
-use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
     Backend, Finish, Found, Log, LogPart, NoPlace, Package, Place, Times,
 };
+use bessemer_runner::{Activity, Leaving};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -451,6 +451,8 @@ impl Place for Attempt {
     }
 }
 
+const DRAIN_ON_STOP: Duration = Duration::from_secs(2);
+
 /// The runners beside a node's replicas: one of each group.
 pub struct Runners(Vec<(Signal, <Oneshot as openraft_rt::Oneshot>::Receiver<()>)>);
 
@@ -483,10 +485,13 @@ impl Runners {
         record.egress.start(me, life);
         let pool = if runner.is_of_node() { tasks::pool() } else { tasks::machine_pool() };
         let start = |(group, desk): (usize, Arc<dyn Dispatcher>)| {
+            let boot = runtime.random();
+            // Half of the dedicated runners have `drain_on_stop_ms`.
+            let transient = !runner.is_of_node() && boot.is_multiple_of(2);
             let offer = Offer {
-                capabilities: None,
+                capabilities: Some(Capabilities { transient, ..Capabilities::default() }),
                 runner: runner.clone(),
-                boot: runtime.random(),
+                boot,
                 slots,
                 pools: vec![pool.clone()],
             };
@@ -505,11 +510,20 @@ impl Runners {
             runtime.spawn(Box::pin(async move {
                 // Operators choose one or the other.
                 let keeps = runs.random().is_multiple_of(2);
+                let activity = Arc::new(Activity::default());
+                let (drain, clock) = (activity.clone(), runs.clone());
                 let stop = async move {
                     stopped.wait().await;
+                    if transient {
+                        drain.drain();
+                        let deadline = clock.elapsed() + DRAIN_ON_STOP;
+                        while !drain.is_drained() && clock.elapsed() < deadline {
+                            clock.sleep(DRAIN_ON_STOP / 20).await;
+                        }
+                    }
                     if keeps { Leaving::Keep } else { Leaving::HandOver }
                 };
-                bessemer_runner::run(offer, runs, Arc::new(workers), desk, stop).await;
+                bessemer_runner::run(offer, runs, Arc::new(workers), desk, activity, stop).await;
                 // Nobody waits for it when the node dies.
                 let _ = ended.send(());
             }));

@@ -178,7 +178,7 @@ keys! {
     insecure_container_engine: bool = false,
     /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
     /// or runtime; an empty NAME sets the image for plain commands. Other names use
-    /// `bessemer/NAME`, which `./dev stacks` builds.
+    /// `bessemer/NAME`, which is never pulled.
     container_images: Names = Names::default(),
     /// Directory of `docker save` archives, loaded when the engine lacks an image.
     container_images_dir: PathBuf = PathBuf::new(),
@@ -196,6 +196,9 @@ keys! {
     /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
     /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
+    /// Time in milliseconds for which running tasks may finish after SIGTERM, before the node's own
+    /// shutdown starts. It takes no new tasks meanwhile. 0 disables the wait.
+    drain_on_stop_ms: u64 = 0,
     /// User, as a name or `UID[:GID]`, that process tasks run as, without capabilities and without
     /// access to Bessemer's files or to other tasks. Requires root. Empty runs them as the user of
     /// this process. Has no effect on containers.
@@ -224,8 +227,7 @@ keys! {
     /// 0 disables the cache, and each task unpacks its own package.
     package_cache_bytes_max: u64 = bessemer_runner::process::PACKAGE_CACHE_BYTES_MAX,
     /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
-    /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
-    /// cgroup.
+    /// cgroup of this process or, under the shipped systemd units, that of their tasks unit.
     task_cgroup: String = String::new(),
     /// Maximum warm instances, busy and idle; each may use `task_memory_bytes_max`. 0 means twice
     /// the slots. A value below the slots is raised to them.
@@ -281,6 +283,9 @@ keys! {
     /// Number of this cluster's scheduled backups to keep in `backup_target`, up to 5000. Older ones
     /// are deleted after a new one has succeeded. 0 keeps all.
     backup_keep: u32 = 7,
+    /// Encrypt every backup of this node, scheduled or not, to these age public keys: a TOML list of
+    /// up to 16. Restoring then needs the private key of one of them.
+    backup_recipients: Vec<String> = Vec::new(),
     /// Rate limit for each backup that this node streams, scheduled or not, in bytes per second. At
     /// least 1 MiB; 0 disables the limit.
     backup_bytes_per_s_max: u64 = 32 << 20,

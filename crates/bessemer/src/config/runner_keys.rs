@@ -39,7 +39,7 @@ keys! {
     insecure_container_engine: bool = false,
     /// Images for code packages that specify none, as comma-separated `NAME=IMAGE`. NAME is a stack
     /// or runtime; an empty NAME sets the image for plain commands. Other names use
-    /// `bessemer/NAME`, which `./dev stacks` builds.
+    /// `bessemer/NAME`, which is never pulled.
     container_images: Names = Names::default(),
     /// Directory of `docker save` archives, loaded when the engine lacks an image.
     container_images_dir: PathBuf = PathBuf::new(),
@@ -83,8 +83,7 @@ keys! {
     /// 0 disables the cache, and each task unpacks its own package.
     package_cache_bytes_max: u64 = NodeConfig::default().package_cache_bytes_max,
     /// Parent cgroup for tasks, as a path in the format of `/proc/self/cgroup`. Empty uses the
-    /// cgroup of this process. Under systemd, tasks survive a restart only in another unit's
-    /// cgroup.
+    /// cgroup of this process or, under the shipped systemd units, that of their tasks unit.
     task_cgroup: String = String::new(),
     /// Maximum warm instances, busy and idle; each may use `task_memory_bytes_max`. 0 means twice
     /// the slots. A value below the slots is raised to them.
@@ -102,6 +101,12 @@ keys! {
     /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
     /// restart such as an upgrade.
     tasks_on_stop: TasksOnStop = NodeConfig::default().tasks_on_stop,
+    /// Time in milliseconds for which running tasks may finish after SIGTERM, before
+    /// `tasks_on_stop` applies. The runner takes no new tasks meanwhile. 0 disables the wait.
+    drain_on_stop_ms: u64 = NodeConfig::default().drain_on_stop_ms,
+    /// Time in milliseconds without a task after which the runner exits with status 0. 0 keeps it
+    /// running.
+    idle_exit_ms: u64 = 0,
     /// Egress addresses that this runner can hold, as comma-separated `LOCAL=PUBLIC`, or one
     /// address if both are the same. LOCAL must not be the host's default source address. With
     /// `egress_provider` `external`: the NAT gateway's public addresses.

@@ -60,6 +60,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         settings,
         payload,
         timeout,
+        planned_stops: task::planned_stops(&row.attempts),
         may_defer_start: row.start_by.is_none() && row.attempts.len() == 1,
         limits,
         login: None,

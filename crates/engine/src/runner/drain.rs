@@ -7,8 +7,9 @@ use bessemer_model::limits::{RUNNER_AGE, RUNNER_ID_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::{Effect, Outcome, RunnerId};
 
-use crate::fault::Refusal;
+use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
+use crate::runner::lose;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::timer::Timer;
@@ -19,7 +20,7 @@ pub(crate) fn apply(
     drained: bool,
 ) -> Result<Outcome, Refusal> {
     let known = check(state, runner)?;
-    change(state, runner, known, drained);
+    change(state, runner, known, drained)?;
     Ok(Outcome::Done)
 }
 
@@ -28,21 +29,30 @@ fn check(state: &State, runner: &RunnerId) -> Result<Option<RunnerRow>, Refusal>
     Ok(state.find_runner(runner)?)
 }
 
-fn change(state: &mut State, runner: &RunnerId, known: Option<RunnerRow>, drained: bool) {
+fn change(
+    state: &mut State,
+    runner: &RunnerId,
+    known: Option<RunnerRow>,
+    drained: bool,
+) -> Result<(), Fault> {
     let known = match known {
         Some(row) => row,
         None if drained => {
             // It is recorded as lost, and is forgotten like any lost runner unless it joins.
-            let due = state.now().after(RUNNER_AGE);
-            let timer = Timer::Runner { due, joins: 0, runner: runner.clone() };
-            state.insert_timer(&timer, Vec::new());
-            RunnerRow::default()
+            // One that has departed has its timer already.
+            lose::take_departed(state, runner)?.unwrap_or_else(|| {
+                let due = state.now().after(RUNNER_AGE);
+                let timer = Timer::Runner { due, joins: 0, runner: runner.clone() };
+                state.insert_timer(&timer, Vec::new());
+                RunnerRow::default()
+            })
         }
-        None => return,
+        None => return Ok(()),
     };
     let row = RunnerRow { drained, ..known };
     state.save_runner(runner, &row);
     if row.has_room() {
         state.effects.add(Effect::TasksWaiting);
     }
+    Ok(())
 }

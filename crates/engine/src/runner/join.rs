@@ -87,10 +87,14 @@ fn change(
     };
     let known = match known {
         Some(row) if restarted(&row) => {
-            lose::change(state, runner, row, LostReason::RunnerRestarted)?
+            let reason = match offer.capabilities.as_ref().is_some_and(|it| it.stopping) {
+                true => LostReason::PlannedStop,
+                false => LostReason::RunnerRestarted,
+            };
+            lose::change(state, runner, row, reason)?
         }
         Some(row) => row,
-        None => RunnerRow::default(),
+        None => lose::take_departed(state, runner)?.unwrap_or_default(),
     };
     let Offer { boot, slots, pools, capabilities } = offer;
     let is_news = known.lost
@@ -112,7 +116,7 @@ fn change(
     };
     state.save_runner(runner, &row);
     if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
-        holders::elect(state, runner, report, row.drained)?;
+        holders::elect(state, runner, report, row.drained || row.is_stopping())?;
     }
     if is_news && row.has_room() {
         state.effects.add(Effect::TasksWaiting);

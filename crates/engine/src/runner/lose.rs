@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::limits::{RUNNER_AGE, RUNNER_SLOTS_MAX};
-use bessemer_model::work::LostReason;
+use bessemer_model::work::{Capabilities, LostReason};
 use bessemer_model::{ClusterVersion, CodeId, Outcome, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
@@ -15,12 +15,17 @@ use crate::fault::{Fault, Refusal};
 use crate::state::State;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::timer::Timer;
-use crate::tables::{end_of, number_at, task};
+use crate::tables::{end_of, number_at, read, task};
 use crate::task::life;
 
 pub(crate) fn apply(state: &mut State, runner: &RunnerId, joins: u64) -> Result<Outcome, Refusal> {
     if let Some(row) = check(state, runner, joins)? {
-        change(state, runner, row, LostReason::LeaseExpired)?;
+        let row = change(state, runner, row, LostReason::LeaseExpired)?;
+        let is_departing = row.capabilities.as_ref().is_some_and(Capabilities::is_departing);
+        // An operator's drain must apply to the next start.
+        if is_departing && !row.drained {
+            depart(state, runner, &row);
+        }
     }
     Ok(tell())
 }
@@ -38,6 +43,7 @@ pub(crate) fn change(
     row: RunnerRow,
     reason: LostReason,
 ) -> Result<RunnerRow, Fault> {
+    let reason = if row.is_stopping() { LostReason::PlannedStop } else { reason };
     let held = task::held(runner);
     let limit = RUNNER_SLOTS_MAX as usize;
     let tasks = state.rows.list(Table::Index, &held, &end_of(&held), limit)?;
@@ -73,10 +79,36 @@ pub(crate) fn change(
     Ok(row)
 }
 
+/// Removes a lost runner from every list. Its counters stay until its timer fires, so that a
+/// delayed command about it cannot match a new runner of the same name.
+fn depart(state: &mut State, runner: &RunnerId, row: &RunnerRow) {
+    let kept = RunnerRow { incarnation: row.incarnation, joins: row.joins, ..RunnerRow::default() };
+    state.rows.delete(Table::Row, runner::key(runner));
+    state.rows.put(Table::Row, runner::departed_key(runner), kept.encode());
+}
+
+fn find_departed(state: &State, runner: &RunnerId) -> Result<Option<RunnerRow>, Fault> {
+    read(&state.rows, Table::Row, &runner::departed_key(runner), RunnerRow::decode)
+}
+
+/// Removes and returns what is kept of a departed runner, whose name is used again.
+pub(super) fn take_departed(
+    state: &mut State,
+    runner: &RunnerId,
+) -> Result<Option<RunnerRow>, Fault> {
+    let row = find_departed(state, runner)?;
+    if row.is_some() {
+        state.rows.delete(Table::Row, runner::departed_key(runner));
+    }
+    Ok(row)
+}
+
 /// Its time is over, unless it was heard since.
 pub(crate) fn forget_runner(state: &mut State, runner: &RunnerId, joins: u64) -> Result<(), Fault> {
     if state.find_runner(runner)?.is_some_and(|row| row.lost && row.joins == joins) {
         state.rows.delete(Table::Row, runner::key(runner));
+    } else if find_departed(state, runner)?.is_some_and(|row| row.joins == joins) {
+        state.rows.delete(Table::Row, runner::departed_key(runner));
     }
     Ok(())
 }

@@ -153,7 +153,9 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             });
         }
         Event::Lost => {
+            let is_stopping = state.find_runner(&report.runner)?.is_some_and(|it| it.is_stopping());
             let reason = match row.state {
+                _ if is_stopping => LostReason::PlannedStop,
                 _ if excludes(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
                 // Otherwise a runner gives up a running worker only when its lease has ended.
                 TaskState::Running => LostReason::LeaseExpired,

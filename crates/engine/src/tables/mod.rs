@@ -12,7 +12,7 @@
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
 //! `i` deduplication id · `j` move tasks · `K` task key · `R` its place by size · `=` unique value of a task ·
-//! `A` application, or a resource that it owns · `F` schedule's name ·
+//! `A` application, or a resource that it owns · `F` schedule's name · `>` departed runner ·
 //! `q` a store's range of push statuses · `Y` size of a project's push statuses.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·

@@ -1,4 +1,4 @@
-//! Runners. `N` id → row.
+//! Runners. `N` id → row. `>` id → the row of a departed runner, with only its counters.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,16 @@ pub(crate) fn key(runner: &RunnerId) -> Vec<u8> {
     key
 }
 
+pub(crate) fn departed_key(runner: &RunnerId) -> Vec<u8> {
+    [b">", runner.as_str().as_bytes()].concat()
+}
+
 impl RunnerRow {
+    /// Whether its newest join announced a stop. Never below cluster version 3.
+    pub fn is_stopping(&self) -> bool {
+        self.capabilities.as_ref().is_some_and(|known| known.stopping)
+    }
+
     pub fn used(&self) -> u32 {
         self.tasks.values().sum()
     }

@@ -4,7 +4,7 @@
 //! Invariants: a task ends once, and never changes after that; the counters of its code and project say
 //! what its state says.
 
-use bessemer_model::limits::{TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX};
+use bessemer_model::limits::{TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX, TASK_PLANNED_STOPS_MAX};
 use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Took};
 use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId, TraceContext};
 use bessemer_seam::kv::{KvRead, Table};
@@ -329,16 +329,25 @@ pub(crate) fn lose(
         if state.is_at_least(ClusterVersion::V2) { reason } else { LostReason::Unrecorded };
     let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
     (attempt.ended_at, attempt.lost) = (Some(state.now()), Some(reason));
-    let begun = row.attempts.iter().filter(|attempt| attempt.started_at.is_some()).count();
-    let too_many = begun >= TASK_ATTEMPTS_MAX as usize || row.attempt() >= TASK_HOLDERS_MAX;
+    let planned = task::planned_stops(&row.attempts);
+    let lost = row.attempt() - planned;
+    let unplanned = row.attempts.iter().filter(|it| it.lost != Some(LostReason::PlannedStop));
+    let begun = unplanned.filter(|attempt| attempt.started_at.is_some()).count();
+    let too_many = begun >= TASK_ATTEMPTS_MAX as usize
+        || lost >= TASK_HOLDERS_MAX
+        || planned >= TASK_PLANNED_STOPS_MAX;
     let end = match row.cancelled {
         true => Some(End::Cancelled),
         false => too_many.then_some(End::Error),
     };
     if let Some(end) = end {
         let message = match end {
+            End::Error if reason == LostReason::PlannedStop => format!(
+                "Gave up after {planned} planned stops of its runners. Raise their drain_on_stop_ms"
+            )
+            .into(),
             End::Error => match reason.explanation() {
-                Some(why) => format!("Gave up after {} lost attempts. {why}", row.attempt()).into(),
+                Some(why) => format!("Gave up after {lost} lost attempts. {why}").into(),
                 None => format!("{} runners were lost under it", row.attempt()).into(),
             },
             End::Complete | End::TimedOut | End::Cancelled => "".into(),

@@ -163,6 +163,7 @@ fn request(world: &World, words: &[&str]) -> Request {
                 | Command::Egress(
                     EgressCommand::Assign { .. }
                     | EgressCommand::Release { .. }
+                    | EgressCommand::SetMoves(_)
                     | EgressCommand::Verify,
                 ) => ProjectId::new(""),
                 _ => world.project.clone(),
@@ -173,7 +174,8 @@ fn request(world: &World, words: &[&str]) -> Request {
 }
 
 fn command(world: &World, words: &[&str]) -> Command {
-    if let Some(command) = work_words::command(world, words) {
+    let stop = crate::planned_stops::command(world, words);
+    if let Some(command) = stop.or_else(|| work_words::command(world, words)) {
         return Command::Work(command);
     }
     if let Some(command) = crate::applications::command(words) {

@@ -18,6 +18,8 @@ fn state(runner: &RunnerSummary) -> RunnerState {
         RunnerSummary { lost: true, .. } => RunnerState::Lost,
         RunnerSummary { drained: true, used: 0, .. } => RunnerState::Drained,
         RunnerSummary { drained: true, .. } => RunnerState::Draining,
+        RunnerSummary { departing: true, slots: 0, used: 0, .. } => RunnerState::Stopped,
+        RunnerSummary { departing: true, slots: 0, .. } => RunnerState::Draining,
         RunnerSummary { slots: 0, .. } => RunnerState::Unavailable,
         RunnerSummary { .. } => RunnerState::Active,
     }

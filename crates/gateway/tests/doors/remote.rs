@@ -186,7 +186,14 @@ impl Scene {
             Leaving::HandOver
         };
         let (runtime, backend) = (TestRuntime::shared(), Arc::new(workers.clone()));
-        let ended = tokio::spawn(bessemer_runner::run(offer, runtime, backend, remote, stopped));
+        let ended = tokio::spawn(bessemer_runner::run(
+            offer,
+            runtime,
+            backend,
+            remote,
+            Arc::default(),
+            stopped,
+        ));
         Scene { server, lines, workers, done, stop: Some(stop), ended, packages }
     }
 

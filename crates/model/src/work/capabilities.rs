@@ -24,6 +24,11 @@ pub struct Capabilities {
     pub handlers: bool,
     /// Without it, the runner gets no task that declares memory. Recorded from cluster version 3.
     pub memory: Option<RunnerMemory>,
+    /// It was asked to stop, and offers no slots: attempts that it loses are planned stops.
+    /// Recorded from cluster version 3.
+    pub stopping: bool,
+    /// It is not expected back after a stop. Recorded from cluster version 3.
+    pub transient: bool,
 }
 
 /// The memory that a runner offers to tasks that declare theirs.
@@ -48,6 +53,11 @@ impl RunnerMemory {
 }
 
 impl Capabilities {
+    /// Whether the runner is leaving for good.
+    pub fn is_departing(&self) -> bool {
+        self.stopping && self.transient
+    }
+
     /// Without the stacks that exceed `RUNNER_STACKS_MAX` or `STACK_NAME_BYTES_MAX`, so that a
     /// large configuration cannot keep a runner from joining. An invalid version is dropped too.
     pub fn bounded(mut self) -> Capabilities {

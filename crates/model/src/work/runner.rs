@@ -88,6 +88,8 @@ pub struct Job {
     /// record a wrong time; nor under a pool's start time target; nor after a lost attempt, because
     /// only reported starts count towards `TASK_ATTEMPTS_MAX`.
     pub may_defer_start: bool,
+    /// Earlier attempts that ended in a planned stop.
+    pub planned_stops: u32,
     /// Those of its pool, with the memory that its code package declares.
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
@@ -152,6 +154,7 @@ impl Job {
             payload,
             timeout,
             may_defer_start: false,
+            planned_stops: 0,
             limits,
             login,
             schedule,

@@ -145,6 +145,8 @@ pub enum LostReason {
     Returned,
     /// The project's egress settings exclude the runner.
     Evicted,
+    /// The runner had announced its stop. From cluster version 3.
+    PlannedStop,
 }
 
 impl LostReason {
@@ -157,6 +159,7 @@ impl LostReason {
                  had no quorum for longer than the lease",
             ),
             LostReason::RunnerRestarted => Some("The runner was stopped or restarted"),
+            LostReason::PlannedStop => Some("The runner was shut down in a planned stop"),
             LostReason::Returned => Some("The runner could not start the task"),
             LostReason::Evicted => {
                 Some("The runner no longer met the project's egress settings, and stopped the task")

@@ -159,6 +159,11 @@ struct Workers {
     done: Done,
 }
 
+pub fn workers_that_last(runtime: &SharedRuntime, lasts: Duration) -> Arc<dyn Backend> {
+    let (runtime, habit) = (runtime.clone(), Habit { lasts, ..ENDLESS });
+    Arc::new(Workers { runtime, habit, found: Vec::new(), done: Done::default() })
+}
+
 /// What was done with workers, in order.
 type Done = Arc<Mutex<Vec<String>>>;
 
@@ -340,7 +345,15 @@ async fn minute(length: Duration, habit: Habit, found: Vec<TaskId>, leaving: Lea
         minute.await;
         leaving
     };
-    bessemer_runner::run(offer, runtime.clone(), backend, Arc::new(desk.clone()), stop).await;
+    bessemer_runner::run(
+        offer,
+        runtime.clone(),
+        backend,
+        Arc::new(desk.clone()),
+        Arc::default(),
+        stop,
+    )
+    .await;
     // What was told to end does so.
     runtime.sleep(SECOND).await;
     let (told, told_at) = (desk.told.lock().unwrap(), desk.told_at.lock().unwrap());

@@ -109,7 +109,15 @@ async fn longest_gap(short_tasks: bool, is_reachable: bool) -> Duration {
         minute.await;
         Leaving::HandOver
     };
-    bessemer_runner::run(offer, runtime, Arc::new(Machine), Arc::new(cluster.clone()), stop).await;
+    bessemer_runner::run(
+        offer,
+        runtime,
+        Arc::new(Machine),
+        Arc::new(cluster.clone()),
+        Arc::default(),
+        stop,
+    )
+    .await;
     let joins = cluster.joins.lock().unwrap();
     joins.windows(2).map(|two| two[1] - two[0]).max().expect("it joins and leaves")
 }

@@ -143,7 +143,15 @@ async fn commands(scene: Scene) -> Vec<String> {
         Leaving::HandOver
     };
     let scene = Arc::new(scene);
-    bessemer_runner::run(offer, TestRuntime::shared(), scene.clone(), scene.clone(), stop).await;
+    bessemer_runner::run(
+        offer,
+        TestRuntime::shared(),
+        scene.clone(),
+        scene.clone(),
+        Arc::default(),
+        stop,
+    )
+    .await;
     let word = |report: &Report| match &report.event {
         Event::Running(took) => format!("start-{}", took.run.0),
         Event::Ended(_) => "end".to_owned(),

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use bessemer_model::limits::{
     MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX,
+    TASK_PLANNED_STOPS_MAX,
 };
 use bessemer_model::work::{CodeRef, End, Event, MessageSlot, MessageTask};
 use bessemer_model::{
@@ -43,7 +44,8 @@ struct Task {
     /// Who has it; `None` while it waits for another runner.
     runner: Option<RunnerId>,
     attempts: u32,
-    /// Those whose worker has begun.
+    planned_stops: u32,
+    /// Those whose worker has begun, without planned stops.
     begun: BTreeSet<u32>,
     cancelled: bool,
 }
@@ -53,6 +55,7 @@ struct Runner {
     boot: u64,
     joins: u64,
     lost: bool,
+    stopping: bool,
 }
 
 impl Model {
@@ -106,15 +109,17 @@ impl Model {
                 }
             }
             (
-                WorkCommand::JoinRunner { runner, boot, .. },
+                WorkCommand::JoinRunner { runner, boot, capabilities, .. },
                 WorkOutcome::RunnerJoined { incarnation: Some(_) },
             ) => {
+                let stopping = capabilities.as_ref().is_some_and(|it| it.stopping);
+                self.work.runners.entry(runner.clone()).and_modify(|it| it.stopping |= stopping);
                 let known = self.work.runners.get(runner).copied();
                 if known.is_some_and(|known| !known.lost && known.boot != *boot) {
                     self.lose_all(runner);
                 }
                 let joins = known.map_or(0, |known| known.joins) + 1;
-                let joined = Runner { boot: *boot, joins, lost: false };
+                let joined = Runner { boot: *boot, joins, lost: false, stopping };
                 self.work.runners.insert(runner.clone(), joined);
             }
             _ => {} // Queues have no part in it.
@@ -185,7 +190,17 @@ impl Model {
         let (project, queue, runner) = (project.clone(), name.clone(), Some(runner.clone()));
         let (retry_delay, attempts, begun, cancelled) =
             (code.retry_delay, 1, BTreeSet::new(), false);
-        let new = Task { project, queue, held, retry_delay, runner, attempts, begun, cancelled };
+        let new = Task {
+            project,
+            queue,
+            held,
+            retry_delay,
+            runner,
+            attempts,
+            planned_stops: 0,
+            begun,
+            cancelled,
+        };
         self.work.tasks.insert(task, new);
         MessageTask::Began { task, held: first }
     }
@@ -222,8 +237,14 @@ impl Model {
 
     fn lose(&mut self, id: TaskId) {
         let Some(task) = self.work.tasks.get_mut(&id) else { return };
-        let too_many =
-            task.begun.len() >= TASK_ATTEMPTS_MAX as usize || task.attempts >= TASK_HOLDERS_MAX;
+        let runner = task.runner.as_ref().and_then(|runner| self.work.runners.get(runner));
+        if runner.is_some_and(|runner| runner.stopping) {
+            task.planned_stops += 1;
+            task.begun.remove(&task.attempts);
+        }
+        let too_many = task.begun.len() >= TASK_ATTEMPTS_MAX as usize
+            || task.attempts - task.planned_stops >= TASK_HOLDERS_MAX
+            || task.planned_stops >= TASK_PLANNED_STOPS_MAX;
         if task.cancelled || too_many {
             self.end(id, End::Error, &[]);
         } else {

@@ -58,6 +58,7 @@ const NODE_HELP: &str = "\
 Signals:
   SIGTERM, SIGINT  Drain: report not ready for drain_delay_ms, transfer leadership, flush and
                    exit, within 10 seconds by default. A second signal skips the delay.
+                   With drain_on_stop_ms, running tasks may finish first.
   SIGHUP           Reload the configuration and reopen the log file.
 
 Examples:
@@ -126,6 +127,18 @@ async fn serve(
     match cause {
         Ok(name) => {
             let (config, second_signal) = (config.borrow().clone(), self::signaled()?);
+            let mut second_signal = std::pin::pin!(second_signal);
+            let tasks = running.runners.drain_on_stop(config.drain_on_stop_ms, &mut second_signal);
+            let received = tokio::select! {
+                received = tasks => received,
+                failure = running.failed() => fatal(&failure),
+            };
+            let second_signal = async {
+                match received {
+                    Some(name) => name,
+                    None => second_signal.await,
+                }
+            };
             tracing::info!(signal = name, delay = ?config.drain_times().delay, "draining");
             systemd::stopping(config.drain_times().total);
             stop::drain(running, &config, second_signal).await;
@@ -291,6 +304,7 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
     let [peer, http] = config.own_addresses();
     (replica.peer_address, replica.http_address) = (Some(peer), Some(http));
     replica.heartbeat_interval_ms = config.heartbeat_ms;
+    replica.policy = config.policy();
     replica.log_bytes_max = config.log_bytes_max;
     replica.project_posts_per_s_max = config.project_posts_per_s_max;
     replica.shutdown_ms_max = stop::REPLICA_STOP_MS;
@@ -300,6 +314,7 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
         backups: BackupOptions {
             cluster_id: config.cluster_id.clone(),
             bytes_per_s_max: config.backup_bytes_per_s_max,
+            recipients: config.backup_recipients.clone(),
         },
         exports_spans: config.exports_spans(),
         series_limits: config.series_limits(),

@@ -14,9 +14,9 @@ use bessemer_egress::{Agent, Options};
 use bessemer_model::work::{Capabilities, Offer, RunnerMemory};
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
-use bessemer_runner::Leaving;
 use bessemer_runner::backend::Backend;
 use bessemer_runner::process::{AddressHolder, Limits, PackageCache, Processes, Settings};
+use bessemer_runner::{Activity, Leaving};
 use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::runtime::Runtime;
 use prometheus_client::collector::Collector;
@@ -32,6 +32,7 @@ use super::handler_metrics::HandlerCollector;
 use super::package_metrics::PackageCollector;
 use crate::config::{NodeConfig, memory};
 use crate::exit::{Exit, ended};
+use crate::systemd;
 use crate::world::real::RealWorld;
 use crate::world::tokio_runtime::TokioRuntime;
 
@@ -66,6 +67,10 @@ const CLUSTER_LABEL: &str = "bessemer.cluster";
 pub const MACHINE_LABEL: &str = "bessemer.machine";
 
 const OPEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// How often the runners' activity is read, during a drain or with `idle_exit_ms`.
+const ACTIVITY_PERIOD: Duration = Duration::from_millis(50);
+/// How often a drain extends systemd's stop timeout. One extension cannot exceed 71 minutes.
+const EXTEND_PERIOD: Duration = Duration::from_secs(30);
 
 /// What a machine offers.
 pub struct Machine {
@@ -79,6 +84,8 @@ pub struct Machine {
     pub settings: Settings,
     /// What becomes of them when this process is stopped.
     pub leaving: Leaving,
+    /// The cluster forgets it after a stop.
+    pub transient: bool,
     /// `None` without egress settings.
     pub egress: Option<Agent>,
 }
@@ -182,6 +189,7 @@ pub fn of_node(
         dir: config.data_dir.join("runner"),
         settings,
         leaving: config.tasks_on_stop.into(),
+        transient: false,
         egress: None,
     };
     let machine = config
@@ -200,6 +208,7 @@ pub fn of_node(
 pub struct Runners {
     running: JoinSet<()>,
     stop: watch::Sender<bool>,
+    activities: Vec<Arc<Activity>>,
     egress: Option<Agent>,
 }
 
@@ -228,9 +237,14 @@ impl Runners {
         runtime: &Arc<TokioRuntime>,
     ) -> anyhow::Result<Runners> {
         let (stop, _) = watch::channel(false);
-        let mut running = JoinSet::new();
+        let (mut running, mut activities) = (JoinSet::new(), Vec::new());
         let program =
             crate::shim::program(machine.slots > 0 && machine.settings.containers.is_some())?;
+        let mut limits = machine.settings.limits.clone();
+        if machine.slots > 0 && limits.cgroup.is_empty() {
+            limits.cgroup =
+                crate::systemd::tasks_unit::prepare(limits.cpu_weight).unwrap_or_default();
+        }
         let groups = desks.len() as u32;
         let egress = machine.egress.as_ref().map(|agent| agent.start(desks.len())).transpose();
         let mut egress = egress.map_err(|why| ended(Exit::Usage, why))?.into_iter().flatten();
@@ -245,15 +259,21 @@ impl Runners {
                 boot: runtime.random(),
                 slots: part_of(machine.slots, group as u32, groups),
                 pools: machine.pools.clone(),
-                capabilities: Some(Capabilities { memory, ..Capabilities::default() }),
+                capabilities: Some(Capabilities {
+                    memory,
+                    transient: machine.transient,
+                    ..Capabilities::default()
+                }),
             };
             let (dir, mut settings) =
                 (machine.dir.join(group.to_string()), machine.settings.clone());
+            settings.limits = limits.clone();
             settings.egress = egress.next();
             settings.warm.memory_mib_max = total_mib;
             settings.warm.instances_max =
                 part_of(settings.warm.instances_max as u32, group as u32, groups) as usize;
             if let Some(containers) = &mut settings.containers {
+                containers.labels.extend(crate::systemd::tasks_unit::label());
                 containers.origins_dir = Some(machine.dir.join("origins"));
             } else {
                 // It is that of all processes together, and each runner has its own.
@@ -261,6 +281,8 @@ impl Runners {
             }
             let (program, runtime) = (program.clone(), runtime.clone());
             let leaving = machine.leaving;
+            let activity = Arc::new(Activity::default());
+            activities.push(activity.clone());
             let mut stopped = stop.subscribe();
             running.spawn(async move {
                 let backend: Arc<dyn Backend> = match settings.egress.clone() {
@@ -275,10 +297,54 @@ impl Runners {
                     let _ = stopped.wait_for(|stop| *stop).await;
                     leaving
                 };
-                bessemer_runner::run(offer, runtime, backend, desk, stop).await;
+                bessemer_runner::run(offer, runtime, backend, desk, activity, stop).await;
             });
         }
-        Ok(Runners { running, stop, egress: machine.egress.clone() })
+        Ok(Runners { running, stop, activities, egress: machine.egress.clone() })
+    }
+
+    /// Completes when no group has had a task for `time`.
+    pub async fn idle_for(&self, time: Duration, runtime: &TokioRuntime) {
+        let is_long_ago = |since| runtime.elapsed().saturating_sub(since) >= time;
+        while !self.activities.iter().all(|it| it.idle_since().is_some_and(is_long_ago)) {
+            tokio::time::sleep(ACTIVITY_PERIOD).await;
+        }
+    }
+
+    /// Withdraws the slots, and completes when every assigned task has ended. No group leaves before
+    /// that, because the tasks of all groups use the egress addresses of the first.
+    pub async fn drain(&self) {
+        self.activities.iter().for_each(|it| it.drain());
+        while !self.activities.iter().all(|it| it.is_drained()) {
+            tokio::time::sleep(ACTIVITY_PERIOD).await;
+        }
+    }
+
+    /// `drain` for at most `drain_on_stop_ms`. Returns the name of `signal` if that ended it.
+    pub async fn drain_on_stop(
+        &self,
+        drain_on_stop_ms: u64,
+        signal: impl Future<Output = &'static str>,
+    ) -> Option<&'static str> {
+        if drain_on_stop_ms == 0 {
+            return None;
+        }
+        tracing::info!(drain_on_stop_ms, "waiting for running tasks; a second signal stops now");
+        let extend = async {
+            loop {
+                systemd::stopping(2 * EXTEND_PERIOD);
+                tokio::time::sleep(EXTEND_PERIOD).await;
+            }
+        };
+        tokio::select! {
+            () = self.drain() => {}
+            () = tokio::time::sleep(Duration::from_millis(drain_on_stop_ms)) => {
+                tracing::warn!(drain_on_stop_ms, "the drain did not finish in time; stopping");
+            }
+            name = signal => return Some(name),
+            () = extend => {}
+        }
+        None
     }
 
     /// Starts what `stop` does, without waiting for it.

@@ -62,6 +62,7 @@ pub(super) fn machine(
         dir: config.data_dir.clone(),
         settings,
         leaving: config.tasks_on_stop.into(),
+        transient: config.drain_on_stop_ms > 0 || config.idle_exit_ms > 0,
         egress: None,
     };
     let machine = config.egress().and_then(|egress| machine.with_egress(egress, None, runtime));

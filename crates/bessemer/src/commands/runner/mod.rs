@@ -2,8 +2,8 @@
 //!
 //! Not here: running them (crate `runner`), the way to the cluster (crate `remote`). No log and no state are
 //! opened: what it knows is where its tasks run.
-//! Invariant: SIGTERM gives its tasks to others, or keeps them for the next start, within a few seconds; the process
-//!   ends when its containers are removed, within a minute.
+//! Invariant: SIGTERM gives its tasks to others, or keeps them for the next start, within a few seconds of
+//!   its drain; the process ends when its containers are removed, within a minute.
 
 mod heard;
 mod machine;
@@ -39,7 +39,8 @@ connections.
 
 Signals:
   SIGTERM, SIGINT  Stop running tasks, which other runners restart, and exit. With
-                   tasks_on_stop = \"keep\", leave them running for the next start.
+                   tasks_on_stop = \"keep\", leave them running for the next start. With
+                   drain_on_stop_ms, let them finish first; a second signal ends that wait.
   SIGHUP           Reload log_level and log_file, and reopen the log file.
 
 Example:
@@ -107,9 +108,21 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let runners = Runners::start(&machine, desks.collect(), &runtime)?;
     tracing::info!(name = %machine.runner, nodes = ?config.nodes.0, "runner started");
     systemd::ready(&format!("started with {} slots", machine.slots));
-    let name = signaled.await;
+    let idle = async {
+        runners.idle_for(Duration::from_millis(config.idle_exit_ms), &runtime).await;
+        tracing::info!(idle_exit_ms = config.idle_exit_ms, "idle; stopping");
+        // A task that was assigned just now runs here, however long it takes.
+        runners.drain().await;
+    };
+    tokio::select! {
+        () = idle, if config.idle_exit_ms > 0 => {}
+        name = signaled => {
+            let second_signal = self::signaled()?;
+            tracing::info!(signal = name, "stopping");
+            runners.drain_on_stop(config.drain_on_stop_ms, second_signal).await;
+        }
+    }
     systemd::stopping(STOP_TIME_MAX);
-    tracing::info!(signal = name, "stopping");
     runners.stop().await;
     runtime.stop();
     tracing::info!("stopped");

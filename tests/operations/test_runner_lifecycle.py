@@ -1,0 +1,156 @@
+"""Planned stops, `drain_on_stop_ms`, `idle_exit_ms`, and a pool under a stand-in autoscaler."""
+
+import math
+import socket
+
+import pytest
+
+from testkit import ClusterTest, wait_until
+
+POOL = "elastic"
+PROJECT = "/v1/projects/p"
+HOUR_MS = 3_600_000
+
+
+class LifecycleCase(ClusterTest):
+    def start(self, **config):
+        [self.node] = self.start_cluster(1, **config)
+        self.token = self.create_project()
+        self.pool_token = self.cli("pool", "token", POOL, status=0).stdout.strip()
+        (self.directory / "token").write_text(self.pool_token)
+        self.starts, self.gate = self.directory / "starts", self.directory / "gate"
+        self.starts.touch()
+        command = (
+            f'echo "$(cat "$PAYLOAD_FILE").$TASK_ATTEMPT" >> {self.starts}; '
+            f"until [ -e {self.gate} ]; do sleep 0.2; done"
+        )
+        self.call("PUT", "/codes/job", {"command": command})
+
+    def call(self, method, path, body=None):
+        return self.ok(self.node.call(method, PROJECT + path, body, self.token))
+
+    def runner(self, name, **flags):
+        flags |= {"nodes": self.node.http, "token_file": self.directory / "token", "slots": 2}
+        runner = self.spawn_runner(name=name, pools=POOL, dir=self.directory / name, **flags)
+        # A drain must not hold up the cleanup of a failed test.
+        self.addCleanup(self.gate.touch)
+        return runner
+
+    def submit(self, *payloads, pool=POOL):
+        tasks = [{"code": "job", "pool": pool, "payload": payload} for payload in payloads]
+        return self.call("POST", "/tasks", {"tasks": tasks})["ids"]
+
+    def started(self):
+        """`PAYLOAD.ATTEMPT` of every worker that has run."""
+        return sorted(self.starts.read_text().split())
+
+    def wait_task(self, task, state):
+        def find():
+            found = self.call("GET", f"/tasks/{task}")
+            self.assertNotEqual(found["state"], "error", found)
+            return found if found["state"] == state else None
+
+        return wait_until(f"task {task} is {state}", 60, find)
+
+    def states(self):
+        runners = self.ok(self.node.call("GET", "/v1/runners")).get("runners", [])
+        return {runner["name"]: runner["state"] for runner in runners}
+
+    def wait_runner(self, name, state):
+        wait_until(f"runner {name} is {state}", 60, lambda: self.states().get(name) == state)
+
+
+@pytest.mark.slow
+class StopTest(LifecycleCase):
+    def test_planned_stops_do_not_fail_a_task(self):
+        self.start()
+        [task] = self.submit("a")
+        # Five plain stops, a drain that runs out of time, and one that gets a second signal.
+        for drain_ms in [0] * 5 + [100, HOUR_MS]:
+            runner = self.runner("r", **({"drain_on_stop_ms": drain_ms} if drain_ms else {}))
+            self.wait_task(task, "running")
+            runner.terminate()
+            if drain_ms == HOUR_MS:
+                self.wait_runner("r", "draining")
+                runner.terminate()
+            self.assertEqual(runner.wait(60), 0)
+            self.wait_task(task, "waiting")
+        self.gate.touch()
+        self.runner("r")
+        *stopped, _ = self.wait_task(task, "complete")["attempts"]
+        self.assertEqual(["planned stop" in it["lost_reason"] for it in stopped], [True] * 7)
+        self.assertEqual(self.started()[-1], "a.8")
+
+    def test_a_runner_finishes_its_tasks_and_takes_no_more(self):
+        self.start(groups=2)
+        systemd = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
+        systemd.bind(str(self.directory / "notify"))
+        systemd.settimeout(60)
+        env = {"NOTIFY_SOCKET": systemd.getsockname(), "BESSEMER_DRAIN_ON_STOP_MS": str(HOUR_MS)}
+        runner = self.runner("r", env=env)
+        [first] = self.submit("a")
+        self.wait_task(first, "running")
+        runner.terminate()
+        self.wait_runner("r", "draining")
+        wait_until("an extension", 60, lambda: b"EXTEND_TIMEOUT_USEC" in systemd.recv(4096))
+        [second] = self.submit("b")
+        self.gate.touch()
+        self.assertEqual(runner.wait(60), 0)
+        self.wait_task(first, "complete")
+        self.assertFalse(self.call("GET", f"/tasks/{second}").get("attempts"))
+        self.assertEqual(self.started(), ["a.1"])
+
+    def test_a_node_finishes_its_tasks(self):
+        self.start(drain_on_stop_ms=HOUR_MS)
+        [task] = self.submit("a", pool="default")
+        self.wait_task(task, "running")
+        self.node.process.terminate()
+        self.wait_runner("node-1", "unavailable")
+        self.assertTrue(self.node.is_ready())
+        self.gate.touch()
+        self.assertEqual(self.node.process.wait(60), 0)
+        self.node.start()
+        self.wait_ready()
+        self.wait_task(task, "complete")
+        self.assertEqual(self.started(), ["a.1"])
+
+
+@pytest.mark.slow
+class AutoscalerTest(LifecycleCase):
+    def scale(self):
+        """One round of the autoscaler. Returns the demand and the number of runner processes."""
+        response = self.node.call("GET", f"/v1/pools/{POOL}/demand", token=self.pool_token)
+        demand = self.ok(response)["demand_slots"]
+        alive = sum(runner.poll() is None for runner in self.fleet)
+        for _ in range(alive, min(10, math.ceil(demand / 2))):
+            name = f"r{len(self.fleet)}"
+            self.fleet.append(self.runner(name, drain_on_stop_ms=HOUR_MS, idle_exit_ms=1000))
+        return demand, alive
+
+    def test_a_pool_scales_from_zero_to_ten_and_back_and_no_task_runs_twice(self):
+        self.start(runner_slots=0)
+        self.fleet = []
+        self.call("PUT", "/queues/jobs", {"worker": {"code": "job", "pool": POOL}})
+        self.assertEqual(self.scale(), (0, 0))
+        payloads = [str(number) for number in range(60)]
+        tasks = self.submit(*payloads[:30])
+        messages = [{"body": payload} for payload in payloads[30:]]
+        self.call("POST", "/queues/jobs/messages", {"messages": messages})
+        wait_until(
+            "ten busy runners", 120, lambda: self.scale() == (60, 10) and len(self.started()) == 20
+        )
+
+        # Three busy machines are reclaimed. The others leave when they are idle.
+        for name in [name for name, state in self.states().items() if state == "active"][:3]:
+            self.fleet[int(name[1:])].terminate()
+            self.wait_runner(name, "draining")
+        self.gate.touch()
+        wait_until("an empty pool", 120, lambda: self.scale() == (0, 0))
+
+        self.assertEqual({runner.returncode for runner in self.fleet}, {0})
+        self.assertEqual(self.started(), sorted(f"{payload}.1" for payload in payloads))
+        for task in tasks:
+            self.wait_task(task, "complete")
+        self.assertEqual(self.call("GET", "/queues/jobs")["size"], 0)
+        wait_until("the runners are forgotten", 60, lambda: not self.states())
+        self.assertNotIn("lease expired", self.node.log())
