@@ -22,11 +22,11 @@ cloud_unittest() {
 }
 
 test_terraform() {
-  require_packages debootstrap iproute2 python3-venv
+  require_packages age debootstrap iproute2 python3-venv
   cloud_unittest terraform "${TERRAFORM_TOOLS[@]}"
 }
 
 test_helm() {
-  require_packages iproute2 openssl python3-venv
+  require_packages age busybox-static iproute2 openssl python3-venv
   cloud_unittest helm "${HELM_TOOLS[@]}"
 }

@@ -114,6 +114,12 @@ class Lab:
         log = self.directory / "moto.log"
         wait_until("moto listens", 120, lambda: "Running on" in log.read_text())
 
+    def age_key(self):
+        """The file of a new private key, and its public key."""
+        path = self.directory / f"identity-{os.urandom(4).hex()}"
+        run("age-keygen", "-o", path)
+        return path, run("age-keygen", "-y", path).strip()
+
     def aws(self, service):
         import boto3
         import botocore.config
@@ -185,3 +191,15 @@ class Client:
 
     def messages(self, project):
         return self("queue", "peek", "orders", "--project", project)
+
+    def in_project(self, *arguments, **options):
+        return self(*arguments, "--project", self.project, **options)
+
+    def submit(self, code, pool):
+        return self.in_project("task", "submit", code, "--pool", pool).strip()
+
+    def log(self, task):
+        return self.in_project("task", "logs", task, check=False).stdout
+
+    def demand(self, pool):
+        return json.loads(self("pool", "demand", pool, "--json"))

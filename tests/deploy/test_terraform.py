@@ -22,7 +22,9 @@ module "bessemer" {
   monitoring_cidrs = ["10.7.9.0/24"]
   ssh              = { key_name = "operator", cidrs = ["10.7.10.5/32"] }
   node_task_slots  = 0
+  ecr_repositories = ["123456789012.dkr.ecr.eu-west-1.amazonaws.com/team/workers"]
   runners = {
+    burst   = { max = 10, spot = true, drain_s = 86400 }
     default = { count = 2 }
     media   = { count = 1, slots = 2, settings = { container_images = "=own:1" } }
   }
@@ -32,7 +34,12 @@ output "stack" { value = module.bessemer.stack }
 output "groups" { value = module.bessemer.security_group_ids }
 output "roles" { value = module.bessemer.role_names }
 """
+GROUP_ARN = "arn:aws:autoscaling:eu-west-1:*:autoScalingGroup:*:autoScalingGroupName/prod-runner-"
 DEFAULT_IMAGES = "BESSEMER_CONTAINER_IMAGES='=debian:stable-slim,sh=debian:stable-slim,"
+
+
+def listed(value):
+    return [value] if type(value) is str else value
 
 
 def where(name, *values):
@@ -67,9 +74,10 @@ class StackTest(unittest.TestCase):
         (name,) = iam.list_role_policies(RoleName=role)["PolicyNames"]
         policy = iam.get_role_policy(RoleName=role, PolicyName=name)["PolicyDocument"]
         return {
-            (action, entry["Resource"])
+            (action, resource)
             for entry in policy["Statement"]
-            for action in ([entry["Action"]] if type(entry["Action"]) is str else entry["Action"])
+            for action in listed(entry["Action"])
+            for resource in listed(entry["Resource"])
         }
 
     def published(self, secret):
@@ -215,6 +223,9 @@ class NewVpcTest(StackTest):
             self.assertEqual(files["node.key"], (cluster / f"node-{number}/node.key").read_text())
             self.assertNotIn((cluster / "ca.key").read_text(), files.values())
 
+        done = self.stack.tool("publish", "--identity", self.lab.age_key()[0], check=False)
+        self.assert_refused(done, "Set restore.encrypted")
+
         self.stack.tool("init", "--dir=other")
         done = self.stack.tool("publish", "--dir=other", check=False)
         self.assert_refused(done, "the stack has the keys of cluster")
@@ -289,7 +300,13 @@ class NewVpcTest(StackTest):
             client_cidrs=["0.0.0.0/0"],
             zones=["eu-west-1a", "eu-west-1a", "eu-west-1b"],
             node_settings={"admin_token": "x"},
-            runners={"media": {"count": 1, "settings": {"log_level": "it's"}}},
+            runners={
+                "media": {"count": 1, "settings": {"log_level": "it's"}},
+                "reversed": {"min": 3, "max": 2},
+                "negative": {"max": 2, "drain_s": -1, "settings": {"idle_exit_ms": 1}},
+            },
+            ecr_repositories=["example.com/workers"],
+            backup={"recipients": ["not-a-key"]},
             restore={"source": "s3://bucket/backups/"},
         )
         done = self.stack.tofu("plan", "-input=false", check=False)
@@ -300,6 +317,11 @@ class NewVpcTest(StackTest):
             "three different availability zones",
             "User data is not secret",
             "without single quotes",
+            "either count, or max",
+            "whole numbers from 0",
+            "instead of drain_on_stop_ms and idle_exit_ms",
+            "ecr_repositories must have the form",
+            "must be age public keys",
             "restore.source must name one backup",
         ):
             self.assert_refused(done, message)
@@ -375,7 +397,10 @@ class ExistingVpcTest(StackTest):
             self.assertEqual((root["DeviceName"], root["Ebs"]["Encrypted"]), ("/dev/xvda", True))
             self.assertFalse(template["NetworkInterfaces"][0]["AssociatePublicIpAddress"])
 
-            grants = dict(self.grants(self.stack.outputs["roles"]["runners"][pool]))
+            grants = self.grants(self.stack.outputs["roles"]["runners"][pool])
+            grants = {action: arn for action, arn in grants if not action.startswith("ecr:")}
+            for action in ("CompleteLifecycleAction", "RecordLifecycleActionHeartbeat"):
+                self.assertEqual(grants.pop(f"autoscaling:{action}"), GROUP_ARN + pool)
             self.assertRegex(grants.pop("s3:GetObject"), r"/packages/\*$")
             self.assertEqual(grants, {"secretsmanager:GetSecretValue": stack["pools"][pool]})
             files = self.published(stack["pools"][pool])
@@ -387,6 +412,45 @@ class ExistingVpcTest(StackTest):
         for pool, images in (("default", DEFAULT_IMAGES), ("media", own)):
             template = self.stack.launch_template(f"prod-runner-{pool}")
             self.assertIn(images, base64.b64decode(template["UserData"]).decode())
+
+    def test_nodes_size_a_pool_within_its_bounds_and_an_apply_keeps_the_size(self):
+        scaling, burst = self.lab.aws("autoscaling"), {"AutoScalingGroupName": "prod-runner-burst"}
+        scaling.set_desired_capacity(**burst, DesiredCapacity=3)
+        self.stack.tofu(
+            "apply", "-auto-approve", "-target=module.bessemer.aws_autoscaling_group.runner"
+        )
+        sizes = {
+            group["AutoScalingGroupName"].removeprefix("prod-runner-"): [
+                group[key] for key in ("MinSize", "DesiredCapacity", "MaxSize")
+            ]
+            for group in scaling.describe_auto_scaling_groups()["AutoScalingGroups"]
+        }
+        self.assertEqual(sizes, {"burst": [0, 3, 10], "default": [2, 2, 2], "media": [1, 1, 1]})
+        (hook,) = scaling.describe_lifecycle_hooks(**burst)["LifecycleHooks"]
+        self.assertEqual(hook["LifecycleTransition"], "autoscaling:EC2_INSTANCE_TERMINATING")
+        self.assertGreater(100 * hook["HeartbeatTimeout"], 86400 + 75)
+        market = self.stack.launch_template("prod-runner-burst")["InstanceMarketOptions"]
+        self.assertEqual(market["MarketType"], "spot")
+        self.assertNotIn("InstanceMarketOptions", self.stack.launch_template("prod-runner-media"))
+        grants = self.grants(self.stack.outputs["roles"]["nodes"][0])
+        self.assertEqual(
+            {grant for grant in grants if not grant[0].startswith(("s3:", "secretsmanager:"))},
+            {("autoscaling:DescribeAutoScalingGroups", "*")}
+            | {("autoscaling:SetDesiredCapacity", GROUP_ARN + pool) for pool in sizes},
+        )
+
+    def test_runners_may_pull_only_the_named_ecr_repositories(self):
+        arn = "arn:aws:ecr:eu-west-1:123456789012:repository/team/workers"
+        pulls = ("BatchCheckLayerAvailability", "BatchGetImage", "GetDownloadUrlForLayer")
+        grants = self.grants(self.stack.outputs["roles"]["runners"]["media"])
+        self.assertEqual(
+            {grant for grant in grants if grant[0].startswith("ecr:")},
+            {("ecr:GetAuthorizationToken", "*")}
+            | {(f"ecr:{action}", arn + below) for action in pulls for below in ("", "/*")},
+        )
+        script = base64.b64decode(self.stack.launch_template("prod-runner-media")["UserData"])
+        self.assertRegex(script.decode(), r"CREDENTIAL_HELPERS='\S+/team/workers=ecr-login'")
+        self.assertIn(b"amazon-ecr-credential-helper", script)
 
     def test_roll_needs_the_address_of_the_module(self):
         self.assert_refused(self.stack.tool("roll", "--yes", check=False), "Set --module")

@@ -6,21 +6,29 @@ CAP_SYS_ADMIN to mount that, but no Docker engine, and no route beyond the test'
 
 import base64
 import concurrent.futures
+import json
 import os
 import pathlib
 import re
 import tempfile
+import zlib
 
 from aws_stack import Stack
-from cloud_support import AWS_ENVIRONMENT, Client, Lab, eventually, run
+from cloud_support import AWS_ENVIRONMENT, GATEWAY, Client, Lab, eventually, run
+from instance_services import InstanceServices
 from package_support import SUITE, DockerTest, package, unique
 
 # The boot script would install most of these, but the machines reach no mirror.
-PACKAGES = "systemd awscli ca-certificates e2fsprogs iproute2 nftables docker.io apparmor"
+PACKAGES = """systemd awscli ca-certificates e2fsprogs iproute2 nftables docker.io apparmor
+python3-boto3 amazon-ecr-credential-helper"""
 # These would need, or change, the host's kernel.
 MASKED = """docker.service docker.socket containerd.service apparmor.service nftables.service
 systemd-binfmt.service systemd-sysctl.service systemd-modules-load.service getty.target"""
 WITHOUT_DOCKER = {"container_engine": "", "task_user": "nobody"}
+WORKER = """echo "attempt $TASK_ATTEMPT as $(id -un)"
+until [ -e /srv/finish ]; do sleep 1; done
+echo finished
+"""
 BOOT = f"""
 for tree in $(awk '$3 ~ /^cgroup/ {{ print $2 }}' /proc/mounts); do
   mount -o remount,bind,rw "$tree"
@@ -36,7 +44,8 @@ exec /lib/systemd/systemd
 
 
 def debian_archive():
-    path = pathlib.Path(os.environ["BESSEMER_TEST_CACHE"], f"debian-{SUITE}-aws.tar")
+    name = f"debian-{SUITE}-aws-{zlib.crc32(PACKAGES.encode()):08x}.tar"
+    path = pathlib.Path(os.environ["BESSEMER_TEST_CACHE"], name)
     if not path.exists():
         with tempfile.TemporaryDirectory() as directory:
             root = pathlib.Path(directory, "root")
@@ -57,11 +66,21 @@ class Machine:
         self.name = lab.container(
             *["--network=none", "--cap-add=SYS_ADMIN", "--cap-add=NET_ADMIN", "--cgroupns=private"],
             *["--tmpfs=/run", "--tmpfs=/run/lock", "--env=container=docker"],
+            "--sysctl=net.ipv4.conf.default.promote_secondaries=1",
             *["--stop-signal=SIGRTMIN+3", *options, image, "sh", "-ec", BOOT],
         )
-        lab.connect(self.name, ip)
-        self.wait("systemd starts", "systemctl is-active basic.target")
+        self.lab, self.ip = lab, ip
+        self.connect()
         run("docker", "exec", "--interactive", self.name, "bash", input=user_data)
+
+    def connect(self):
+        self.lab.connect(self.name, self.ip)
+        self.wait("systemd starts", "systemctl is-active basic.target")
+
+    def reboot(self):
+        self.stop()
+        run("docker", "start", self.name)
+        self.connect()
 
     def sh(self, script, **options):
         return run("docker", "exec", self.name, "bash", "-ec", script, **options)
@@ -132,13 +151,17 @@ class BootTest(DockerTest):
         eventually("three healthy nodes", lambda: client.healthy_ids() == [1, 2, 3], logs)
 
     def test_a_cluster_boots_survives_replacement_and_restores_onto_a_new_stack(self):
+        self.identity, recipient = self.lab.age_key()
+        restore = {"source": "s3://archive/a.backup", "encrypted": True}
+        media = {"max": 2, "slots": 2, "scale_in_after_s": 1, "settings": WITHOUT_DOCKER}
         # An apply mostly waits for the provider's fixed delays.
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            new = pool.submit(self.create_stack, "new", restore={"source": "s3://archive/a.backup"})
+            new = pool.submit(self.create_stack, "new", restore=restore)
             stack, files = self.create_stack(
                 "old",
                 egress={"addresses": 1, "echo_url": AWS_ENVIRONMENT["AWS_ENDPOINT_URL"]},
-                runners={"media": {"count": 1, "settings": WITHOUT_DOCKER}},
+                runners={"media": media},
+                backup={"recipients": [recipient]},
                 node_settings={"backup_interval_s": 5},
             )
         machines = [self.boot(stack, index) for index in range(3)]
@@ -159,12 +182,29 @@ class BootTest(DockerTest):
         with self.subTest("the egress address is a /32, even if cloud-init added it"):
             machines[0].sh(". /etc/bessemer-aws/machine.env; ip address add $EGRESS_IP/16 dev ens5")
             machines[0].converge()
-            addresses = machines[0].sh("ip -brief -4 address show ens5").split()[2:]
-            self.assertRegex(" ".join(sorted(addresses, key=lambda a: a[-2:])), r"^\S+/16 \S+/32$")
+            self.check_addresses(machines[0])
+        with self.subTest("a node corrects an egress address that came up first, before it starts"):
+            machines[0].sh("""
+                systemctl stop bessemer-converge.timer bessemer-converge bessemer
+                . /etc/bessemer-aws/machine.env
+                ip -4 address flush dev ens5
+                for ip in $EGRESS_IP $PRIVATE_IP; do ip address add $ip/16 dev ens5; done
+                systemctl start bessemer
+            """)
+            self.check_addresses(machines[0])
+        with self.subTest("every node returns after a reboot"):
+            for machine in machines:
+                machine.reboot()
+            for machine in machines:
+                for unit in ("bessemer", "bessemer-fleet", "bessemer-converge.timer"):
+                    machine.wait(f"{unit} starts", f"systemctl is-active {unit}")
+            self.wait_healthy(client, machines)
+            self.check_addresses(machines[0])
+            self.assertIn("an-order", client.messages(client.project))
         with self.subTest("a renewed certificate needs no restart"):
             self.check_renewal(stack, files, machines[1])
-        with self.subTest("a runner runs a task of its pool"):
-            self.check_runner(stack, client)
+        with self.subTest("a pool grows from zero, drains its runners, and returns to zero"):
+            self.check_pool(stack, client, machines[1])
         with self.subTest("a stopped node is started only if its volume was missing"):
             machines[2].sh("systemctl stop bessemer")
             machines[2].converge()
@@ -187,6 +227,8 @@ class BootTest(DockerTest):
         region = {"LocationConstraint": AWS_ENVIRONMENT["AWS_REGION"]}
         s3.create_bucket(Bucket="archive", CreateBucketConfiguration=region)
         s3.copy_object(CopySource=max(self.backups(stack)), Bucket="archive", Key="a.backup")
+        stored = s3.get_object(Bucket="archive", Key="a.backup")["Body"].read()
+        self.assertIn(b"age-encryption.org/v1", stored)
         with self.subTest("a damaged volume is not formatted"):
             self.check_damaged_volume(stack)
         self.check_restore(*new.result(), files, client.project)
@@ -207,15 +249,63 @@ class BootTest(DockerTest):
         after = machine.sh(pid), machine.sh("cat /etc/bessemer/node.pem")
         self.assertEqual(after, (before[0], renewed))
 
-    def check_runner(self, stack, client):
+    def check_addresses(self, machine):
+        addresses = machine.sh("ip -brief -4 address show ens5").split()[2:]
+        self.assertRegex(" ".join(sorted(addresses, key=lambda a: a[-2:])), r"^\S+/16 \S+/32$")
+        self.assertIn(f"src {machine.ip} ", machine.sh(f"ip route get {GATEWAY}"))
+
+    def boot_runner(self, stack, ip):
         user_data = base64.b64decode(stack.launch_template("old-runner-media")["UserData"]).decode()
-        runner = Machine(self.lab, self.image, "10.42.255.1", user_data)
+        services = InstanceServices(self.lab)
+        runner = Machine(self.lab, self.image, ip, services.drop_in() + user_data)
         runner.wait("the runner starts", "systemctl is-active bessemer-runner")
-        (self.lab.directory / "hello.sh").write_text('echo "hello from $(id -un)"\n')
-        project = ["--project", client.project]
-        client("code", "upload", "hello", "hello.sh", *project)
-        submit = ["task", "submit", "hello", "--pool", "media", "--follow", *project]
-        self.assertIn("hello from nobody", client(*submit, timeout=120))
+        return runner, services
+
+    def check_pool(self, stack, client, node):
+        scaling = self.lab.aws("autoscaling")
+
+        def size():
+            (group,) = scaling.describe_auto_scaling_groups()["AutoScalingGroups"]
+            return len(group["Instances"])
+
+        def is_draining():
+            return "draining" in client("runner", "list")
+
+        self.assertEqual(size(), 0)
+        (self.lab.directory / "worker.sh").write_text(WORKER)
+        client.in_project("code", "upload", "work", "worker.sh")
+        task = client.submit("work", "media")
+        eventually("one instance", lambda: size() == 1, node.log)
+
+        # A spot notice starts a drain, and ends it before the instance is terminated.
+        runner, services = self.boot_runner(stack, "10.42.255.1")
+        eventually("the task runs", lambda: "attempt 1 as nobody" in client.log(task), runner.log)
+        notice = {"action": "terminate", "time": "2999-01-01T00:00:00Z"}
+        services.metadata["spot/instance-action"] = json.dumps(notice)
+        eventually("a drain", is_draining, runner.log)
+        notice["time"] = run("date", "--utc", "--date=25 seconds", "+%FT%TZ").strip()
+        services.metadata["spot/instance-action"] = json.dumps(notice)
+        runner.wait("it stops", '[ "$(systemctl is-active bessemer-runner)" = inactive ]')
+        eventually("the task waits again", lambda: client.demand("media")["startable"], runner.log)
+        client.in_project("task", "cancel", task)
+        runner.stop()
+
+        # Scale-in waits for the task, also on a machine that has rebooted.
+        runner, services = self.boot_runner(stack, "10.42.255.2")
+        runner.reboot()
+        task = client.submit("work", "media")
+        eventually("the task runs", lambda: client.log(task), runner.log)
+        services.metadata["autoscaling/target-lifecycle-state"] = "Terminated"
+        eventually("a heartbeat", lambda: services.actions and is_draining(), runner.log)
+        self.assertEqual(list(services.actions), ["RecordLifecycleActionHeartbeat"])
+        runner.sh("touch /srv/finish")
+        eventually("the release", lambda: "CompleteLifecycleAction" in services.actions, runner.log)
+        self.assertEqual(client.log(task), "attempt 1 as nobody\nfinished\n")
+        sent = services.actions["CompleteLifecycleAction"]
+        hooks = scaling.describe_lifecycle_hooks(AutoScalingGroupName=sent["AutoScalingGroupName"])
+        self.assertEqual(sent["LifecycleHookName"], hooks["LifecycleHooks"][0]["LifecycleHookName"])
+        self.assertEqual(sent["InstanceId"], services.metadata["instance-id"])
+        eventually("no instances", lambda: size() == 0, node.log)
         runner.stop()
 
     def check_damaged_volume(self, stack):
@@ -229,6 +319,9 @@ class BootTest(DockerTest):
         stack.tool("init")
         stack.tool("publish")
         machines = [self.boot(stack, index) for index in range(3)]
+        machines[0].wait_logged("Run stack.py publish --identity FILE")
+        stack.tool("publish", "--identity", self.identity)
+        machines[0].sh("systemctl start --no-block bessemer-converge")
         machines[0].wait_logged("lacks keys that the backup's secrets need")
         for path in files.rglob("encryption.key"):
             path.write_text(path.read_text() + (old_files / "encryption.key").read_text())
@@ -240,3 +333,6 @@ class BootTest(DockerTest):
         self.assertIn("an-order", client.messages(project))
         log = machines[0].sh("journalctl -u bessemer-converge")
         self.assertEqual(log.count("paused until"), 2)
+        key = self.identity.read_text().split()[-1]
+        self.assertNotIn(key, (stack.directory / "terraform.tfstate").read_text())
+        self.assertEqual(machines[0].sh(f"grep -rls {key} /etc /run /var/lib || true"), "")

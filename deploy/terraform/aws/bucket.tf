@@ -96,3 +96,14 @@ resource "aws_s3_object" "package" {
     create_before_destroy = true
   }
 }
+
+# User data is limited to 16 KiB.
+resource "aws_s3_object" "fleet" {
+  bucket  = aws_s3_bucket_versioning.this.bucket
+  key     = "packages/${sha256(local.boot["fleet.py"])}.py"
+  content = local.boot["fleet.py"]
+
+  lifecycle {
+    create_before_destroy = true
+  }
+}

@@ -25,6 +25,7 @@ locals {
         backup_interval_s  = var.backup.interval_s
         backup_keep        = var.backup.keep
       },
+      length(var.backup.recipients) > 0 ? { backup_recipients = jsonencode(var.backup.recipients) } : {},
       # Process tasks could read the instance role's credentials.
       var.node_task_slots > 0 ? local.container_settings : {},
       index < var.egress.addresses ? {
@@ -107,6 +108,15 @@ resource "aws_secretsmanager_secret" "node" {
   tags        = local.node_tags[count.index]
 }
 
+# Not part of the nodes' secrets, whose earlier versions stay readable.
+resource "aws_secretsmanager_secret" "identity" {
+  count                   = try(var.restore.encrypted, false) ? 1 : 0
+  name_prefix             = "${var.name}-restore-"
+  description             = "Private key of the Bessemer backup that is being restored"
+  recovery_window_in_days = 0
+  tags                    = local.tags
+}
+
 resource "aws_iam_role" "node" {
   count              = var.node_count
   name_prefix        = "${var.name}-node-${count.index}-"
@@ -115,12 +125,13 @@ resource "aws_iam_role" "node" {
 }
 
 data "aws_iam_policy_document" "node" {
-  count = var.node_count
+  count                   = var.node_count
+  source_policy_documents = concat(var.node_task_slots > 0 ? local.ecr_policies : [], data.aws_iam_policy_document.scaling[*].json)
 
   statement {
     sid       = "ReadOwnSecret"
     actions   = ["secretsmanager:GetSecretValue"]
-    resources = [aws_secretsmanager_secret.node[count.index].arn]
+    resources = concat([aws_secretsmanager_secret.node[count.index].arn], aws_secretsmanager_secret.identity[*].arn)
   }
   statement {
     sid       = "ReadPackages"
@@ -171,17 +182,19 @@ resource "aws_instance" "node" {
   iam_instance_profile = aws_iam_instance_profile.node[count.index].name
   tags                 = local.node_tags[count.index]
 
-  user_data = templatefile("${path.module}/boot/user-data.tftpl", {
-    converge = file("${path.module}/boot/converge.sh")
+  user_data = templatestring(local.boot["user-data.tftpl"], {
+    converge = local.boot["converge.sh"]
     settings = local.node_settings[count.index]
     machine = merge(local.machine, {
-      ROLE           = "node"
-      SECRET_ID      = aws_secretsmanager_secret.node[count.index].arn
-      VOLUME_ID      = aws_ebs_volume.data[count.index].id
-      PRIVATE_IP     = local.node_ips[count.index]
-      EGRESS_IP      = count.index < var.egress.addresses ? local.egress_ips[count.index] : ""
-      RESTORE_SOURCE = try(var.restore.source, "")
-      RESTORE_PAUSED = try(var.restore.paused, true)
+      ROLE               = "node"
+      SECRET_ID          = aws_secretsmanager_secret.node[count.index].arn
+      VOLUME_ID          = aws_ebs_volume.data[count.index].id
+      PRIVATE_IP         = local.node_ips[count.index]
+      EGRESS_IP          = count.index < var.egress.addresses ? local.egress_ips[count.index] : ""
+      RESTORE_SOURCE     = try(var.restore.source, "")
+      RESTORE_PAUSED     = try(var.restore.paused, true)
+      IDENTITY_SECRET_ID = join("", aws_secretsmanager_secret.identity[*].arn)
+      NODE_URL           = "https://${local.node_ips[count.index]}:${local.api_port}"
     })
   })
 

@@ -34,7 +34,7 @@ output "security_group_ids" {
 }
 
 output "role_names" {
-  description = "IAM roles of nodes and runners, to attach more policies, such as for ECR."
+  description = "IAM roles of nodes and runners, to attach more policies."
   value = {
     nodes   = aws_iam_role.node[*].name
     runners = { for pool, role in aws_iam_role.runner : pool => role.name }
@@ -48,6 +48,7 @@ output "stack" {
     target_group_arn = aws_lb_target_group.api.arn
     nodes            = [for index, ip in local.node_ips : { ip = ip, secret = aws_secretsmanager_secret.node[index].arn }]
     pools            = { for pool, secret in aws_secretsmanager_secret.runner : pool => secret.arn }
+    identity_secret  = one(aws_secretsmanager_secret.identity[*].arn)
     init_arguments = concat(
       local.node_ips,
       [for name in concat([aws_lb.api.dns_name], var.api_names) : "--name=${name}"],

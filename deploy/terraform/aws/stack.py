@@ -58,6 +58,7 @@ class Stack:
         self.target_group: str = stack["target_group_arn"]
         self.nodes: list[dict[str, str]] = stack["nodes"]
         self.pools: dict[str, str] = stack["pools"]
+        self.identity_secret: str | None = stack.get("identity_secret")
         self.init_arguments: list[str] = stack["init_arguments"]
 
     def aws(self, *arguments: str) -> Any:
@@ -163,6 +164,14 @@ def publish(stack: Stack, options: argparse.Namespace) -> None:
     for pool, secret in stack.pools.items():
         files = {"runner.toml": RUNNER_CONFIG, "ca.pem": trusted, "runner.token": tokens[pool]}
         bundles.append((f"the token of pool {pool}", secret, files))
+    if options.identity:
+        if not stack.identity_secret:
+            raise Failure(
+                "the stack restores no encrypted backup; nothing was published. Set "
+                "restore.encrypted and apply, or omit --identity"
+            )
+        files = {"identity": options.identity.read_bytes()}
+        bundles.insert(0, ("the backup's private key", stack.identity_secret, files))
     for label, secret, files in bundles:
         stack.put_secret(secret, files)
         print(f"Published {label}")
@@ -226,6 +235,9 @@ def main() -> None:
     upload = commands.add_parser("publish", help="give each machine its files, within a minute")
     upload.add_argument(
         "--new-cluster", action="store_true", help="overwrite the keys of another cluster"
+    )
+    upload.add_argument(
+        "--identity", type=pathlib.Path, metavar="FILE", help="age private key, for a restore"
     )
     upload.set_defaults(command=publish)
     for command in (initialize, upload):

@@ -15,7 +15,7 @@ variable "package_file" {
 
   validation {
     condition     = endswith(var.package_file, ".deb") && fileexists(var.package_file)
-    error_message = "package_file is not an existing .deb file. Build one with ./dev package."
+    error_message = "package_file is not an existing .deb file. See docs/install.md for how to get one."
   }
 }
 
@@ -234,23 +234,28 @@ variable "egress" {
 # Backups
 
 variable "backup" {
-  description = "Seconds between backups, how many to keep, and the days for which a deleted one can be recovered."
+  description = "Seconds between backups, how many to keep, and the days for which a deleted one can be recovered. Backups are encrypted to the age public keys in recipients."
   type = object({
     interval_s   = optional(number, 3600)
     keep         = optional(number, 48)
     deleted_days = optional(number, 7)
+    recipients   = optional(list(string), [])
   })
   default = {}
 
   validation {
-    condition     = alltrue([for number in values(var.backup) : number >= 1 && floor(number) == number]) && var.backup.interval_s >= 60
+    condition     = alltrue([for number in [var.backup.interval_s, var.backup.keep, var.backup.deleted_days] : number >= 1 && floor(number) == number]) && var.backup.interval_s >= 60
     error_message = "backup.interval_s must be at least 60, and keep and deleted_days at least 1, in whole numbers."
+  }
+  validation {
+    condition     = alltrue([for key in var.backup.recipients : can(regex("^age1[a-z0-9]{58,}$", key))])
+    error_message = "backup.recipients must be age public keys, as printed by age-keygen -y."
   }
 }
 
 variable "restore" {
-  description = "Create the cluster from this backup, s3://BUCKET/KEY, instead of empty. With paused, tasks and pushes wait for `bessemer cluster resume`."
-  type        = object({ source = string, paused = optional(bool, true) })
+  description = "Create the cluster from this backup, s3://BUCKET/KEY, instead of empty. With paused, tasks and pushes wait for `bessemer cluster resume`. With encrypted, the nodes wait for `stack.py publish --identity FILE`."
+  type        = object({ source = string, paused = optional(bool, true), encrypted = optional(bool, false) })
   default     = null
 
   validation {
@@ -261,20 +266,58 @@ variable "restore" {
 
 # Runners
 
+variable "ecr_repositories" {
+  description = "ECR repositories that tasks may use, with those below them, as ACCOUNT.dkr.ecr.REGION.amazonaws.com/PATH. Every project can run their images."
+  type        = list(string)
+  default     = []
+
+  validation {
+    condition     = alltrue([for prefix in var.ecr_repositories : can(regex("^\\d{12}\\.dkr\\.ecr\\.[a-z0-9-]+\\.amazonaws\\.com(\\.cn)?(/[a-z0-9][a-z0-9._-]*)+$", prefix))])
+    error_message = "ecr_repositories must have the form ACCOUNT.dkr.ecr.REGION.amazonaws.com/PATH, without a tag."
+  }
+}
+
 variable "runners" {
-  description = "Dedicated runners by the name of their pool. settings are more runner configuration keys."
+  description = <<-END
+    Dedicated runners by the name of their pool: a fixed count, or from min (default 0) to max, by
+    demand. A pool shrinks after scale_in_after_s seconds of lower demand, and a leaving runner has
+    drain_s seconds to finish its tasks. settings are more runner configuration keys.
+  END
   type = map(object({
-    count         = number
-    instance_type = optional(string, "m7i.xlarge")
-    slots         = optional(number, 8)
-    volume_gib    = optional(number, 100)
-    settings      = optional(map(string), {})
+    count            = optional(number)
+    min              = optional(number)
+    max              = optional(number)
+    scale_in_after_s = optional(number, 300)
+    drain_s          = optional(number, 3600)
+    spot             = optional(bool, false)
+    instance_type    = optional(string, "m7i.xlarge")
+    slots            = optional(number, 8)
+    volume_gib       = optional(number, 100)
+    settings         = optional(map(string), {})
   }))
   default = {}
 
   validation {
     condition     = alltrue([for pool, runner in var.runners : can(regex("^[a-z0-9][a-z0-9-]{0,19}$", pool)) && contains(range(1, 1001), runner.slots)])
     error_message = "A pool's name must have 1 to 20 lowercase letters, digits and hyphens, and its runners 1 to 1000 slots."
+  }
+  validation {
+    condition = alltrue([
+      for runner in var.runners : runner.count == null ? try(coalesce(runner.min, 0) <= runner.max, false) : runner.min == null && runner.max == null
+    ])
+    error_message = "A pool needs either count, or max and optionally a min that is not above it."
+  }
+  validation {
+    condition = alltrue([
+      for runner in var.runners : runner.drain_s <= 86400 && alltrue([
+        for number in compact([runner.count, runner.min, runner.max, runner.scale_in_after_s, runner.drain_s]) : can(regex("^\\d+$", number))
+      ])
+    ])
+    error_message = "A pool's count, min, max, scale_in_after_s and drain_s must be whole numbers from 0, and drain_s at most 86400."
+  }
+  validation {
+    condition     = alltrue([for runner in var.runners : !contains(keys(runner.settings), "drain_on_stop_ms") && !contains(keys(runner.settings), "idle_exit_ms")])
+    error_message = "Set a pool's drain_s and scale_in_after_s instead of drain_on_stop_ms and idle_exit_ms, so that its Auto Scaling group follows."
   }
   validation {
     condition = alltrue(flatten([

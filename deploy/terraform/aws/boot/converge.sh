@@ -1,6 +1,7 @@
 #!/bin/bash
 # Brings a machine to a running node or runner. A timer repeats it every minute, which retries
 # whatever was not ready and installs renewed certificates. It never restarts a running service.
+# With the argument `address`, it only configures the egress address.
 set -euo pipefail
 umask 022
 # shellcheck source=/dev/null
@@ -9,30 +10,60 @@ export AWS_REGION DEBIAN_FRONTEND=noninteractive
 
 SETTINGS=/etc/bessemer-aws/bessemer.env
 MOUNT=/var/lib/bessemer
+FLEET=/usr/local/sbin/bessemer-fleet
 UNIT=bessemer.service
 [ "$ROLE" = node ] || UNIT=bessemer-runner.service
 WORK=$(mktemp -d /run/bessemer-converge.XXXXXX)
-trap 'rm -rf -- "$WORK"' EXIT
+trap 'rm -rf -- "$WORK" "$WORK.identity"' EXIT
 
 fail() { echo "$*" >&2; exit 1; }
 is_set() { grep -q "^BESSEMER_$1='[^']" "$SETTINGS"; }
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
-apt_install() { apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=300 "$@"; }
 # Debian 12's AWS CLI does not read this variable itself.
 cloud() { aws ${AWS_ENDPOINT_URL:+--endpoint-url "$AWS_ENDPOINT_URL"} --cli-connect-timeout 10 "$@"; }
 
+apt_install() {
+  # apt refuses to work after a reboot interrupted it. It reports whatever this cannot repair.
+  dpkg --configure --pending || true
+  apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=300 "$@"
+}
+
+# Saves the object $1, which has the SHA-256 $2, as $3.
+download() {
+  cloud s3api get-object --bucket "$PACKAGE_BUCKET" --key "$1" "$3" >/dev/null
+  sha256sum --check --status <<<"$2  $3" ||
+    fail "$1 does not have the expected SHA-256. Upload it again, and replace this instance."
+}
+
+# Unpacks the secret $1 into the directory $2, or fails with the message $3.
+read_secret() {
+  cloud secretsmanager get-secret-value --secret-id "$1" --query SecretString --output text >"$WORK/secret" || fail "$3"
+  mkdir -p "$2"
+  base64 --decode "$WORK/secret" | tar -xz -C "$2"
+}
+
+# Atomically replaces $2 with $1, with the mode $3 and the owner $4.
+replace_file() {
+  install -m "$3" -o "$4" "$1" "$2.new"
+  sync "$2.new"
+  mv "$2.new" "$2"
+  echo "Installed $2"
+}
+
 install_packages() {
-  local wanted=(awscli ca-certificates) missing=() name
-  if is_set CONTAINER_ENGINE; then wanted+=(docker.io apparmor nftables iproute2); fi
+  local wanted=(awscli ca-certificates python3-boto3) missing=() name
+  if is_set CONTAINER_ENGINE; then wanted+=(docker.io apparmor nftables iproute2 amazon-ecr-credential-helper); fi
   for name in "${wanted[@]}"; do is_installed "$name" || missing+=("$name"); done
   if [ "${#missing[@]}" -gt 0 ]; then
     apt-get update -qq
     apt_install "${missing[@]}"
   fi
+  if [ ! -e "$FLEET" ]; then
+    download "$FLEET_KEY" "$FLEET_SHA256" "$WORK/fleet.py"
+    replace_file "$WORK/fleet.py" "$FLEET" 755 root
+  fi
   is_installed bessemer && return
-  cloud s3api get-object --bucket "$PACKAGE_BUCKET" --key "$PACKAGE_KEY" "$WORK/bessemer.deb" >/dev/null
-  sha256sum --check --status <<<"$PACKAGE_SHA256  $WORK/bessemer.deb" ||
-    fail "$PACKAGE_KEY does not have the expected SHA-256. Upload it again, and replace this instance."
+  download "$PACKAGE_KEY" "$PACKAGE_SHA256" "$WORK/bessemer.deb"
   apt_install "$WORK/bessemer.deb"
 }
 
@@ -67,8 +98,12 @@ grow_volume() {
 # As a /32, which the kernel never chooses for other traffic. cloud-init may have added it with the
 # subnet's prefix.
 add_egress_address() {
-  local interface address
+  local interface address promote
   interface=$(ip -o -4 address show to "$PRIVATE_IP/32" | awk '{ print $2 }')
+  [ -n "$interface" ] || fail "No interface has the address $PRIVATE_IP yet."
+  # Otherwise, if the egress address came up first, deleting it would delete the machine's own too.
+  promote=/proc/sys/net/ipv4/conf/$interface/promote_secondaries
+  [ "$(<"$promote")" = 1 ] || echo 1 >"$promote"
   ip address replace "$EGRESS_IP/32" dev "$interface"
   for address in $(ip -o -4 address show to "$EGRESS_IP/32" | awk '$4 !~ /\/32$/ { print $4 }'); do
     ip address delete "$address" dev "$interface"
@@ -81,10 +116,9 @@ identity() { grep -E '^(node|cluster)_id' "$1/bessemer.toml"; }
 # by itself, and the other files when it restarts.
 install_files() {
   local file target
-  cloud secretsmanager get-secret-value --secret-id "$SECRET_ID" --query SecretString --output text >"$WORK/secret" ||
-    fail "Cannot read this machine's credentials. On a new stack, run stack.py init and stack.py publish."
-  mkdir -p "$WORK/files" /etc/bessemer
-  base64 --decode "$WORK/secret" | tar -xz -C "$WORK/files"
+  read_secret "$SECRET_ID" "$WORK/files" \
+    "Cannot read this machine's credentials. On a new stack, run stack.py init and stack.py publish."
+  mkdir -p /etc/bessemer
   if [ "$ROLE" = node ] && systemctl is-enabled --quiet "$UNIT" &&
     [ "$(identity "$WORK/files")" != "$(identity /etc/bessemer)" ]; then
     fail "The published files are for another node. Replace this instance and its volume."
@@ -92,11 +126,7 @@ install_files() {
   cp "$SETTINGS" "$WORK/files/bessemer.env"
   for file in "$WORK"/files/*; do
     target=/etc/bessemer/${file##*/}
-    cmp -s "$file" "$target" && continue
-    install -m 600 -o "$OWNER" "$file" "$target.new"
-    sync "$target.new"
-    mv "$target.new" "$target"
-    echo "Installed $target"
+    cmp -s "$file" "$target" || replace_file "$file" "$target" 600 "$OWNER"
   done
 }
 
@@ -111,12 +141,19 @@ as_service() {
 }
 
 restore() {
-  local paused=()
+  local options=()
   # A node that joins later has no members, and gets its data from the cluster.
   grep -q '^members' /etc/bessemer/bessemer.toml || return 0
   [[ ! -e $MOUNT/data/node || -e $MOUNT/data/restore-unfinished ]] || return 0
-  if [ "$RESTORE_PAUSED" = true ]; then paused=(--pause-tasks --pause-pushes); fi
-  as_service backup restore "$RESTORE_SOURCE" --config /etc/bessemer/bessemer.toml "${paused[@]}"
+  if [ "$RESTORE_PAUSED" = true ]; then options=(--pause-tasks --pause-pushes); fi
+  if [ -n "$IDENTITY_SECRET_ID" ]; then
+    read_secret "$IDENTITY_SECRET_ID" "$WORK/restore" \
+      "Cannot read the backup's private key. Run stack.py publish --identity FILE."
+    # In memory, and only until this script ends.
+    install -m 600 -o "$OWNER" "$WORK/restore/identity" "$WORK.identity"
+    options+=(--identity "$WORK.identity")
+  fi
+  as_service backup restore "$RESTORE_SOURCE" --config /etc/bessemer/bessemer.toml "${options[@]}"
 }
 
 configure_unit() {
@@ -124,9 +161,15 @@ configure_unit() {
   mkdir -p "$directory"
   if [ "$OWNER" = root ]; then ln -sf /usr/share/bessemer/systemd/root.conf "$directory/"; fi
   # Without its volume, a node would start empty on the root volume. The timeout covers its drain.
-  printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nTimeoutStopSec=45\n' "$MOUNT" >"$directory/aws.conf"
+  printf '%s\n' '[Unit]' "RequiresMountsFor=$MOUNT" "AssertPathIsMountPoint=$MOUNT" \
+    '[Service]' TimeoutStopSec=45 >"$directory/aws.conf"
+  # After a reboot, the node must not start before its address is right.
+  if [ -n "$EGRESS_IP" ]; then echo "ExecStartPre=+$0 address" >>"$directory/aws.conf"; fi
   systemctl daemon-reload
 }
+
+if [ -n "${EGRESS_IP:-}" ]; then add_egress_address; fi
+[ "${1:-}" != address ] || exit 0
 
 OWNER=bessemer
 if is_set CONTAINER_ENGINE || is_set EGRESS_ADDRESSES; then OWNER=root; fi
@@ -135,7 +178,6 @@ install_packages
 if [ "$ROLE" = node ]; then
   mount_volume
   grow_volume
-  if [ -n "$EGRESS_IP" ]; then add_egress_address; fi
 fi
 install_files
 systemctl is-enabled --quiet "$UNIT" && exit
@@ -147,5 +189,7 @@ if [ "$ROLE" = node ]; then
   if [ -n "$RESTORE_SOURCE" ]; then restore; fi
   configure_unit
 fi
-systemctl enable --now --no-block "$UNIT"
+# Later runs skip the steps above once the unit is enabled, so they must be on disk first.
+sync --file-system /etc
+systemctl enable --now --no-block bessemer-fleet.service "$UNIT"
 echo "Started $UNIT"
