@@ -5,6 +5,7 @@ Docker, with the user, mounts, environment and commands of each pod's specificat
 """
 
 import base64
+import concurrent.futures
 import json
 import os
 import shutil
@@ -15,7 +16,9 @@ from cloud_support import eventually, run
 from package_support import ROOT
 
 CHART = ROOT / "deploy/helm/bessemer"
-CONTROLLERS = "statefulset,serviceaccount,disruption,garbagecollector,pvc-protection"
+CONTROLLERS = (
+    "statefulset,deployment,replicaset,serviceaccount,disruption,garbagecollector,pvc-protection"
+)
 
 
 class ControlPlane:
@@ -69,14 +72,16 @@ class Release:
         self.kubectl("create", "namespace", namespace)
         level = "pod-security.kubernetes.io/enforce=restricted"
         self.kubectl("label", "namespace", namespace, level)
-        lab.run("bessemer", "cluster", "init", *self.hosts, "--no-tasks", "--out", self.files)
+        self.service = f"mq.{namespace}.svc"
+        options = ["--name", self.service, "--no-tasks", "--out", self.files]
+        lab.run("bessemer", "cluster", "init", *self.hosts, *options)
         self.apply_secret()
 
     def kubectl(self, *arguments, **options):
         return self.lab.run("kubectl", "--namespace", self.namespace, *arguments, **options)
 
     def get(self, *arguments):
-        return json.loads(self.kubectl("get", "--output=json", *arguments))
+        return json.loads(self.kubectl("get", "--output=json", *arguments) or "{}")
 
     def pods(self):
         return {pod["metadata"]["name"]: pod for pod in self.get("pods")["items"]}
@@ -115,7 +120,9 @@ class Pod:
     def __init__(self, kubelet, manifest):
         self.kubelet, self.lab, self.spec = kubelet, kubelet.lab, manifest["spec"]
         self.name, self.uid = manifest["metadata"]["name"], manifest["metadata"]["uid"]
-        self.ip = kubelet.ips[int(self.name.rsplit("-", 1)[1])]
+        ordinal = manifest["metadata"]["labels"].get("apps.kubernetes.io/pod-index")
+        self.is_node = ordinal is not None
+        self.ip = kubelet.ips[int(ordinal)] if self.is_node else next(kubelet.runner_ips)
         self.security = self.spec["securityContext"]
         self.volumes = {volume["name"]: self.create(volume) for volume in self.spec["volumes"]}
         self.update_volumes()
@@ -149,7 +156,8 @@ class Pod:
         release = self.kubelet.release
         for volume in self.spec["volumes"]:
             if source := volume.get("secret"):
-                encoded = release.get("secret", source["secretName"])["data"]
+                optional = f"--ignore-not-found={source.get('optional', False)}"
+                encoded = release.get("secret", source["secretName"], optional).get("data", {})
                 files = {name: base64.b64decode(text).decode() for name, text in encoded.items()}
             elif source := volume.get("configMap"):
                 files = release.get("configmap", source["name"])["data"]
@@ -166,6 +174,7 @@ class Pod:
         options = [
             f"--network=container:{self.sandbox}",
             f"--user={self.security['runAsUser']}:{self.security['runAsGroup']}",
+            f"--init={self.spec.get('shareProcessNamespace', False)}",
             f"--read-only={restrictions['readOnlyRootFilesystem']}",
             f"--security-opt=no-new-privileges={not restrictions['allowPrivilegeEscalation']}",
             *(f"--cap-drop={name}" for name in restrictions["capabilities"]["drop"]),
@@ -173,7 +182,7 @@ class Pod:
         for mount in container["volumeMounts"]:
             mode = "ro" if mount.get("readOnly") else "rw"
             options.append(f"--volume={self.volumes[mount['name']]}:{mount['mountPath']}:{mode}")
-        for variable in container["env"]:
+        for variable in container.get("env", []):
             if "valueFrom" in variable:
                 assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
             options.append(f"--env={variable['name']}={variable.get('value', self.name)}")
@@ -210,7 +219,11 @@ def logs_of(container):
 class Kubelet:
     def __init__(self, release, image, ips):
         self.release, self.lab, self.image, self.ips = release, release.lab, image, ips
-        self.add_hosts = [f"--add-host={h}:{ip}" for h, ip in zip(release.hosts, ips, strict=True)]
+        self.hosts = dict(zip(release.hosts, ips, strict=True)) | {release.service: ips[0]}
+        self.add_hosts = [f"--add-host={host}:{ip}" for host, ip in self.hosts.items()]
+        self.runner_ips = (f"{ips[0].rpartition('.')[0]}.{host}" for host in range(10, 100))
+        # Runners stop in the background, because they drain.
+        self.background, self.terminating = concurrent.futures.ThreadPoolExecutor(), []
         self.pods, self.exits, self.ready_counts = {}, [], []
 
     def sync(self):
@@ -218,7 +231,11 @@ class Kubelet:
         wanted = self.release.pods()
         for name, pod in list(self.pods.items()):
             if name not in wanted or wanted[name]["metadata"]["uid"] != pod.uid:
-                self.exits += self.pods.pop(name).stop()
+                del self.pods[name]
+                if pod.is_node:
+                    self.exits += pod.stop()
+                else:
+                    self.terminating.append(self.background.submit(pod.stop))
         ready = 0
         for name, manifest in wanted.items():
             if name not in self.pods:

@@ -4,13 +4,19 @@ import base64
 import json
 import unittest
 
+import keda_stand_in
 from cloud_support import Lab, eventually
 from kubernetes_lab import CHART, ControlPlane, Release
 
 SOME_PODS = [{"podSelector": {"matchLabels": {"app": "shop"}}}]
 ALL_OPTIONS = {
     "image": {"repository": "example.com/mq", "tag": "7", "pullSecrets": [{"name": "pull"}]},
-    "config": {"log_bytes_max": 536870912, "ops_tls": True, "drain_delay_ms": 60000},
+    "config": {
+        "log_bytes_max": 536870912,
+        "ops_tls": True,
+        "drain_delay_ms": 60000,
+        "push_allow_networks": ["10.1.0.0/16", "10.2.0.0/16"],
+    },
     "storage": {"size": "1Ti", "className": "encrypted"},
     "backup": {"target": "s3://backups/mq/"},
     "restore": {"source": "s3://backups/old/a.backup"},
@@ -26,6 +32,33 @@ ALL_OPTIONS = {
     "podAnnotations": {"example.com/a": "b"},
     "podLabels": {"team": "c"},
 }
+POOL_OPTIONS = {
+    "image": "example.com/media:7",
+    "imagePullPolicy": "Always",
+    "replicas": 2,
+    "drainSeconds": 86400,
+    "url": "https://mq.example.com",
+    "config": {"task_memory_bytes_max": 536870912, "ops_listen": "[::]:9999"},
+    "resources": {"limits": {"cpu": "2"}},
+    "podSecurityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+    "readOnlyRootFilesystem": False,
+    "serviceAccountName": "default",
+    "volumes": [{"name": "data", "emptyDir": {}}],
+    "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    "affinity": {"nodeAffinity": {}},
+} | {
+    key: ALL_OPTIONS[key]
+    for key in ("nodeSelector", "tolerations", "priorityClassName", "podAnnotations", "podLabels")
+}
+
+
+def pool(**values):
+    return {"runners": {"media": {"image": "example.com/media:7"} | values}}
+
+
+def selected(release, labels):
+    selector = ",".join(f"{key}={text}" for key, text in labels.items())
+    return {pod["metadata"]["name"] for pod in release.get("pods", "-l", selector)["items"]}
 
 
 class ChartTest(unittest.TestCase):
@@ -33,6 +66,7 @@ class ChartTest(unittest.TestCase):
     def setUpClass(cls):
         cls.lab = Lab(cls.addClassCleanup)
         ControlPlane(cls.lab)
+        keda_stand_in.install(cls.lab)
 
     def install(self, namespace, values=None):
         release = Release(self.lab, namespace)
@@ -63,6 +97,7 @@ class ChartTest(unittest.TestCase):
         node = pod["containers"][0]
         variables = {entry["name"]: entry["value"] for entry in node["env"]}
         self.assertEqual(variables["BESSEMER_LOG_BYTES_MAX"], "536870912")
+        self.assertEqual(variables["BESSEMER_PUSH_ALLOW_NETWORKS"], "10.1.0.0/16,10.2.0.0/16")
         self.assertEqual(variables["BESSEMER_BACKUP_TARGET"], "s3://backups/mq/")
         self.assertEqual(node["readinessProbe"]["httpGet"]["scheme"], "HTTPS")
         self.assertGreater(pod["terminationGracePeriodSeconds"], 70)
@@ -79,6 +114,42 @@ class ChartTest(unittest.TestCase):
         self.assertNotIn((release.files / "ca.key").read_bytes(), stored)
         manifest = self.lab.run("helm", "get", "manifest", "mq", "--namespace=defaults")
         self.assertNotIn("kind: Secret", manifest)
+
+    def test_every_option_of_a_pool_is_accepted(self):
+        release = self.install("pool-options")
+        release.upgrade(pool(**POOL_OPTIONS))
+        eventually("two runners are admitted", lambda: len(release.pods()) == 5, release.events)
+        pod = release.get("deployment", "mq-runner-media")["spec"]["template"]["spec"]
+        (runner,) = pod["containers"]
+        variables = {entry["name"]: entry.get("value") for entry in runner["env"]}
+        self.assertEqual(variables["BESSEMER_TASK_MEMORY_BYTES_MAX"], "536870912")
+        self.assertEqual(variables["BESSEMER_DRAIN_ON_STOP_MS"], "86400000")
+        self.assertGreater(pod["terminationGracePeriodSeconds"], 86460)
+        self.assertEqual(runner["ports"][0]["containerPort"], 9999)
+        self.assertEqual(runner["resources"], POOL_OPTIONS["resources"])
+        self.assertFalse(runner["securityContext"]["readOnlyRootFilesystem"])
+        self.assertEqual(release.get("scaledobjects")["items"], [])
+
+    def test_runners_share_nothing_with_nodes_and_keep_their_scale(self):
+        release = self.install("runners")
+        nodes = set(release.pods())
+        values = pool(keda={"max": 9}) | {"networkPolicy": {"clients": SOME_PODS}}
+        release.upgrade(values)
+        release.kubectl("scale", "deployment", "mq-runner-media", "--replicas=2")
+        release.upgrade(values)
+        deployment = release.get("deployment", "mq-runner-media")["spec"]
+        self.assertEqual(deployment["replicas"], 2)
+        self.assertEqual(deployment["template"]["spec"]["serviceAccountName"], "mq-runner")
+        self.assertNotIn("mq-nodes", json.dumps(deployment))
+        eventually("two runners are admitted", lambda: len(release.pods()) == 5, release.events)
+        self.assertEqual(selected(release, release.get("svc", "mq")["spec"]["selector"]), nodes)
+        peers, _, runners = release.get("networkpolicy", "mq")["spec"]["ingress"]
+        self.assertEqual(selected(release, peers["from"][0]["podSelector"]["matchLabels"]), nodes)
+        pods, keda = runners["from"]
+        admitted = selected(release, pods["podSelector"]["matchLabels"])
+        self.assertEqual(admitted, set(release.pods()) - nodes)
+        self.assertIn("keda", keda["namespaceSelector"]["matchLabels"].values())
+        self.assertNotIn("ingress", release.get("networkpolicy", "mq-runner")["spec"])
 
     def test_uninstall_keeps_the_volumes(self):
         release = self.install("removed")
@@ -117,6 +188,13 @@ class ChartTest(unittest.TestCase):
             ({"config": {"admin_token": "a-secret"}}, "config.admin_token cannot be set"),
             ({"backup": {"target": "/var/lib/bessemer/backups"}}, "target"),
             ({"restore": {"source": "s3://backups/mq/"}}, "source"),
+            ({"backup": {"recipients": ["not-a-key"]}}, "recipients"),
+            ({"runners": {"media": {"slots": 1}}}, "image"),
+            (pool(keda={"min": 1}), "max"),
+            (pool(keda={"min": 3, "max": 2}), "min is above max"),
+            (pool(keda={"max": 2}, replicas=1), "both replicas and keda"),
+            (pool(config={"slots": 1}), "the chart controls it"),
+            (pool(config={"task_user": "nobody"}), "needs privileges"),
         ]:
             with self.subTest(values):
                 self.assert_refused(release.upgrade(values, check=False), message)

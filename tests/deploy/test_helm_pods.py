@@ -1,10 +1,17 @@
 """The chart's pods, run from the real image by a stand-in for the kubelet."""
 
+import shutil
 import ssl
 
+import keda_stand_in
 from cloud_support import AWS_ENVIRONMENT, Client, Lab, run
 from kubernetes_lab import ControlPlane, Kubelet, Release
-from package_support import DockerTest
+from package_support import DockerTest, unique
+
+WORKER = """echo "attempt $TASK_ATTEMPT in $(cat /etc/motd) as $(id -u)"
+until [ -e /tmp/finish ]; do sleep 1; done
+echo finished
+"""
 
 
 class PodsTest(DockerTest):
@@ -16,6 +23,7 @@ class PodsTest(DockerTest):
         region = {"LocationConstraint": AWS_ENVIRONMENT["AWS_REGION"]}
         self.s3.create_bucket(Bucket="backups", CreateBucketConfiguration=region)
         ControlPlane(self.lab)
+        self.identity, self.recipient = self.lab.age_key()
         self.values = {
             "image": {"repository": self.image, "tag": "latest"},
             "env": [{"name": name, "value": text} for name, text in AWS_ENVIRONMENT.items()],
@@ -86,7 +94,8 @@ class PodsTest(DockerTest):
 
     def check_upgrade(self, release, kubelet):
         kubelet.ready_counts.clear()
-        release.upgrade(self.values | {"backup": {"target": "s3://backups/mq/"}})
+        backup = {"target": "s3://backups/mq/", "recipients": [self.recipient]}
+        release.upgrade(self.values | {"backup": backup})
         kubelet.run_until(
             "all pods are new and ready",
             lambda: len(kubelet.exits) == 6 and kubelet.ready_counts[-1] == 3,
@@ -113,11 +122,71 @@ class PodsTest(DockerTest):
         for path in release.files.rglob("encryption.key"):
             path.write_text(path.read_text() + (old_files / "encryption.key").read_text())
         release.apply_secret()
-        kubelet, client = self.start_release(release, 2, restore={"source": source})
+        stored = self.s3.get_object(Bucket="backups", Key=source.removeprefix("s3://backups/"))
+        self.assertIn(b"age-encryption.org/v1", stored["Body"].read())
+        release.kubectl(
+            "create", "secret", "generic", "key", f"--from-file=identity={self.identity}"
+        )
+        restore = {"source": source, "identitySecret": "key"}
+        kubelet, client = self.start_release(release, 2, restore=restore)
         self.assertIn("an-order", client.messages(project))
         self.assertEqual(kubelet.pods["mq-0"].init_log.count("paused until"), 2)
 
-        # A pod that restarts keeps its data, although the restore is still configured.
-        release.kubectl("delete", "--wait=false", "pod/mq-0")
+        # A pod that restarts keeps its data and needs no key, although the restore is configured.
+        release.kubectl("delete", "--wait=false", "secret/key", "pod/mq-0")
         kubelet.run_until("the pod stops", lambda: kubelet.exits)
         self.wait_healthy(kubelet, client, [1, 2, 3])
+
+    def own_image(self):
+        """An image with neither Bessemer nor a C library."""
+        root, name = self.lab.directory / "own", unique("own")
+        for directory in ("bin", "etc"):
+            (root / directory).mkdir(parents=True)
+        (root / "etc/motd").write_text("my image")
+        shutil.copy("/bin/busybox", root / "bin")
+        for program in ("sh", "cat", "id", "sleep"):
+            (root / "bin" / program).symlink_to("busybox")
+        run("tar", "-C", root, "-cf", f"{root}.tar", ".")
+        self.remove_later("rmi", name)
+        run("docker", "import", f"{root}.tar", name)
+        return name
+
+    def test_runners_scale_from_zero_in_their_own_image_and_drain(self):
+        keda_stand_in.install(self.lab)
+        release, name = Release(self.lab, "tasks"), "mq-runner-media"
+        kubelet, client = self.start_release(release, 3)
+        client.create_data()
+        client("pool", "set", "media", "--project-only", client.project)
+        files = ["--from-file=token=/dev/stdin", f"--from-file={release.files}/ca.pem"]
+        token = client("pool", "token", "media").strip()
+        release.kubectl("create", "secret", "generic", name, *files, input=token)
+        pool = {"image": self.own_image(), "slots": 2, "keda": {"max": 5}, "drainSeconds": 600}
+        release.upgrade(self.values | {"runners": {"media": pool}})
+        self.assertEqual(keda_stand_in.scale(kubelet, name), 0)
+
+        worker = release.files / "worker.sh"
+        worker.write_text(WORKER)
+        other = ["--project", client("project", "create", "other").strip()]
+        client("code", "upload", "work", worker, *other)
+        refused = client("task", "submit", "work", "--pool=media", *other, check=False)
+        self.assertIn("restricted", refused.stderr.lower())
+        client.in_project("code", "upload", "work", worker)
+        tasks = [client.submit("work", "media") for _ in range(3)]
+        self.assertEqual(keda_stand_in.scale(kubelet, name), 2)
+        kubelet.run_until(
+            "both runners are ready, and all tasks run",
+            lambda: kubelet.ready_counts[-1] == 5 and all(map(client.log, tasks)),
+        )
+        runners = [pod for pod in kubelet.pods.values() if not pod.is_node]
+        self.assertTrue(runners[0].probe("livenessProbe"))
+
+        release.kubectl("scale", "deployment", name, "--replicas=1")
+        kubelet.run_until("a busy runner drains", lambda: "draining" in client("runner", "list"))
+        for pod in runners:
+            (pod.volumes["bessemer-tmp"] / "finish").touch()
+        kubelet.run_until("no demand", lambda: keda_stand_in.scale(kubelet, name) == 0)
+        kubelet.run_until("no runners", lambda: len(kubelet.pods) == 3)
+        self.assertEqual([stop.result() for stop in kubelet.terminating], [["0"], ["0"]])
+        for task in tasks:
+            self.assertEqual(client.log(task), "attempt 1 in my image as 65532\nfinished\n")
+        self.assertEqual(kubelet.exits, [])

@@ -30,12 +30,20 @@ backup:
   target: ""
   intervalSeconds: 3600
   keep: 48
+  # age public keys to encrypt backups to. Empty leaves them unencrypted.
+  recipients: []
 
 restore:
   # Create the cluster from this backup, s3://BUCKET/KEY. Remove it once the nodes are ready.
   source: ""
   # Tasks and push deliveries wait for `bessemer cluster resume`.
   paused: true
+  # For an encrypted backup: a Secret whose key `identity` is the age private key.
+  identitySecret: ""
+
+# A Deployment of runners for each pool, such as `media: {image: example.com/media:7, replicas: 2}`.
+# files/runner-defaults.yaml describes a pool's values.
+runners: {}
 
 # Environment of the nodes, in the format of a container's, for the AWS_* variables of backups.
 env: []
@@ -55,6 +63,8 @@ networkPolicy:
   clients: []
   # Sources that may read metrics, which need no token. Empty allows none.
   monitoring: []
+  # This namespace may use the API if a pool has `keda`.
+  kedaNamespace: keda
 
 # `required` puts each node on its own machine. `preferred` suits a trial on fewer machines.
 antiAffinity: required

@@ -50,6 +50,7 @@ volumeMounts:
   {{- if .target }}
     {{- $config = merge $config (dict "backup_target" .target "backup_interval_s" .intervalSeconds "backup_keep" .keep) }}
   {{- end }}
+  {{- with .recipients }}{{ $_ := set $config "backup_recipients" . }}{{ end }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
   {{- if has $key (list "admin_token" "node_id" "cluster_id" "members" "data_dir") }}
@@ -68,15 +69,24 @@ volumeMounts:
 {{ dig "beanstalkd_listen" "" (.Values.config | default dict) | splitList ":" | last }}
 {{- end }}
 
-{{/* What the node shares with the container that restores its data. */}}
+{{/* The given configuration keys as entries of `env`. */}}
+{{- define "bessemer.variables" -}}
+{{- range $key, $value := . }}
+  {{- /* The variables of all other lists are comma-separated. */}}
+  {{- if and (kindIs "slice" $value) (not (has $key (list "runner_pools" "backup_recipients"))) }}
+    {{- $value = join "," $value }}
+  {{- end }}
+- name: BESSEMER_{{ upper $key }}
+  {{- /* JSON keeps large numbers out of exponent notation, and its lists are TOML. */}}
+  value: {{ ternary $value (toJson $value) (kindIs "string" $value) | replace "$" "$$" | quote }}
+{{- end }}
+{{- end }}
+
+{{/* What the node shares with the container that restores its data. It ends with the mounts. */}}
 {{- define "bessemer.program" -}}
 {{ include "bessemer.container" . }}
 env:
-  {{- range $key, $value := include "bessemer.config" . | fromJson }}
-  - name: BESSEMER_{{ upper $key }}
-    {{- /* JSON keeps large numbers out of exponent notation, and its lists are TOML. */}}
-    value: {{ ternary $value (toJson $value) (kindIs "string" $value) | replace "$" "$$" | quote }}
-  {{- end }}
+  {{- include "bessemer.variables" (include "bessemer.config" . | fromJson) | trim | nindent 2 }}
   {{- with .Values.env }}
   {{- toYaml . | nindent 2 }}
   {{- end }}

@@ -82,7 +82,13 @@ spec:
             - --pause-tasks
             - --pause-pushes
             {{- end }}
+            {{- if .Values.restore.identitySecret }}
+            - --identity=/identity/identity
+            {{- end }}
           {{- include "bessemer.program" . | nindent 10 }}
+            {{- if .Values.restore.identitySecret }}
+            - {name: identity, mountPath: /identity, readOnly: true}
+            {{- end }}
         {{- end }}
       containers:
         - name: node
@@ -121,6 +127,14 @@ spec:
           secret:
             secretName: {{ .Release.Name }}-nodes
             defaultMode: 288 # 0440
+        {{- if and .Values.restore.source .Values.restore.identitySecret }}
+        - name: identity
+          secret:
+            secretName: {{ quote .Values.restore.identitySecret }}
+            defaultMode: 288 # 0440
+            # A restored node must still start after the key is deleted.
+            optional: true
+        {{- end }}
         - name: config
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         - name: tmp

@@ -1,0 +1,58 @@
+"""A stand-in for KEDA's metrics-api scaler and its autoscaler, without their delays."""
+
+import base64
+import contextlib
+import http.client
+import json
+import math
+import socket
+import ssl
+import urllib.parse
+
+
+def install(lab):
+    """Defines KEDA's kinds, without their schemas."""
+    anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    version = {"name": "v1alpha1", "served": True, "storage": True}
+    for kind in ("ScaledObject", "TriggerAuthentication"):
+        plural = f"{kind.lower()}s"
+        definition = {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.keda.sh"},
+            "spec": {
+                "group": "keda.sh",
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": plural},
+                "versions": [version | {"schema": {"openAPIV3Schema": anything}}],
+            },
+        }
+        lab.run("kubectl", "apply", "-f", "-", input=json.dumps(definition))
+    lab.run("kubectl", "wait", "--for=condition=Established", "crd", "--all")
+
+
+def scale(kubelet, name):
+    """Does once what the ScaledObject specifies, and returns the number of replicas."""
+    release = kubelet.release
+    spec = release.get("scaledobject", name)["spec"]
+    (trigger,) = spec["triggers"]
+    settings, secrets = trigger["metadata"], {}
+    authentication = release.get("triggerauthentication", trigger["authenticationRef"]["name"])
+    for entry in authentication["spec"]["secretTargetRef"]:
+        encoded = release.get("secret", entry["name"])["data"][entry["key"]]
+        secrets[entry["parameter"]] = base64.b64decode(encoded).decode()
+
+    url = urllib.parse.urlsplit(settings["url"])
+    tls = ssl.create_default_context(cadata=secrets["ca"])
+    with contextlib.closing(http.client.HTTPConnection(url.netloc)) as connection:
+        plain = socket.create_connection((kubelet.hosts[url.hostname], url.port), timeout=30)
+        connection.sock = tls.wrap_socket(plain, server_hostname=url.hostname)
+        connection.request("GET", url.path, headers={"Authorization": f"Bearer {secrets['token']}"})
+        response = connection.getresponse()
+        assert response.status == 200, response.read()
+        value = json.load(response)[settings["valueLocation"]]
+
+    wanted = math.ceil(value / float(settings["targetValue"]))
+    replicas = min(max(wanted, spec["minReplicaCount"]), spec["maxReplicaCount"])
+    release.kubectl("scale", "deployment", spec["scaleTargetRef"]["name"], f"--replicas={replicas}")
+    return replicas
