@@ -93,12 +93,15 @@ class Ec2StandIn:
     request can see it. An association replaces the earlier one of either address.
 
     Set `throttle` to answer RequestLimitExceeded, and `down` to close connections unanswered.
+    With `read_lag_secs`, reads show the associations as they were that long ago.
     """
 
     def __init__(self, host, port, on_associate, sock=None):
         self.requests: list[Request] = []
         self.throttle = False
         self.down = False
+        self.read_lag_secs = 0.0
+        self._replaced: list[tuple[float, dict]] = []  # when, and the associations until then
         self._on_associate = on_associate
         self._interfaces: dict[str, tuple[str, list[str]]] = {}  # id: MAC, private addresses
         self._addresses: dict[str, tuple[str, str] | None] = {}  # public: interface id, private
@@ -139,6 +142,7 @@ class Ec2StandIn:
         """Associates an address, as an operator could."""
         with self._lock:
             self._on_associate(public, private)
+            self._replaced.append((time.monotonic(), dict(self._addresses)))
             for other, target in self._addresses.items():
                 if target == (interface_id, private):
                     self._addresses[other] = None
@@ -179,6 +183,10 @@ class Ec2StandIn:
                 return self._describe_interfaces(params)
         raise Ec2Error(400, "InvalidAction", f"The action {action} is not valid")
 
+    def _visible(self) -> dict[str, tuple[str, str] | None]:
+        then = time.monotonic() - self.read_lag_secs
+        return next((old for until, old in self._replaced if until > then), self._addresses)
+
     def _describe_addresses(self, params: dict[str, str]) -> str:
         wanted = [value for name, value in params.items() if name.startswith("PublicIp.")]
         items = ""
@@ -186,7 +194,7 @@ class Ec2StandIn:
             if public not in self._addresses:
                 raise Ec2Error(400, "InvalidAddress.NotFound", f"Address '{public}' not found.")
             item = tag("publicIp", public) + tag("allocationId", allocation_id(public))
-            if target := self._addresses[public]:
+            if target := self._visible().get(public):
                 item += tag("networkInterfaceId", target[0]) + tag("privateIpAddress", target[1])
             items += f"<item>{item}<domain>vpc</domain></item>"
         return f"<addressesSet>{items}</addressesSet>"
@@ -194,7 +202,7 @@ class Ec2StandIn:
     def _describe_interfaces(self, params: dict[str, str]) -> str:
         if params.get("Filter.1.Name") != "mac-address" or "Filter.2.Name" in params:
             raise Ec2Error(400, "InvalidParameterValue", "Only the filter mac-address is supported")
-        publics = {target: public for public, target in self._addresses.items()}
+        publics = {target: public for public, target in self._visible().items()}
         items = ""
         for id, (mac, privates) in self._interfaces.items():
             if mac != params.get("Filter.1.Value.1"):

@@ -50,9 +50,12 @@ fn associates_and_undoes_a_late_call() {
         assert_eq!(ec2.actions(), [DESCRIBE, INTERFACES, ASSOCIATE, DESCRIBE]);
         assert_eq!(ec2.state().holder.as_deref(), Some("eni-here"));
 
+        // The address leaves and returns before reads show that it has left.
         attacher.detach(PAIR).await.unwrap();
-        ec2.attacher().attach(PAIR, LEASE).await.unwrap();
-        assert_eq!(ec2.actions(), [DESCRIBE, INTERFACES]);
+        ec2.state().holder = Some("eni-other".into());
+        ec2.state().stale_holder = Some("eni-here");
+        attacher.attach(PAIR, LEASE).await.unwrap();
+        assert_eq!(ec2.state().holder.as_deref(), Some("eni-here"));
     });
 }
 
@@ -80,10 +83,40 @@ fn waits_until_the_association_is_visible() {
         ec2.state().script = [None, None, None, Some(described(None))].into();
         ec2.attacher().attach(PAIR, LEASE).await.unwrap();
         assert_eq!(ec2.actions(), [DESCRIBE, INTERFACES, ASSOCIATE, DESCRIBE, DESCRIBE]);
+    });
+}
 
-        ec2.state().holder = None;
-        ec2.state().script = [None, None, Some(success(ASSOCIATE, ""))].into();
-        let error = ec2.attacher().attach(PAIR, LEASE).await.unwrap_err();
+#[test]
+fn allows_for_minutes_of_read_lag() {
+    isolated(TEST_KEYS, async || {
+        let ec2 = Ec2::start().await;
+        let attacher = ec2.attacher();
+        ec2.state().stale_holder = Some("eni-other");
+        attacher.attach(PAIR, LEASE).await.unwrap();
+
+        // Neither a failed repeat nor a read from before the allocation ends the claim.
+        let (denied, absent) = ("UnauthorizedOperation", "InvalidAddress.NotFound");
+        for script in
+            [vec![None, None, Some(error(403, denied, ""))], vec![Some(error(400, absent, ""))]]
+        {
+            skip_time(attacher.period());
+            ec2.state().script = script.into();
+            assert!(attacher.attach(PAIR, LEASE).await.unwrap_err().is_unknown);
+        }
+
+        // A late call is undone although no read shows it.
+        ec2.state().holder = Some("eni-other".into());
+        ec2.actions();
+        for _ in 0..30 {
+            skip_time(attacher.period());
+            attacher.attach(PAIR, LEASE).await.unwrap();
+            assert_eq!(ec2.state().holder.as_deref(), Some("eni-here"));
+        }
+        let repeats = ec2.actions().iter().filter(|action| *action == ASSOCIATE).count();
+        assert!((2..=5).contains(&repeats), "{repeats}");
+
+        skip_time(Duration::from_secs(300));
+        let error = attacher.attach(PAIR, LEASE).await.unwrap_err();
         assert_contains(&error.message, "but does not show it");
         assert!(!error.is_unknown);
     });

@@ -28,6 +28,8 @@ const MAC: &str = "02:00:00:00:00:0a";
 pub struct State {
     /// The interface that has the Elastic IP.
     pub holder: Option<String>,
+    /// The holder that reads show instead.
+    pub stale_holder: Option<&'static str>,
     /// The next replies. `None` serves a request normally.
     pub script: VecDeque<Option<Reply>>,
     /// More XML for this machine's interface, and for its private address.
@@ -76,7 +78,7 @@ impl State {
         }
         let action = request.form["Action"].as_str();
         match action {
-            "DescribeAddresses" => described(self.holder.as_deref()),
+            "DescribeAddresses" => described(self.stale_holder.or(self.holder.as_deref())),
             "DescribeNetworkInterfaces" => {
                 let other = interface("eni-other", "02:00:00:00:00:0b", "", "");
                 let here = interface("eni-here", MAC, self.interface_extra, self.private_extra);
