@@ -296,6 +296,49 @@ class EgressTest(ProjectTest):
         problem = {"runner": "first", "address": A, "detail": f"The echo server saw {WRONG}"}
         self.assertEqual(self.cluster_view()["problems"], [problem])
 
+    def test_a_move_waits_for_tasks_and_can_be_cancelled(self):
+        def state(task):
+            return self.ok(self.call("GET", f"{self.v1}/tasks/{task}"))
+
+        self.assertIn("not assigned", self.egress("move", A, status=3).stderr)
+        self.runner("busy", A)
+        self.assign(A)
+        self.assertIn("has no standby", str(self.post("move", address=A).body))
+        self.runner("spare", A)
+        for body in ({"to": "nobody"}, {"to": "spare", "cancel": True}, {"address": "x"}):
+            self.assertEqual(self.post("move", **{"address": A} | body).status, 400, body)
+        self.put_code("code", "true")
+        self.addCleanup(self.call, "DELETE", f"{self.v1}/codes/code")
+        running = self.output("task", "submit", "code").strip()
+        wait_until("an attempt", 60, lambda: state(running).get("attempts"))
+
+        late = self.egress("move", A, "--wait-secs", "2", status=1)
+        self.assertIn("the move continues", late.stderr)
+        self.assertRegex(self.egress("list").stdout, "ready +busy .*Moving to spare")
+
+        def held_back():
+            task = self.output("task", "submit", "code").strip()
+            return "is moving from runner busy" in self.output("task", "explain", task) and task
+
+        waiting = wait_until("a task that waits for the move", 60, held_back)
+        self.assertIn("is held by busy", self.egress("move", A, "--cancel").stdout)
+        wait_until("its attempt", 60, lambda: state(waiting).get("attempts"))
+        self.assertEqual(len(state(running)["attempts"]), 1)
+
+    def test_an_address_leaves_a_drained_holder_and_returns_on_request(self):
+        self.runner("old", A)
+        self.assign(A)
+        self.runner("new", A)
+        self.ok(self.node.call("POST", "/v1/runners/old/drain", {}))
+        self.first_address(state="ready", holder="new", moving_to=None)
+        self.assertEqual(self.post("move", address=A, to="old").status, 400)
+        self.ok(self.node.call("POST", "/v1/runners/old/undrain", {}))
+        for _ in range(2):
+            done = self.egress("move", A, "--to", "old", "--wait-secs", "60")
+            self.assertEqual(done.stdout, f"{A} is held by old\n")
+        record = self.ok(self.node.call("GET", "/v1/audit"))["records"][0]
+        self.assertEqual((record["action"], record["target"]), ("move_egress", A))
+
     def test_an_external_address_shows_its_worst_holder(self):
         self.runner("good", A, provider="external")
         self.runner("stray", A, provider="external", seen=WRONG)

@@ -8,6 +8,7 @@ which has no link to the outside, with test keys and without instance metadata.
 import importlib.util
 import os
 import subprocess
+import threading
 from unittest import mock
 
 import pytest
@@ -15,6 +16,7 @@ import pytest
 from testkit import ClusterTest, wait_until
 from testkit.ec2_stand_in import ACCESS_KEY, REGION, SECRET_KEY, Ec2StandIn
 from testkit.plugin import private_network
+from testkit.receiver import Receiver
 
 PRIVATE, PUBLIC, UNKNOWN = "10.0.0.11", "203.0.113.1", "203.0.113.2"
 MAC = "02:00:00:00:00:0a"
@@ -129,6 +131,51 @@ class AwsProviderTest(ClusterTest):
         ec2.associate(PUBLIC, "eni-other", PRIVATE)
         wait_until("it is back", 60, lambda: ec2.association(PUBLIC) == ("eni-here", PRIVATE))
         self.assertLessEqual({request.result for request in ec2.requests}, {"ok", None})
+
+    def test_read_lag_does_not_delay_the_claim(self):
+        ec2 = self.start_stand_in()
+        ec2.read_lag_secs = 300
+        self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC})
+        self.wait_for(PUBLIC, "state", "ready")
+        self.assertEqual(ec2.association(PUBLIC), ("eni-here", PRIVATE))
+        self.assertNotIn("cannot use an egress address", self.node.log())
+
+    @pytest.mark.slow
+    def test_a_move_waits_for_a_push_and_the_next_leaves_from_the_standby(self):
+        ec2, receiver = self.start_stand_in(), self.enterContext(Receiver())
+        local = {"node-1": PRIVATE, "node-2": "10.0.0.10"}
+        ip(f"link add ens5 address {MAC} type veth peer name unused")
+        ip("link set ens5 up")
+        settings = {"egress_provider": "aws", "egress_aws_endpoint": ec2.url}
+        for node in self.create_nodes(2, groups=2, push_allow_networks=["127.0.0.0/8"], **settings):
+            private = local[f"node-{node.id}"]
+            ip(f"address add {private}/32 dev ens5")
+            node.environment["BESSEMER_EGRESS_ADDRESSES"] = f"{private}={PUBLIC}"
+            node.start()
+        self.node = self.nodes[0]
+        self.wait_ready()
+        self.create_project()
+        self.cli("egress", "assign", PUBLIC, "--project", "p", status=0)
+        old = self.wait_for(PUBLIC, "state", "ready")["holder"]
+        (new,) = set(local) - {old}
+        seen, may_respond = [], threading.Event()
+        self.addCleanup(may_respond.set)
+
+        def respond(request):
+            may_respond.wait(60)
+            seen.append((request.connection.getpeername()[0], ec2.association(PUBLIC)[1]))
+            return 200
+
+        queue, message = "/v1/projects/p/queues/q", {"messages": [{"body": "a"}]}
+        subscribers = [{"name": "s", "url": receiver.script("/", respond)}]
+        self.ok(self.node.call("PUT", queue, {"push": {"subscribers": subscribers}}))
+        self.ok(self.node.call("POST", f"{queue}/messages", message))
+        receiver.wait("/")
+        self.cli("egress", "move", PUBLIC, "--wait-secs", "5", status=1)
+        self.ok(self.node.call("POST", f"{queue}/messages", message))
+        may_respond.set()
+        wait_until("both deliveries", 60, lambda: len(seen) == 2)
+        self.assertEqual(seen, [(local[old], local[old]), (local[new], local[new])])
 
     def test_wrong_secret_is_reported_but_not_shown(self):
         ec2 = self.start_stand_in()

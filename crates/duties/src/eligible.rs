@@ -19,7 +19,8 @@ pub(crate) fn by_egress(
     project: u64,
 ) -> Result<Only, Fault> {
     Ok(read_egress::project(rows, project)?.map(|settings| {
-        let fits = |runner: &&RunnerView| settings.need.fit(runner.capabilities.as_ref()).is_ok();
+        let fits =
+            |runner: &&RunnerView| settings.admit(&runner.id, runner.capabilities.as_ref()).is_ok();
         runners.iter().filter(fits).map(|runner| runner.id.clone()).collect()
     }))
 }

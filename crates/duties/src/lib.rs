@@ -5,6 +5,7 @@
 
 mod affinity;
 mod desk;
+pub mod egress_moves;
 mod eligible;
 mod events;
 mod images;

@@ -149,6 +149,7 @@ impl Command {
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
             _ if self.inherits_defaults() => V::V3,
             Command::Queue(QueueCommand::DeleteEmpty { .. }) => V::V3,
+            Command::Egress(EgressCommand::SetMoves(_)) => V::V3,
             Command::PutQueue { queue: _, patch } if patch.worker_batch().is_some() => V::V3,
             Command::Routing(RoutingCommand::PutRoute(route)) if route.reply().is_some() => V::V3,
             Command::PutQueue { queue: _, patch }

@@ -49,7 +49,9 @@ impl<W: World> Node<W> {
         let runtime = world.runtime();
         let replicas = Replica::start(world, options.replica, log, states, options.members).await?;
         let replicas: Vec<Arc<Replica<W>>> = replicas.into_iter().map(Arc::new).collect();
-        let groups = replicas.iter().map(|replica| replica.clone() as Arc<dyn Consensus>).collect();
+        let groups: Vec<_> = replicas.iter().map(|it| it.clone() as Arc<dyn Consensus>).collect();
+        let mover = bessemer_duties::egress_moves::move_addresses(groups.clone(), runtime.clone());
+        runtime.spawn(Box::pin(mover));
         let (service, duty) = Service::new(groups, runtime.clone(), options.service);
         for replica in &replicas {
             // It ends with the replica's effects.

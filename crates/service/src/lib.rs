@@ -31,6 +31,7 @@ mod lookup;
 mod messages;
 mod monitoring;
 mod moves;
+mod node_policies;
 mod operators;
 mod options;
 mod projects;
@@ -72,8 +73,9 @@ pub use cluster::{ClusterView, GroupView};
 pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
 pub use egress::{
-    AssignEgress, ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressProblem,
-    EgressProjectSummary, EgressSetView, EgressStatus, ProjectEgress, ReleaseEgress,
+    AssignEgress, ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressMoved,
+    EgressProblem, EgressProjectSummary, EgressSetView, EgressStatus, MoveEgress, ProjectEgress,
+    ReleaseEgress,
 };
 pub use failure::ServiceError;
 pub use fleet::{Pause, RunnerSummary};
@@ -84,6 +86,7 @@ pub use monitoring::{
     Attention, AttentionItem, AttentionKind, ByKind, CodeSample, Examination, PeerSample,
     ProjectSample, QueueSample, Scrape, SeriesLimits, WorkSamples,
 };
+pub use node_policies::{PolicyComparison, PolicyDifference};
 pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
 pub use push::{PushObserver, PushOptions};

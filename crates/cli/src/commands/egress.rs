@@ -3,6 +3,7 @@
 //! Invariant: a change concerns a project only if `--project` is on the command line. A default
 //! from the environment or a context could stop the wrong project's tasks.
 
+mod moves;
 mod rules;
 mod tables;
 
@@ -62,6 +63,16 @@ pub enum EgressCommand {
         #[arg(long, conflicts_with = "addresses")]
         all: bool,
     },
+    /// Move an address to a standby without stopping its tasks.
+    ///
+    /// The holder gets no more tasks of the projects that use the address, and hands it over when
+    /// their running tasks have finished. `runner drain` does this for all of a runner's addresses.
+    #[command(after_help = examples(&[
+        "egress move 203.0.113.7",
+        "egress move 203.0.113.7 --to node-2 --wait-secs 600",
+        "egress move 203.0.113.7 --cancel",
+    ]))]
+    Move(moves::MoveArgs),
     /// List addresses with their state, holder and last verification.
     ///
     /// An operator sees the whole cluster, or one project with --project. A project token sees its
@@ -125,6 +136,9 @@ pub async fn run(command: EgressCommand, access: &Access) -> anyhow::Result<()> 
             }
             let request = ReleaseEgressRequest { addresses, all, ..Default::default() };
             report(json, &operator_session(&target, project)?.call(request).await?, result);
+        }
+        EgressCommand::Move(args) => {
+            moves::run(args, operator_session(&target, None)?, json).await?
         }
         EgressCommand::List { plain: true } => plain(&of_project(&target).await?),
         EgressCommand::List { plain: false } => list(&target, project, json).await?,

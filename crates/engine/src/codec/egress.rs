@@ -5,10 +5,11 @@
 use core::net::Ipv4Addr;
 
 use bessemer_model::egress::{
-    Action, AddressReport, AddressState, EgressOwner, EgressReport, EgressRule, EgressRules,
-    EgressSource, Ipv4Net, Protocol, Provider, Verdict, Verification,
+    Action, AddressMove, AddressMoves, AddressReport, AddressState, EgressOwner, EgressReport,
+    EgressRule, EgressRules, EgressSource, Ipv4Net, MoveCause, MoveStage, Protocol, Provider,
+    Verdict, Verification,
 };
-use bessemer_model::{EgressCommand, Millis, ProjectId};
+use bessemer_model::{EgressCommand, Millis, ProjectId, RunnerId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::security::{index_of, take_listed};
@@ -19,12 +20,16 @@ const RELEASE: u8 = 2;
 const SET_SOURCE: u8 = 3;
 const SET_RULES: u8 = 4;
 const VERIFY: u8 = 5;
+const SET_MOVES: u8 = 6;
 
 /// Each is encoded as its index. Only append.
 const ACTIONS: [Action; 2] = [Action::Allow, Action::Deny];
 const PROTOCOLS: [Option<Protocol>; 3] = [None, Some(Protocol::Tcp), Some(Protocol::Udp)];
 const PROVIDERS: [Provider; 4] =
     [Provider::Static, Provider::Aws, Provider::Local, Provider::External];
+const CAUSES: [MoveCause; 3] = [MoveCause::Request, MoveCause::Drain, MoveCause::BrokenPath];
+const STAGES: [MoveStage; 3] =
+    [MoveStage::AwaitingTasks, MoveStage::AwaitingPushes, MoveStage::HandingOver];
 const STATES: [AddressState; 5] = {
     use AddressState::*;
     [Standby, Claiming, Ready, Mismatch, Failed]
@@ -51,6 +56,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &EgressCommand) {
             put_rules(writer, rules);
         }
         EgressCommand::Verify => writer.u8(VERIFY),
+        EgressCommand::SetMoves(moves) => {
+            writer.u8(SET_MOVES);
+            put_moves(writer, moves);
+        }
     }
 }
 
@@ -66,8 +75,34 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<EgressCommand, Dec
         }
         SET_RULES => EgressCommand::SetRules { rules: take_rules(reader)? },
         VERIFY => EgressCommand::Verify,
+        SET_MOVES => EgressCommand::SetMoves(take_moves(reader)?),
         other => return Err(reader.unknown(other)),
     })
+}
+
+pub(crate) fn put_moves(writer: &mut Writer, moves: &AddressMoves) {
+    writer.var(moves.version);
+    writer.list(&moves.by_address.iter().collect::<Vec<_>>(), |writer, (address, one)| {
+        put_address(writer, address);
+        writer.text(one.from.as_str());
+        writer.text(one.to.as_str());
+        writer.u8(index_of(&CAUSES, &one.cause));
+        writer.u8(index_of(&STAGES, &one.stage));
+    });
+}
+
+pub(crate) fn take_moves(reader: &mut Reader<'_>) -> Result<AddressMoves, DecodeError> {
+    let version = reader.var()?;
+    let moves = reader.list(|reader| {
+        let address = take_address(reader)?;
+        let (from, to) = (RunnerId::new(reader.text()?), RunnerId::new(reader.text()?));
+        let (cause, stage) = (take_listed(reader, &CAUSES)?, take_listed(reader, &STAGES)?);
+        Ok((address, AddressMove { from, to, cause, stage }))
+    })?;
+    if !moves.is_sorted_by(|first, second| first.0 < second.0) {
+        return Err(reader.malformed());
+    }
+    Ok(AddressMoves { version, by_address: moves.into_iter().collect() })
 }
 
 pub(crate) fn put_address(writer: &mut Writer, address: &Ipv4Addr) {

@@ -7,13 +7,14 @@
 use core::net::Ipv4Addr;
 use std::collections::BTreeSet;
 
-use bessemer_model::RunnerId;
-use bessemer_model::egress::{AddressReport, AddressState, EgressReport, Provider};
+use bessemer_model::egress::{AddressMoves, EgressReport, MoveStage, Provider};
+use bessemer_model::limits::EGRESS_ADDRESSES_MAX;
+use bessemer_model::{Rejection, RunnerId};
 
 use crate::fault::Fault;
 use crate::read_egress::{self, read_registry};
 use crate::state::State;
-use crate::tables::egress::Entry;
+use crate::tables::egress::{Entry, Registry};
 
 /// What an address's holder does with it, by its newest report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +27,8 @@ pub(super) enum Tenure {
 }
 
 /// Gives a runner that has just joined the assigned addresses that it offers and nobody holds, and
-/// revokes those whose holder fails. A drained runner leaves them to any other that offers them.
+/// revokes those whose holder fails or hands them over to it. A drained runner leaves them to any
+/// other that offers them.
 pub(crate) fn elect(
     state: &mut State,
     runner: &RunnerId,
@@ -35,16 +37,20 @@ pub(crate) fn elect(
 ) -> Result<(), Fault> {
     let (mut registry, mut has_changed) = (read_registry(&state.rows)?, false);
     let mut offered_by_others = None;
-    for offered in report.addresses.iter().filter(|offered| can_hold(offered)) {
+    for offered in report.addresses.iter().filter(|offered| offered.can_hold()) {
         let entry = registry.addresses.get_mut(&offered.public);
         let Some(entry) = entry.filter(|entry| entry.owner.is_some() && !entry.is_held_by(runner))
         else {
             continue;
         };
+        let successor = successor(state, &registry.moves, entry, offered.public)?;
+        if successor.is_some_and(|successor| successor != runner) {
+            continue;
+        }
         let has_recovered = entry.holder.as_ref() == Some(runner);
         let tenure = tenure(state, entry, offered.public)?;
         let is_free = !has_recovered && tenure == Tenure::Ended;
-        if is_drained && is_free {
+        if is_drained && is_free && successor.is_none() {
             if offered_by_others.is_none() {
                 offered_by_others = Some(undrained_offers(state)?);
             }
@@ -55,7 +61,7 @@ pub(crate) fn elect(
         if has_recovered || tenure == Tenure::Ended {
             (entry.holder, entry.revoked) = (Some(runner.clone()), None);
             has_changed = true;
-        } else if tenure == Tenure::Failing && entry.revoked.is_none() {
+        } else if (tenure == Tenure::Failing || successor.is_some()) && entry.revoked.is_none() {
             entry.revoked = Some(registry.revision + 1);
             has_changed = true;
         }
@@ -67,17 +73,43 @@ pub(crate) fn elect(
     Ok(())
 }
 
-/// The addresses that a live runner that is not drained could hold. Reads every runner.
+/// The addresses that a live runner that is not draining could hold. Reads every runner.
 fn undrained_offers(state: &State) -> Result<BTreeSet<Ipv4Addr>, Fault> {
     let runners = crate::read_work::runners(&state.rows)?.into_iter();
     let live = runners.filter(|runner| !runner.lost && !runner.drained);
-    let reports = live.filter_map(|runner| runner.capabilities?.egress);
-    Ok(reports.flat_map(|report| report.addresses).filter(can_hold).map(|it| it.public).collect())
+    let reports = live.filter_map(|runner| runner.capabilities.filter(|it| !it.stopping)?.egress);
+    Ok(reports
+        .flat_map(|report| report.addresses)
+        .filter(|it| it.can_hold())
+        .map(|it| it.public)
+        .collect())
 }
 
-fn can_hold(report: &AddressReport) -> bool {
-    report.provider != Provider::External
-        && !matches!(report.state, AddressState::Mismatch | AddressState::Failed)
+/// The runner that the holder is handing the address over to, while that one could hold it.
+fn successor<'a>(
+    state: &State,
+    moves: &'a AddressMoves,
+    entry: &Entry,
+    address: Ipv4Addr,
+) -> Result<Option<&'a RunnerId>, Fault> {
+    let due = moves.by_address.get(&address).filter(|one| one.stage == MoveStage::HandingOver);
+    let Some(due) = due.filter(|one| entry.holder.as_ref() == Some(&one.from)) else {
+        return Ok(None);
+    };
+    let report = read_egress::report(&state.rows, &due.to)?.unwrap_or_default();
+    Ok(report.address(address).is_some_and(|it| it.can_hold()).then_some(&due.to))
+}
+
+/// Of two changes that were derived from the same version, only the first takes effect.
+pub(super) fn set_moves(registry: &mut Registry, moves: AddressMoves) -> Result<(), Rejection> {
+    if moves.by_address.len() > EGRESS_ADDRESSES_MAX {
+        let why = format!("At most {EGRESS_ADDRESSES_MAX} egress addresses can move at once");
+        return Err(Rejection::setting(why));
+    }
+    if moves.version > registry.moves.version {
+        registry.moves = moves;
+    }
+    Ok(())
 }
 
 pub(super) fn tenure(state: &State, entry: &Entry, address: Ipv4Addr) -> Result<Tenure, Fault> {
@@ -86,7 +118,7 @@ pub(super) fn tenure(state: &State, entry: &Entry, address: Ipv4Addr) -> Result<
     Ok(match report.address(address).filter(|it| it.provider != Provider::External) {
         None => Tenure::Ended,
         Some(_) if entry.revoked.is_some_and(|revoked| report.revision >= revoked) => Tenure::Ended,
-        Some(declared) if can_hold(declared) => Tenure::Active,
+        Some(declared) if declared.can_hold() => Tenure::Active,
         Some(_) => Tenure::Failing,
     })
 }

@@ -21,7 +21,8 @@ pub(crate) fn apply(
     command: EgressCommand,
 ) -> Result<Outcome, Refusal> {
     let mut registry = read_registry(&state.rows)?;
-    registry.revision += 1;
+    // Moves are not part of any plan.
+    registry.revision += u64::from(!matches!(command, EgressCommand::SetMoves(_)));
     match command {
         EgressCommand::Assign { owner, addresses } => {
             addresses::assign(state, &mut registry, &owner, &addresses)?;
@@ -32,6 +33,7 @@ pub(crate) fn apply(
         }
         EgressCommand::SetRules { rules } => settings::set_rules(state, &registry, project, rules)?,
         EgressCommand::Verify => registry.verify_round += 1,
+        EgressCommand::SetMoves(moves) => holders::set_moves(&mut registry, moves)?,
     }
     save(state, &registry);
     state.effects.add(Effect::TasksWaiting);

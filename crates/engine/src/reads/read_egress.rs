@@ -1,20 +1,23 @@
 //! Reads of egress settings: for operators, for placement, and for runners.
 
 use core::net::Ipv4Addr;
+use std::collections::BTreeMap;
 
 use bessemer_model::egress::{
-    EgressNeed, EgressOwner, EgressPlan, EgressReport, EgressRules, EgressSource, ProjectPlan,
-    Provider,
+    AddressMove, AddressMoves, EgressNeed, EgressOwner, EgressPlan, EgressReport, EgressRules,
+    EgressSource, ProjectPlan, Provider, Unsuitable,
 };
 use bessemer_model::work::Capabilities;
-use bessemer_model::{ProjectId, RunnerId};
+use bessemer_model::{ProjectId, QueueName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::read_push;
 use crate::read_work::{Page, each};
 use crate::tables::egress::{self, ProjectEgress, REGISTRY_KEY, Registry};
+use crate::tables::queue::StoreOwner;
 use crate::tables::runner::{self, RunnerRow};
-use crate::tables::{number_at, read};
+use crate::tables::{number_at, push, read};
 
 /// The addresses that a group knows. Those of group 0 are the cluster's.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,6 +27,7 @@ pub struct Assignments {
     pub verify_round: u64,
     /// Ascending.
     pub addresses: Vec<AssignedAddress>,
+    pub moves: AddressMoves,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,14 +46,69 @@ pub struct ProjectEgressView {
     pub source: EgressSource,
     pub rules: EgressRules,
     pub need: EgressNeed,
+    /// Of its addresses.
+    pub moves: BTreeMap<Ipv4Addr, AddressMove>,
+}
+
+impl ProjectEgressView {
+    /// As `EgressNeed::fit`, for a task that is not assigned yet.
+    pub fn admit(
+        &self,
+        runner: &RunnerId,
+        capabilities: Option<&Capabilities>,
+    ) -> Result<Option<Ipv4Addr>, Unsuitable> {
+        let address = self.need.fit(capabilities)?;
+        let is_moving = self.moves.values().any(|one| one.from == *runner);
+        if is_moving { Err(Unsuitable::Moving) } else { Ok(address) }
+    }
+}
+
+/// The work of the projects that use an address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AddressUse {
+    /// The given runner has one of their tasks.
+    pub has_tasks: bool,
+    /// They have a subscriber outside its queue's project.
+    pub has_subscribers: bool,
+    /// Some node has leased one of their deliveries.
+    pub has_pushes_in_flight: bool,
+}
+
+/// Adds this group's projects to `found`. Reads all of their push queues.
+pub fn add_use(
+    view: &dyn KvRead,
+    address: Ipv4Addr,
+    runner: &RunnerId,
+    found: &mut AddressUse,
+) -> Result<(), Fault> {
+    let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?.unwrap_or_default();
+    for project in projects(view)? {
+        if !project.need.addresses.is_some_and(|own| own.contains(&address)) {
+            continue;
+        }
+        found.has_tasks |= row.tasks.contains_key(&project.number);
+        let (prefix, mut queues) =
+            (push::listed_key(project.number, &QueueName::new("")), Vec::new());
+        each(view, Table::Index, &prefix, &Page::first(usize::MAX), &mut |_, value| {
+            queues.push(StoreOwner::decode(value));
+        })?;
+        for owner in queues {
+            let subscribers = read_push::subscribers(view, &project.id, &owner?.queue)?;
+            for one in subscribers.unwrap_or_default() {
+                found.has_subscribers |= one.subscriber.local.is_none();
+                found.has_pushes_in_flight |= one.in_flight > 0;
+            }
+        }
+    }
+    Ok(())
 }
 
 pub fn assignments(view: &dyn KvRead) -> Result<Assignments, Fault> {
-    let Registry { revision, verify_round, addresses, .. } = read_registry(view)?;
+    let Registry { revision, verify_round, addresses, moves, .. } = read_registry(view)?;
     let addresses = addresses.into_iter().filter_map(|(address, entry)| {
         Some(AssignedAddress { address, owner: entry.owner?, holder: entry.holder })
     });
-    Ok(Assignments { revision, verify_round, addresses: addresses.collect() })
+    Ok(Assignments { revision, verify_round, addresses: addresses.collect(), moves })
 }
 
 /// By project number. `None` for a project without egress settings.
@@ -118,8 +177,11 @@ fn project_view(registry: &Registry, number: u64, row: ProjectEgress) -> Project
     let addresses = row.addresses(registry);
     let assigned = if addresses.is_some() { registry.assigned_revision } else { 0 };
     let revision = row.revision.max(assigned);
+    let moves = addresses.iter().flatten();
+    let moves = moves.filter_map(|it| Some((*it, registry.moves.by_address.get(it)?.clone())));
+    let moves = moves.collect();
     let need = EgressNeed { revision, addresses, has_rules: !row.rules.is_empty() };
-    ProjectEgressView { number, id: row.id, source: row.source, rules: row.rules, need }
+    ProjectEgressView { number, id: row.id, source: row.source, rules: row.rules, need, moves }
 }
 
 pub(crate) fn read_registry(view: &dyn KvRead) -> Result<Registry, Fault> {

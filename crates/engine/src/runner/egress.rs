@@ -4,6 +4,7 @@
 
 use core::net::Ipv4Addr;
 
+use bessemer_model::RunnerId;
 use bessemer_model::egress::Unsuitable;
 
 use crate::fault::Fault;
@@ -14,9 +15,10 @@ use crate::tables::runner::RunnerRow;
 /// The address that the attempt would leave from, if it is not the host's.
 pub(crate) fn admit(
     state: &State,
+    id: &RunnerId,
     runner: &RunnerRow,
     project: u64,
 ) -> Result<Result<Option<Ipv4Addr>, Unsuitable>, Fault> {
     let settings = read_egress::project(&state.rows, project)?;
-    Ok(settings.map_or(Ok(None), |settings| settings.need.fit(runner.capabilities.as_ref())))
+    Ok(settings.map_or(Ok(None), |settings| settings.admit(id, runner.capabilities.as_ref())))
 }

@@ -3,18 +3,20 @@
 use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
 
-use bessemer_model::egress::{EgressOwner, EgressRules, EgressSource};
+use bessemer_model::egress::{AddressMoves, EgressOwner, EgressRules, EgressSource};
 use bessemer_model::{Millis, ProjectId, RunnerId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress::{
-    put_address, put_owner, put_rules, put_source, take_address, take_owner, take_rules,
-    take_source,
+    put_address, put_moves, put_owner, put_rules, put_source, take_address, take_moves, take_owner,
+    take_rules, take_source,
 };
 use crate::fault::DecodeError;
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
+/// A field of the registry, added by format 3.
+const MOVES: u8 = 1;
 
 pub(crate) const REGISTRY_KEY: &[u8] = b"r";
 pub(crate) const PROJECTS: &[u8] = b"m";
@@ -33,6 +35,7 @@ pub(crate) struct Registry {
     pub verify_round: u64,
     /// Each has an owner or a holder.
     pub addresses: BTreeMap<Ipv4Addr, Entry>,
+    pub moves: AddressMoves,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -42,7 +45,7 @@ pub(crate) struct Entry {
     /// this one may still use it for the last.
     pub holder: Option<RunnerId>,
     /// The revision from which the holder's plan lacks the address, because it failed while another
-    /// runner offered it.
+    /// runner offered it, or because it is being handed over.
     pub revoked: Option<u64>,
 }
 
@@ -59,7 +62,13 @@ pub(crate) struct ProjectEgress {
 
 impl Default for Registry {
     fn default() -> Registry {
-        Registry { revision: 1, assigned_revision: 0, verify_round: 0, addresses: BTreeMap::new() }
+        Registry {
+            revision: 1,
+            assigned_revision: 0,
+            verify_round: 0,
+            addresses: BTreeMap::new(),
+            moves: AddressMoves::default(),
+        }
     }
 }
 
@@ -88,6 +97,7 @@ impl Registry {
             writer.option_text(entry.holder.as_ref().map(RunnerId::as_str));
             writer.option_var(entry.revoked);
         });
+        writer.field(MOVES, Some(&self.moves).filter(|moves| moves.version > 0), put_moves);
         writer.finish()
     }
 
@@ -101,12 +111,15 @@ impl Registry {
             let holder = reader.option_text()?.map(RunnerId::new);
             Ok((address, Entry { owner, holder, revoked: reader.option_var()? }))
         })?;
-        if !addresses.is_sorted_by(|first, second| first.0 < second.0) {
+        let moves = reader.field(MOVES, take_moves)?;
+        if !addresses.is_sorted_by(|first, second| first.0 < second.0)
+            || moves.as_ref().is_some_and(|moves| moves.version == 0)
+        {
             return Err(reader.malformed());
         }
         reader.end()?;
-        let addresses = addresses.into_iter().collect();
-        Ok(Registry { revision, assigned_revision, verify_round, addresses })
+        let (addresses, moves) = (addresses.into_iter().collect(), moves.unwrap_or_default());
+        Ok(Registry { revision, assigned_revision, verify_round, addresses, moves })
     }
 }
 

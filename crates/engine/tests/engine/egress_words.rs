@@ -6,6 +6,7 @@
 //! rules [deny] allow,10.0.0.0/8 deny,0.0.0.0/0,25-26,tcp*3      a leading `deny` is the default
 //! offer a[#boot] [rev=2] [processes] [broken] [denied=5] 1:ready 2:standby:external
 //!                                   a join with a report, of the newest revision unless `rev` is given
+//! address-moves VERSION 1:a:b:tasks|pushes|due[:drain|path]     address, source, target, stage
 //! addresses   settings   egress-plan a   held a   sources t1
 //! ```
 
@@ -13,8 +14,9 @@ use std::net::Ipv4Addr;
 
 use bessemer_engine::{read_egress, read_work};
 use bessemer_model::egress::{
-    Action, AddressReport, AddressState, EgressOwner, EgressPlan, EgressReport, EgressRule,
-    EgressRules, EgressSource, Protocol, Provider, Verdict, Verification,
+    Action, AddressMove, AddressMoves, AddressReport, AddressState, EgressOwner, EgressPlan,
+    EgressReport, EgressRule, EgressRules, EgressSource, MoveCause, MoveStage, Protocol, Provider,
+    Verdict, Verification,
 };
 use bessemer_model::work::Capabilities;
 use bessemer_model::{Command, EgressCommand, Millis, ProjectId, RunnerId, TaskId, WorkCommand};
@@ -53,6 +55,10 @@ pub fn command(world: &World, words: &[&str]) -> Option<Command> {
             let rules = rest.iter().flat_map(|word| many(word, rule)).collect();
             EgressCommand::SetRules { rules: EgressRules { rules, default } }
         }
+        ["address-moves", version, rest @ ..] => EgressCommand::SetMoves(AddressMoves {
+            version: number(version),
+            by_address: rest.iter().flat_map(|word| moves(word)).collect(),
+        }),
         ["verify"] => EgressCommand::Verify,
         _ => return None,
     }))
@@ -68,6 +74,24 @@ fn addresses(words: &[&str]) -> Vec<Ipv4Addr> {
         (number(first)..=number(last)).map(nth).collect()
     };
     words.iter().flat_map(expand).collect()
+}
+
+fn moves(word: &str) -> Vec<(Ipv4Addr, AddressMove)> {
+    let parts: Vec<&str> = word.split(':').collect();
+    let stage = match parts[3] {
+        "tasks" => MoveStage::AwaitingTasks,
+        "pushes" => MoveStage::AwaitingPushes,
+        "due" => MoveStage::HandingOver,
+        other => panic!("{other} is no stage"),
+    };
+    let (from, to) = (RunnerId::new(parts[1]), RunnerId::new(parts[2]));
+    let cause = match parts.get(4) {
+        Some(&"drain") => MoveCause::Drain,
+        Some(_) => MoveCause::BrokenPath,
+        None => MoveCause::Request,
+    };
+    let one = AddressMove { from, to, cause, stage };
+    addresses(&parts[..1]).into_iter().map(|address| (address, one.clone())).collect()
 }
 
 fn rule(word: &str) -> EgressRule {

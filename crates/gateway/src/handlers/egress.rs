@@ -1,4 +1,4 @@
-//! Egress: assign and release addresses, set destination rules, list and verify.
+//! Egress: assign, move and release addresses, set destination rules, list and verify.
 
 mod shown;
 
@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use bessemer_model::ProjectId;
 use bessemer_model::egress::{Action, EgressRule, EgressRules, Ipv4Net, Protocol, Verdict};
 use bessemer_model::message::shortened;
-use bessemer_service::{AssignEgress, ReleaseEgress};
+use bessemer_model::{ProjectId, RunnerId};
+use bessemer_service::{AssignEgress, MoveEgress, ReleaseEgress};
 use bessemer_wire::v1::{
     self, AssignEgressRequest, EgressFormat, GetProjectEgressRequest, ListEgressRequest,
-    ReleaseEgressRequest, SetEgressRulesRequest, VerifyEgressRequest, VerifyEgressResponse,
+    MoveEgressRequest, MoveEgressResponse, ReleaseEgressRequest, SetEgressRulesRequest,
+    VerifyEgressRequest, VerifyEgressResponse,
 };
 
 use super::{Handled, Handler, TextForm, listed};
@@ -40,6 +41,22 @@ impl Handler for ReleaseEgressRequest {
             (true, _) => return Err(Refusal::Bad("all needs a project, and no addresses".into())),
         };
         Ok(shown::change(cx.service.release_egress(&cx.caller, asked).await?))
+    }
+}
+
+impl Handler for MoveEgressRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let request = match (self.cancel, given(self.to)) {
+            (false, to) => MoveEgress::Start(to.map(RunnerId::new)),
+            (true, None) => MoveEgress::Cancel,
+            (true, Some(_)) => return Err(Refusal::Bad("Give either to or cancel".into())),
+        };
+        let moved = cx.service.move_egress(&cx.caller, address(&self.address)?, request).await?;
+        Ok(MoveEgressResponse {
+            holder: moved.holder.map(|runner| runner.to_string()),
+            moving_to: moved.moving_to.map(|runner| runner.to_string()),
+            warnings: moved.warnings,
+        })
     }
 }
 
@@ -93,15 +110,16 @@ fn given(text: String) -> Option<String> {
 }
 
 fn addresses(given: &[String]) -> Result<BTreeSet<Ipv4Addr>, Refusal> {
-    let parse = |text: &String| {
-        text.parse().map_err(|_| {
-            Refusal::Bad(format!(
-                "{:?} is not an IPv4 address. Give each address by itself, such as 203.0.113.7",
-                shortened(text)
-            ))
-        })
-    };
-    given.iter().map(parse).collect()
+    given.iter().map(|text| address(text)).collect()
+}
+
+fn address(text: &str) -> Result<Ipv4Addr, Refusal> {
+    text.parse().map_err(|_| {
+        Refusal::Bad(format!(
+            "{:?} is not an IPv4 address. Give each address by itself, such as 203.0.113.7",
+            shortened(text)
+        ))
+    })
 }
 
 fn action(name: &str, given: i32) -> Result<Option<Action>, Refusal> {

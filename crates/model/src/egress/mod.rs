@@ -3,6 +3,7 @@
 //! Not here: enforcing it on a machine (crate `egress`). All of it needs cluster version 2.
 //! Invariant: an address has one owner, and at most one holder unless it is a NAT gateway's.
 
+mod moves;
 mod report;
 mod rules;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 pub use ipnet::Ipv4Net;
+pub use moves::{AddressMove, AddressMoves, MoveCause, MoveStage};
 pub use report::{
     AddressReport, AddressState, EgressNeed, EgressReport, Provider, Unsuitable, Verdict,
     Verification,
@@ -91,6 +93,9 @@ pub enum EgressCommand {
     SetRules { rules: EgressRules },
     /// Of no project, and for group 0. Raises `EgressPlan::verify_round`.
     Verify,
+    /// Of no project. Replaces the moves if its version is higher, and otherwise does nothing.
+    /// Needs cluster version 3. `SettingInvalid`.
+    SetMoves(AddressMoves),
 }
 
 /// What one group requires of one runner. It comes with the runner's lease.

@@ -73,6 +73,7 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
             EgressCommand::Assign { .. }
             | EgressCommand::Release { .. }
             | EgressCommand::SetSource { .. }
+            | EgressCommand::SetMoves(_)
             | EgressCommand::Verify => return Vec::new(),
         },
         Command::Routing(command) => match command {

@@ -33,7 +33,7 @@ impl Service {
             return Ok(Some(reason));
         }
         let serving = runners.len();
-        runners.retain(|runner| settings.need.fit(runner.capabilities.as_ref()).is_ok());
+        runners.retain(|runner| settings.admit(&runner.id, runner.capabilities.as_ref()).is_ok());
         Ok((runners.len() < serving).then(|| {
             let names = listed(runners.iter().map(|runner| &runner.id));
             format!(
@@ -108,7 +108,7 @@ fn closest_miss(
 ) -> Option<(Unsuitable, String)> {
     let mut misses = Vec::new();
     for runner in runners {
-        misses.push((settings.need.fit(runner.capabilities.as_ref()).err()?, &runner.id));
+        misses.push((settings.admit(&runner.id, runner.capabilities.as_ref()).err()?, &runner.id));
     }
     let addresses = settings.need.addresses.as_deref();
     if addresses.is_some_and(<[_]>::is_empty) {
@@ -140,6 +140,10 @@ fn closest_miss(
         Unsuitable::Claiming => format!(
             "runner {runner} is still attaching or verifying its address. If this lasts, see \
              `bessemer egress list`"
+        ),
+        Unsuitable::Moving => format!(
+            "such an address is moving from runner {runner} to a standby, once the tasks that use \
+             it there have finished"
         ),
         Unsuitable::Outdated => format!(
             "runner {runner} has not applied the newest settings yet. If this lasts, see its log"

@@ -6,12 +6,14 @@
 mod apply;
 mod change;
 mod hints;
+mod moves;
 mod snapshot;
 mod verify;
 mod views;
 
 pub use apply::EgressChanged;
 pub use change::{AssignEgress, ReleaseEgress};
+pub use moves::{EgressMoved, MoveEgress};
 pub use snapshot::{EgressAddressView, EgressStatus};
 pub use verify::EgressCheck;
 pub use views::{ClusterEgress, EgressProblem, EgressProjectSummary, EgressSetView, ProjectEgress};

@@ -35,6 +35,8 @@ pub struct EgressAddressView {
     pub holder: Option<RunnerId>,
     pub holders: Vec<RunnerId>,
     pub standbys: Vec<RunnerId>,
+    /// The target of a planned move.
+    pub moving_to: Option<RunnerId>,
     pub local: Option<Ipv4Addr>,
     pub provider: Option<Provider>,
     pub detail: String,
@@ -132,6 +134,8 @@ impl Snapshot {
         };
         let verifications = shown.iter().filter_map(|(_, report)| report.verification.as_ref());
         let holder = worst.filter(|_| !holders.is_empty());
+        let moving = self.assignments.moves.by_address.get(&assigned.address);
+        let moving = moving.filter(|one| assigned.holder.as_ref() == Some(&one.from));
         let names = |all: &[Declared]| all.iter().map(|(runner, _)| (*runner).clone()).collect();
         EgressAddressView {
             address: assigned.address,
@@ -140,6 +144,7 @@ impl Snapshot {
             holder: holder.map(|(runner, _)| (*runner).clone()),
             holders: names(&holders),
             standbys: names(&standbys),
+            moving_to: moving.map(|one| one.to.clone()),
             local: holder.and_then(|(_, report)| report.local),
             provider: worst.or(standbys.first()).map(|(_, report)| report.provider),
             detail,

@@ -7,7 +7,7 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use bessemer_engine::{Fault, read_egress, read_routing};
-use bessemer_model::egress::{AddressState, EgressRules};
+use bessemer_model::egress::{AddressState, EgressRules, MoveStage};
 use bessemer_model::{NodeId, ProjectId, RunnerId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::KvRead;
@@ -36,12 +36,17 @@ fn read_exit(rows: &dyn KvRead, project: &ProjectId, node: NodeId) -> Result<Opt
     let Some(addresses) = settings.need.addresses else {
         return Ok(Some(Exit { source: None, rules }));
     };
-    let report = read_egress::report(rows, &RunnerId::of_node(node))?;
+    let runner = RunnerId::of_node(node);
+    let report = read_egress::report(rows, &runner)?;
     // Under an older plan, the address may still serve its previous owner.
     let Some(report) = report.filter(|report| report.revision >= settings.need.revision) else {
         return Ok(None);
     };
-    let mut held = addresses.iter().filter_map(|address| report.address(*address));
+    let staying = addresses.iter().filter(|address| {
+        let moving = settings.moves.get(*address);
+        moving.is_none_or(|one| one.from != runner || one.stage == MoveStage::AwaitingTasks)
+    });
+    let mut held = staying.filter_map(|address| report.address(*address));
     let ready = held.find(|address| address.state == AddressState::Ready);
     Ok(ready.map(|address| Exit { source: address.local.map(IpAddr::V4), rules }))
 }

@@ -64,7 +64,7 @@ impl Egress {
                 self.sources.insert(project.clone(), source.clone());
             }
             EgressCommand::SetRules { rules } => rules.check()?,
-            EgressCommand::Verify => {}
+            EgressCommand::Verify | EgressCommand::SetMoves(_) => {}
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bessemer_history::event::Tenant;
 use bessemer_model::egress::EgressOwner;
 
-use super::history::{Attempt, History, Source, Span, Use};
+use super::history::{Attempt, Handover, History, Source, Span, Use};
 use super::machine::GATEWAY;
 use crate::proofs::Proofs;
 
@@ -44,12 +44,33 @@ pub fn check(history: &History) -> Findings {
         }
     }
     history.attempts.iter().for_each(|attempt| placement(history, attempt, &mut findings));
+    history.handovers.iter().for_each(|one| idle_handover(history, *one, &mut findings));
     match history.unheld.as_deref() {
         Some([]) => findings.count("egress settled"),
         Some(unheld) => findings.violations.push(format!("nobody holds {unheld:?} in the end")),
         None => findings.violations.push("the egress operator did not finish".into()),
     }
     findings
+}
+
+/// A planned move waits for the workers that have had the address since their assignment.
+fn idle_handover(
+    history: &History,
+    Handover { address, machine, at }: Handover,
+    findings: &mut Findings,
+) {
+    findings.count("addresses handed over");
+    for attempt in history.attempts.iter().filter(|attempt| attempt.machine == machine) {
+        let Attempt { task, tenant, assigned, started, ended, .. } = *attempt;
+        // A worker that had not ended when the run did is left to the checks of tasks.
+        let is_running = started <= at && at < ended && ended != Duration::from_nanos(u64::MAX);
+        let mut settings = history.in_force(tenant, assigned, at);
+        if is_running && settings.all(|one| one.addresses.contains(&address)) {
+            findings.violations.push(format!(
+                "machine {machine} hands {address} over at {at:?}, while task {task} uses it"
+            ));
+        }
+    }
 }
 
 /// No two machines have a movable address attached at once.

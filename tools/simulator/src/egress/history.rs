@@ -18,6 +18,7 @@ pub struct History {
     /// Ordered by `from`, for each `Use`.
     pub spans: Vec<Span>,
     pub attempts: Vec<Attempt>,
+    pub handovers: Vec<Handover>,
     /// Machines without egress settings. No confirmation waits for them.
     pub unconfigured: BTreeSet<NodeId>,
     /// Assigned addresses that a live machine declared and none used, long after the last fault.
@@ -66,6 +67,14 @@ pub struct Span {
     pub until: Duration,
     /// It ended with a failure or a mismatch on the machine.
     pub has_failed: bool,
+}
+
+/// At `at`, group 0 allowed a planned move to take the address from `machine`.
+#[derive(Clone, Copy, Debug)]
+pub struct Handover {
+    pub address: Ipv4Addr,
+    pub machine: NodeId,
+    pub at: Duration,
 }
 
 /// One run of a worker, which may connect at any time.

@@ -61,6 +61,8 @@ pub(super) struct Machine {
     rng: Rng,
     groups: Vec<Rules>,
     addresses: BTreeMap<Ipv4Addr, Address>,
+    /// Its tasks cannot connect until then.
+    path_broken_until: Duration,
 }
 
 /// The rules of one group.
@@ -123,6 +125,9 @@ impl Machine {
         }
         let mut after = |low, high| now + Duration::from_millis(rng.between(low, high));
         let (claimed, recovered) = (after(0, CLAIM_MS_MAX), after(FAILURE_MS.0, FAILURE_MS.1));
+        if may_fail && rng.chance(FAILURES / 2) {
+            self.path_broken_until = recovered;
+        }
         for (public, address) in &mut self.addresses {
             (address.state, address.due) = match address.state {
                 Failed | Mismatch if now < address.due => continue,
@@ -146,7 +151,11 @@ impl Machine {
             local: (address.provider != Provider::External).then_some(public),
             provider: address.provider,
             state: address.state,
-            detail: "".into(),
+            detail: match (address.state, self.clock.elapsed() < self.path_broken_until) {
+                (AddressState::Ready, true) => AddressReport::PATH_BROKEN.into(),
+                (AddressState::Standby, false) => AddressReport::PATH_WORKS.into(),
+                _ => "".into(),
+            },
             verification: None,
         };
         let (revision, addresses) =
@@ -176,7 +185,13 @@ impl Ledger {
             let mut groups =
                 old.map_or_else(|| vec![Rules::default(); entries.groups.len()], |old| old.groups);
             groups.iter_mut().for_each(|rules| (rules.revision, rules.pending) = (0, None));
-            let new = Machine { clock: sim.runtime(life), rng: sim.fork_rng(), groups, addresses };
+            let new = Machine {
+                clock: sim.runtime(life),
+                rng: sim.fork_rng(),
+                groups,
+                addresses,
+                path_broken_until: Duration::ZERO,
+            };
             entries.machines.insert(machine, new);
             Some(sim)
         });

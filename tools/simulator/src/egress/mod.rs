@@ -16,16 +16,19 @@ use std::time::Duration;
 use bessemer_history::event::Applied;
 use bessemer_history::model::Egress;
 use bessemer_history::work::Run;
+use bessemer_model::egress::{AddressMoves, MoveCause, MoveStage};
 use bessemer_model::work::{LostReason, MessageTask};
-use bessemer_model::{Command, NodeId, Outcome, TaskId, WorkCommand, WorkOutcome};
+use bessemer_model::{
+    Command, EgressCommand, NodeId, Outcome, RunnerId, TaskId, WorkCommand, WorkOutcome,
+};
 use bessemer_service::{TaskView, group_of};
 
 use self::check::Findings;
-use self::history::{Attempt, History, Settings, Source, Span, Use};
+use self::history::{Attempt, Handover, History, Settings, Source, Span, Use};
 use self::machine::Machine;
 use crate::queues::{TENANTS, project_of};
 use crate::runtime::{Life, Sim};
-use crate::tasks;
+use crate::{remote, tasks};
 
 /// How often the machines' state is recorded, in addition to after each of their steps.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(200);
@@ -38,6 +41,8 @@ struct Entries {
     sim: Sim,
     /// Each group's settings, by its log.
     groups: Vec<Egress>,
+    /// Of group 0.
+    moves: AddressMoves,
     machines: BTreeMap<NodeId, Machine>,
     /// Index in `history.spans` of what the last sample saw.
     open: BTreeMap<(NodeId, Use), usize>,
@@ -64,6 +69,7 @@ impl Ledger {
         *self.lock() = Some(Entries {
             sim: sim.clone(),
             groups: vec![Egress::default(); groups],
+            moves: AddressMoves::default(),
             machines: BTreeMap::new(),
             open: BTreeMap::new(),
             assigned_at: BTreeMap::new(),
@@ -120,6 +126,11 @@ impl Entries {
     fn applied(&mut self, group: usize, Applied { request, answer, .. }: &Applied) {
         let now = self.sim.now();
         match (&request.command, answer) {
+            (Command::Egress(EgressCommand::SetMoves(moves)), Ok(_))
+                if group == 0 && moves.version > self.moves.version =>
+            {
+                self.note_moves(moves, now)
+            }
             // The oracle compares the outcome.
             (Command::Egress(command), Ok(_)) => {
                 _ = self.groups[group].apply(&request.project, command);
@@ -141,6 +152,18 @@ impl Entries {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn note_moves(&mut self, moves: &AddressMoves, at: Duration) {
+        let before = std::mem::replace(&mut self.moves, moves.clone()).by_address;
+        for (&address, one) in &moves.by_address {
+            let is_new = before.get(&address).is_none_or(|old| old.stage != one.stage);
+            if is_new && one.cause != MoveCause::BrokenPath && one.stage == MoveStage::HandingOver {
+                let node = self.machines.keys().find(|id| RunnerId::of_node(**id) == one.from);
+                let machine = node.copied().unwrap_or(remote::MACHINE);
+                self.history.handovers.push(Handover { address, machine, at });
+            }
         }
     }
 

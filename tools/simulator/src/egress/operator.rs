@@ -1,4 +1,4 @@
-//! An operator who assigns, reassigns and releases the tenants' addresses without waiting for
+//! An operator who assigns, moves and releases the tenants' addresses without waiting for
 //! confirmations, and a watcher who records when the runners have confirmed a change.
 
 use core::net::Ipv4Addr;
@@ -11,7 +11,7 @@ use bessemer_model::egress::{Action, EgressOwner, EgressRules, EgressSource};
 use bessemer_model::{Command, EgressCommand, Failure, NodeId, ProjectId, Request};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::KvRead;
-use bessemer_service::group_of;
+use bessemer_service::{Caller, MoveEgress, group_of};
 
 use super::history::{Confirmation, Use};
 use super::machine::{FIXED, GATEWAY, MOVABLE, SPARES, declared};
@@ -34,6 +34,7 @@ pub(crate) fn start(workload: &Arc<Workload>, until: Duration, mut rng: Rng) -> 
     for tenant in 0..TENANTS {
         workload.sim.spawn(Life::HARNESS, watch(workload.clone(), tenant, rng.fork()));
     }
+    workload.sim.spawn(Life::HARNESS, request_moves(workload.clone(), until, rng.fork()));
     let (own, finished) = (workload.clone(), Signal::default());
     let signal = finished.clone();
     workload.sim.spawn(Life::HARNESS, async move {
@@ -50,6 +51,26 @@ pub(crate) fn start(workload: &Arc<Workload>, until: Duration, mut rng: Rng) -> 
         signal.set();
     });
     finished
+}
+
+/// Starts and cancels moves until virtual time `until`. Any request may be rejected or lost.
+async fn request_moves(workload: Arc<Workload>, until: Duration, mut rng: Rng) {
+    let Workload { doors, sim, .. } = &*workload;
+    while sim.now() < until {
+        let address = *rng.pick(&MOVABLE);
+        let request = if rng.below(4) == 0 { MoveEgress::Cancel } else { MoveEgress::Start(None) };
+        if let Some(door) = doors.door(doors.any(&mut rng)) {
+            let requested = doors.call(door, PATIENCE, |node| {
+                let request = request.clone();
+                Box::pin(async move {
+                    node.service().move_egress(Caller::admin(), address, request).await.ok()
+                })
+            });
+            let moved = requested.await.flatten();
+            sim.note(format_args!("egress operator: {request:?} of {address}: {moved:?}"));
+        }
+        sim.sleep(Duration::from_millis(rng.between(200, 4_000))).await;
+    }
 }
 
 struct Operator<'a> {

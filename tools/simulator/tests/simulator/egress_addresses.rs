@@ -8,7 +8,7 @@ use bessemer_model::egress::EgressOwner;
 use bessemer_model::{NodeId, TaskId};
 use bessemer_simulator::egress::check::{STALE_MAX, check};
 use bessemer_simulator::egress::history::{
-    Attempt, Confirmation, History, Settings, Source, Span, Use,
+    Attempt, Confirmation, Handover, History, Settings, Source, Span, Use,
 };
 use bessemer_simulator::faults::Fault;
 use bessemer_simulator::proofs::{self, Proofs};
@@ -97,6 +97,7 @@ fn valid() -> History {
             span(3, Use::Routes(0, Source::Host), 0, 99),
         ],
         attempts: vec![attempt(3, 5, 14), attempt(1, 15, 60)],
+        handovers: vec![Handover { address: ADDRESS, machine: NodeId(1), at: second(54) }],
         unconfigured: [NodeId(3)].into(),
         unheld: Some(Vec::new()),
     }
@@ -109,6 +110,11 @@ fn rejects(reason: &str, change: impl FnOnce(&mut History)) {
     change(&mut history);
     let violations = check(&history).violations;
     assert!(violations.iter().any(|text| text.contains(reason)), "{reason}: {violations:?}");
+}
+
+#[test]
+fn the_checker_rejects_a_handover_under_a_running_task() {
+    rejects("while task", |history| history.handovers[0].at = second(20));
 }
 
 #[test]

@@ -76,6 +76,8 @@ fn addresses(all: &[EgressAddress]) -> String {
             Some(verification) if one.detail.is_empty() => &verification.detail,
             _ => &one.detail,
         };
+        let moving = one.moving_to.as_ref().map(|to| format!("Moving to {to}. {detail}"));
+        let detail = moving.as_ref().unwrap_or(detail).trim_end();
         row![
             one.address,
             owner,

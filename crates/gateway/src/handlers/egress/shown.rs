@@ -115,6 +115,7 @@ fn address(view: EgressAddressView) -> v1::EgressAddress {
         holder: view.holder.map(|holder| holder.to_string()),
         holders: texts(view.holders),
         standbys: texts(view.standbys),
+        moving_to: view.moving_to.map(|runner| runner.to_string()),
         local_address: view.local.map(|local| local.to_string()),
         provider: provider.into(),
         detail: view.detail,

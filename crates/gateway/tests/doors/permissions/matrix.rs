@@ -10,7 +10,7 @@ use bessemer_model::work::{Login, PoolSettings};
 use bessemer_model::{
     AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
 };
-use bessemer_service::{Caller, ReleaseEgress, Reserve};
+use bessemer_service::{AssignEgress, Caller, ReleaseEgress, Reserve};
 use bessemer_wire::Message as _;
 use bessemer_wire::http::read_parameters;
 use bessemer_wire::json::{self, Side};
@@ -126,6 +126,16 @@ impl Case {
     }
 }
 
+async fn prepare_egress(fixture: &Fixture) {
+    let (service, admin, project) = (fixture.service(), Caller::admin(), fixture.project());
+    // The fixture's runner takes no task of a project with egress settings.
+    service.release_egress(admin, ReleaseEgress::All(project.clone())).await.unwrap();
+    service.set_egress_rules(admin, project, Default::default()).await.unwrap();
+    let (set, addresses) = (Some("spare".into()), ["203.0.113.8".parse().unwrap()].into());
+    let spare = AssignEgress { set, addresses, ..AssignEgress::default() };
+    service.assign_egress(admin, spare).await.unwrap();
+}
+
 /// Objects that requests refer to, by placeholder.
 struct Objects {
     names: Vec<(&'static str, String)>,
@@ -139,10 +149,7 @@ impl Objects {
         let (service, admin, project) = (fixture.service(), Caller::admin(), fixture.project());
         let (queue, code) = (format!("mine-queue-{number}"), format!("mine-code-{number}"));
         if case.name().contains("egress") {
-            // The fixture's runner takes no task of a project with egress settings.
-            let reset = ReleaseEgress::All(project.clone());
-            service.release_egress(admin, reset).await.unwrap();
-            service.set_egress_rules(admin, project, Default::default()).await.unwrap();
+            prepare_egress(fixture).await;
         }
         if case.name().ends_with("_runner") {
             // Not the fixture's own runner, which must go on taking tasks.
