@@ -33,9 +33,9 @@ power-chaos      1100 optimized cuts_long
 corrupt-one      2800 optimized damage_long
 corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
 containers        240 optimized container_suite
-egress            600 optimized egress_long
+egress           1000 optimized egress_long
 packages          300 dist      deploy_long packages
-systemd           300 dist      deploy_long systemd
+systemd           600 dist      deploy_long systemd
 compose           300 dist      deploy_long compose
 terraform         300 dist      deploy_long terraform
 helm              300 dist      deploy_long helm
@@ -50,7 +50,7 @@ newer-engine      400 dist      newer_engine
 starts           1000 dist      starts_long
 egress-starts     150 dist      run_bench 1800 egress
 pools            2200 dist      pools_long
-cgroup-v2          60 dist      groups_v2
+cgroup-v2        1200 dist      deploy_long vm
 limits           3610 dist      limits_long
 deaths            400 dist      run_bench 900 deaths
 strain           5400 dist      run_bench 9000 strain
@@ -330,15 +330,6 @@ newer_engine() {
     mv "$root.new" "$root"
   fi
   BESSEMER_TEST_ENGINE_USR=$root/usr container_suite
-}
-
-# A kernel of its own, since this one may have version 1.
-groups_v2() {
-  if ! have qemu-system-x86_64 || ! have apt-get || ! have busybox || ! have cpio; then
-    skipped "cgroup v2" "qemu-system-x86_64, busybox, cpio or apt-get is missing"
-    return
-  fi
-  python_run 300 "$ROOT/tests/groups_v2.py" --binary "$BINARY" --dir "$WORK/groups-v2"
 }
 
 starts_long() {

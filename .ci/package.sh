@@ -69,6 +69,12 @@ test_systemd() {
   deploy_unittest systemd 1800
 }
 
+# Emulation is slow, so ./dev deploy-test runs this only by name.
+test_vm() {
+  require_packages debootstrap e2fsprogs openssh-client qemu-system-x86
+  deploy_unittest vm 7200
+}
+
 # Debian 12 has only Compose 1, so without a newer one it comes from conda-forge.
 test_compose() {
   local prefix=$CACHE/compose
@@ -88,8 +94,8 @@ cmd_deploy_test() {
       --binary) build=no; package_option "$1" "${2:-}"; shift ;;
       --packages) pack=no; package_option "$1" "${2:-}"; shift ;;
       *)
-        [[ " ${DEPLOY_TESTS[*]} cargo-install " == *" $1 "* ]] ||
-          wrong_usage "unknown deployment test $1; available: ${DEPLOY_TESTS[*]} cargo-install"
+        [[ " ${DEPLOY_TESTS[*]} vm cargo-install " == *" $1 "* ]] ||
+          wrong_usage "unknown deployment test $1; available: ${DEPLOY_TESTS[*]} vm cargo-install"
         names+=("$1")
         ;;
     esac

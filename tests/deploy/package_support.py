@@ -18,6 +18,12 @@ __all__ = ["free_ports", "own_environment", "request", "wait_until"]
 
 SUITE = "bookworm"
 DEBIAN_PACKAGES = "systemd,dbus,openssh-server,sudo,procps,ca-certificates"
+BOOT = """
+for tree in $(awk '$3 ~ /^cgroup/ { print $2 }' /proc/mounts); do
+  mount -o remount,bind,rw "$tree"
+done
+exec /lib/systemd/systemd
+"""
 # Needs only `bessemer` on the PATH. The cluster stops with the shell.
 QUEUE_AND_TASK = """
 cd "$(mktemp -d)"
@@ -71,10 +77,10 @@ def unique(what):
     return f"bessemer-test-{what}-{secrets.token_hex(4)}"
 
 
-def debian_archive(only=None):
-    """A minimal Debian with the package `only`, or else with `DEBIAN_PACKAGES`."""
+def debian_archive(only=None, name=None):
+    """A minimal Debian with the packages `only`, or else with `DEBIAN_PACKAGES`."""
     cache = pathlib.Path(os.environ["BESSEMER_TEST_CACHE"])
-    path = cache / (f"debian-{SUITE}-{only}.tar" if only else f"debian-{SUITE}.tar")
+    path = cache / (f"debian-{SUITE}-{name or only}.tar" if only else f"debian-{SUITE}.tar")
     if not path.exists():
         with tempfile.TemporaryDirectory() as directory:
             root = f"{directory}/root"
@@ -101,9 +107,13 @@ class DockerTest(unittest.TestCase):
 
     @classmethod
     def debian_image(cls, only=None):
+        return cls.import_image(debian_archive(only))
+
+    @classmethod
+    def import_image(cls, archive):
         name = unique("debian")
         cls.remove_later("rmi", name)
-        run("docker", "import", "--change", f"LABEL test={name}", debian_archive(only), name)
+        run("docker", "import", "--change", f"LABEL test={name}", archive, name)
         return name
 
     @classmethod
@@ -122,10 +132,20 @@ class DockerTest(unittest.TestCase):
     def start(cls, *arguments):
         """`docker run` in the background, with the packages in /packages."""
         name = unique("container")
-        cls.remove_later("rm", "--force", name)
+        cls.remove_later("rm", "--force", "--volumes", name)
         packages = f"--volume={package('SHA256SUMS').parent}:/packages:ro"
         run("docker", "run", "--detach", "--name", name, packages, *arguments)
         return Container(name)
+
+    @classmethod
+    def start_systemd(cls, image, network, host, *options, before=""):
+        """Boots `image`, after the script `before`."""
+        return cls.start(
+            *[f"--network={network}", f"--network-alias={host}", f"--hostname={host}"],
+            *["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--tmpfs=/run/lock"],
+            *["--env=container=docker", "--stop-signal=SIGRTMIN+3", "--dns=127.0.0.1"],
+            *[*options, image, "sh", "-ec", before + BOOT],
+        )
 
     def assert_ran_queue_and_task(self, output):
         self.assertIn("a-message", output)

@@ -13,12 +13,6 @@ import package_support as support
 from package_support import ROOT, blocks, package, run, wait_until
 
 README = "deploy/systemd/README.md"
-BOOT = """
-for tree in $(awk '$3 ~ /^cgroup/ { print $2 }' /proc/mounts); do
-  mount -o remount,bind,rw "$tree"
-done
-exec /lib/systemd/systemd
-"""
 ADD_OPERATOR = """
 useradd --create-home --shell /bin/bash operator --gid users
 echo 'operator ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/operator
@@ -44,7 +38,7 @@ class Validated(unittest.TestCase):
         directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         run("dpkg-deb", "--extract", package("*.deb"), directory)
         units = sorted(directory.glob("lib/systemd/system/*.service"))
-        self.assertEqual(len(units), 2)
+        self.assertEqual(len(units), 4)
         for unit in units:
             unit.write_text(unit.read_text().replace("=/usr/bin/", f"={directory}/usr/bin/"))
         verify = ["systemd-analyze", "verify", "--man=no", "--recursive-errors=no"]
@@ -77,12 +71,7 @@ class Booted(support.DockerTest):
 
     @classmethod
     def boot(cls, host):
-        machine = cls.start(
-            *[f"--network={cls.network}", f"--network-alias={host}", f"--hostname={host}"],
-            *["--cap-add=SYS_ADMIN", "--cgroupns=private", "--tmpfs=/run", "--tmpfs=/run/lock"],
-            *["--env=container=docker", "--stop-signal=SIGRTMIN+3", "--dns=127.0.0.1"],
-            *[cls.image, "sh", "-ec", BOOT],
-        )
+        machine = cls.start_systemd(cls.image, cls.network, host)
         cls.wait_active(machine, "ssh")
         machine.run(ADD_OPERATOR)
         return machine

@@ -4,6 +4,8 @@
 //! Invariant: a reload is reported only between `ready` and `stopping`, because the report of its
 //! end, `READY=1`, would otherwise announce a process that does not serve.
 
+pub mod tasks_unit;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
