@@ -59,6 +59,16 @@ impl Init {
         }
     }
 
+    /// The id of a container's first process, while that runs.
+    pub fn container_pid(&self) -> Option<Pid> {
+        let Init::Boxed { process, orders, .. } = self else { return None };
+        let mut ended = [PollFd::new(process, PollFlags::IN)];
+        if poll(&mut ended, Some(&Timespec::default())) != Ok(0) {
+            return None;
+        }
+        socket_peercred(orders).ok().map(|peer| peer.pid)
+    }
+
     /// Ends it, and so all that came from it where it is the first process of a name space.
     pub fn end(&mut self) -> io::Result<()> {
         match self {

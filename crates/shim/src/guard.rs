@@ -28,6 +28,7 @@ use rustix::thread::unshare_unsafe;
 use serde::de::DeserializeOwned;
 
 use crate::ancestor::{Init, Place, meet};
+use crate::fence::{self, Fence, Scope};
 use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
 use crate::mask::Masker;
@@ -108,10 +109,17 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
         is_orphaned: false,
         has_overlay: false,
     };
-    let how = guard.watch(&hear).map(|how| guard.conclude(how));
+    let how = guard.watch(&hear);
+    let has_attempt = guard.instance.as_ref().is_none_or(Instance::is_running);
+    let attempt = guard.running.as_ref().filter(|_| has_attempt);
+    let scope = attempt.and_then(|running| Scope::of(how.as_ref(), &running.spec));
+    if scope == Some(Scope::Immediate) || (has_attempt && how == Some(How::Deaf)) {
+        fence::reset_on_close(&guard.init);
+    }
+    let how = how.map(|how| guard.conclude(how));
     let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
     let rests = is_well && guard.rest(&hear);
-    guard.end(rests)?;
+    guard.end(rests, scope)?;
     if rests {
         // A runner that is gone removes it.
         let _ = tell(&mut guard.runner, &Said::Rests);
@@ -211,6 +219,7 @@ struct Running {
     until_ms: u64,
     timeout_at: Instant,
     copying: Option<Copying>,
+    fence: Option<Fence>,
 }
 
 impl Guard {
@@ -299,6 +308,7 @@ impl Guard {
         self.instance = self.serve_runtime_api(&mut spec, &copying)?;
         // Before the worker begins: who sees that it has must find its guard.
         let socket = if spec.lasts { Some(files::listen(&dir)?) } else { None };
+        let fence = Fence::new(&spec, &self.init);
         let begins = boot_ms() < until_ms && files::claim(&dir)?;
         if begins {
             // An order that init cannot read ends in `Gone`.
@@ -320,7 +330,8 @@ impl Guard {
         }
         let until_ms = if begins { until_ms } else { 0 };
         let timeout_at = Instant::now() + Duration::from_millis(spec.timeout_ms);
-        self.running = Some(Running { dir, spec, until_ms, timeout_at, copying: Some(copying) });
+        self.running =
+            Some(Running { dir, spec, until_ms, timeout_at, copying: Some(copying), fence });
         Ok(())
     }
 
@@ -433,7 +444,7 @@ impl Guard {
     }
 
     /// Ends init, unless it `rests`, and everything that came from it. Then its log is whole.
-    fn end(&mut self, rests: bool) -> io::Result<()> {
+    fn end(&mut self, rests: bool, scope: Option<Scope>) -> io::Result<()> {
         if !rests {
             self.init.end()?;
         }
@@ -449,10 +460,24 @@ impl Guard {
                 Err(error) => return Err(error.into()),
             }
         }
+        if let Some(scope) = scope {
+            self.destroy_connections(scope);
+        }
         if let Some(copying) = self.running.as_mut().and_then(|running| running.copying.take()) {
             copying.finish(&self.note);
         }
         Ok(())
+    }
+
+    fn destroy_connections(&mut self, scope: Scope) {
+        let Some(Running { fence: Some(fence), until_ms, .. }) = &self.running else { return };
+        self.note += &match fence.destroy(scope, *until_ms) {
+            Ok(0) => return,
+            // The log of a failed task ends with its own error, which becomes its message.
+            _ if scope == Scope::Stalled => return,
+            Ok(count) => format!("TCP connections reset with undelivered data: {count}\n"),
+            Err(error) => format!("cannot reset TCP connections with undelivered data: {error}\n"),
+        };
     }
 
     /// Writes down how the worker has ended, and tells the runner.

@@ -10,7 +10,7 @@ use std::thread;
 
 use rustix::net::AddressFamily;
 
-use crate::netlink::{ask, request};
+use crate::netlink::{Request, ask, request};
 
 /// Networks, and how many of their bits count. Sources: RFC 3927, with 169.254.169.254 of most clouds; Alibaba Cloud;
 /// Azure; the IPv6 addresses of EC2 and of Google Cloud. Some of them also answer for names, which is let through.
@@ -71,7 +71,7 @@ fn is_reached(address: IpAddr) -> bool {
 }
 
 /// A route whose kind is `unreachable`. Source: rtnetlink(7).
-fn route(address: IpAddr, bits: u8) -> Vec<u8> {
+fn route(address: IpAddr, bits: u8) -> Request {
     const NEW_ROUTE: u16 = 24;
     const STATIC: u8 = 4;
     let (family, octets) = parts(address);
@@ -81,7 +81,7 @@ fn route(address: IpAddr, bits: u8) -> Vec<u8> {
 
 /// A rule that is read before all routes: what goes to `port` there goes as ever, all else is `unreachable`. Source:
 /// linux/fib_rules.h.
-fn rule(address: IpAddr, bits: u8, port: Option<u16>) -> Vec<u8> {
+fn rule(address: IpAddr, bits: u8, port: Option<u16>) -> Request {
     const NEW_RULE: u16 = 32;
     const TO_TABLE: u8 = 1;
     const PRIORITY: u16 = 6;

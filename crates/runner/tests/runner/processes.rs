@@ -2,7 +2,8 @@
 //! its own.
 
 use std::fs;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -173,6 +174,37 @@ async fn a_worker_ends_with_its_lease_and_is_not_found() {
     processes.tidy().await;
     assert!(machine.left("a", "attempts").is_empty());
     assert_eq!(fs::metadata(&beats).unwrap().len(), before, "it runs no more");
+}
+
+#[tokio::test]
+async fn buffered_data_is_discarded_only_if_the_worker_is_fenced() {
+    let machine = Machine::new();
+    let (processes, ..) = machine.start(1).await;
+    for (task, end) in [(71, "exit(0)"), (72, "exit(1)"), (73, "lease"), (74, "removed")] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (port, sent) = (listener.local_addr().unwrap().port(), machine.dir(&task.to_string()));
+        let is_fenced = !end.starts_with("exit");
+        let last = if is_fenced { "time.sleep(60)" } else { end };
+        // Nobody reads yet, so most of it stays in the sender's buffer.
+        let command = format!(
+            "python3 -c 'import pathlib, socket, time; \
+             s = socket.create_connection((\"127.0.0.1\", {port})); s.setblocking(False); \
+             pathlib.Path({sent:?}).write_text(str(s.send(bytes(32 << 20)))); {last}'"
+        );
+        let mut place = begin(&processes, task, &command, 60 * SECOND).await;
+        let sent: u64 = written(&sent).await.parse().unwrap();
+        if end == "lease" {
+            place.prolong(now()).await;
+        }
+        if end != "removed" {
+            assert_eq!(place.ended().await.is_none(), is_fenced);
+        }
+        place.remove().await;
+        let received = std::io::copy(&mut listener.accept().unwrap().0, &mut std::io::sink());
+        let expected = if is_fenced { Err(ErrorKind::ConnectionReset) } else { Ok(sent) };
+        assert_eq!(received.map_err(|error| error.kind()), expected, "{end}");
+    }
+    processes.end().await;
 }
 
 /// The worker of a task, its parent, that one's, and so on.
