@@ -81,6 +81,7 @@ struct Clients {
 /// Closes a request's connection when the request ends, unless that is fit for the next one.
 struct CloseOnDrop {
     connection: CaptureConnection,
+    is_answered: bool,
     is_reusable: bool,
 }
 
@@ -90,7 +91,7 @@ impl Drop for CloseOnDrop {
             && let Some(socket) =
                 self.connection.connection_metadata().as_ref().and_then(SocketHandle::of)
         {
-            socket.close();
+            socket.close(self.is_answered);
         }
     }
 }
@@ -232,12 +233,15 @@ impl Clients {
         let (client, mut request) =
             (if is_pooled { &self.pooled } else { &self.unpooled }, prepared.to_request());
         let (connection, started) = (capture_connection(&mut request), Instant::now());
-        let mut guard = CloseOnDrop { connection, is_reusable: false };
-        let response = match timeout_at(deadline, client.request(request)).await {
+        // Dropped after the guard: hyper would close the connection in order.
+        let mut responding = client.request(request);
+        let mut guard = CloseOnDrop { connection, is_answered: false, is_reusable: false };
+        let response = match timeout_at(deadline, &mut responding).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return recover(error, started),
             Err(_) => return Err(Failure::TimedOut),
         };
+        guard.is_answered = true;
         if response::is_idle_timeout(&response) && is_reused(response.extensions().get(), started) {
             return Err(Failure::Pool);
         }

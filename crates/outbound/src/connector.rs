@@ -205,7 +205,16 @@ impl Connector {
             tcp.set_local_address(self.source);
             tcp.set_connect_timeout(Some(timeout));
             match tcp.call(url.clone()).await {
-                Ok(socket) => return Ok(socket.into_inner()),
+                Ok(socket) => {
+                    let socket = socket.into_inner();
+                    if self.source.is_some() {
+                        // See `socket.rs`.
+                        socket
+                            .set_zero_linger()
+                            .map_err(|it| ConnectError::Failed(it.to_string()))?;
+                    }
+                    return Ok(socket);
+                }
                 Err(error) => {
                     let cause = causes(&error).last().unwrap_or(&error);
                     failure = ConnectError::Failed(cause.to_string());

@@ -2,6 +2,10 @@
 //!
 //! hyper drives a connection in a task of its own, which keeps writing an abandoned request for as
 //! long as the receiver takes to read it. Closing frees the socket and the body.
+//!
+//! A socket that is bound to an egress address has a linger time of zero until it closes in order.
+//! So the kernel discards a request that was abandoned, or whose node was killed, and does not
+//! deliver it when the address returns.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -11,6 +15,7 @@ use std::time::Instant;
 
 use bessemer_tls::Stream;
 use hyper_util::client::legacy::connect::{Connected, Connection};
+use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -43,6 +48,21 @@ struct Shared {
     waker: Waker,
 }
 
+impl Shared {
+    fn close_in_order(&mut self) {
+        if let Some(stream) = self.stream.take() {
+            // If this fails, the receiver sees a reset.
+            let _ = set_socket_linger(stream.socket(), None);
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.close_in_order();
+    }
+}
+
 /// What a request knows of its connection.
 #[derive(Clone)]
 pub(crate) struct SocketHandle {
@@ -58,9 +78,12 @@ impl SocketHandle {
         extras.remove()
     }
 
-    pub fn close(&self) {
+    pub fn close(&self, is_answered: bool) {
         if let Some(shared) = self.shared.upgrade() {
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            if is_answered {
+                shared.close_in_order();
+            }
             shared.stream = None;
             shared.waker.wake_by_ref();
         }
