@@ -10,6 +10,7 @@ use std::time::Duration;
 use bessemer_model::Millis;
 use bessemer_model::egress::{AddressReport, AddressState, Provider, Verdict, Verification};
 
+use crate::path::Path;
 use crate::provider::AttachError;
 use crate::settings::Declared;
 
@@ -18,7 +19,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a machine that lost an address after a failure does not offer it again.
 const COOL_DOWN: Duration = Duration::from_secs(10);
 /// Between verifications after any verdict but a match, unless the interval is shorter.
-const RECHECK_PERIOD: Duration = Duration::from_secs(10);
+pub(crate) const RECHECK_PERIOD: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
@@ -58,6 +59,7 @@ pub(crate) struct Address {
     pub mismatch: Option<Ipv4Addr>,
     pub matched_at: Option<Millis>,
     verification: Option<Verification>,
+    path: Path,
     state: AddressState,
     detail: String,
     /// `Failed` and `Mismatch` last until then, also when the address is no longer held.
@@ -93,6 +95,7 @@ impl Address {
             mismatch: None,
             matched_at: None,
             verification: None,
+            path: Path::default(),
             state: AddressState::Standby,
             detail: String::new(),
             cools_until: Duration::ZERO,
@@ -131,11 +134,18 @@ impl Address {
             claim.verify_at = now;
         }
         (self.round, self.is_used) = (round, is_used);
+        if self.claim.is_some() && !is_used {
+            self.path.checked(None, now);
+        }
+        self.path.set_role(self.claim.is_some(), now);
         let (state, detail) = match (&self.claim, obstacle) {
             (_, Some(obstacle)) => (AddressState::Failed, obstacle),
             (Some(claim), None) => self.state_of(claim, now),
             (None, None) if is_held => (AddressState::Claiming, String::new()),
             (None, None) if now < self.cools_until => (self.state, self.detail.clone()),
+            (None, None) if self.path.works(now) => {
+                (AddressState::Standby, AddressReport::PATH_WORKS.to_owned())
+            }
             (None, None) => (AddressState::Standby, String::new()),
         };
         if self.claim.is_some() {
@@ -162,6 +172,9 @@ impl Address {
             (state, format!("the echo server saw {seen}. Check the NAT mapping and the routes"))
         } else if self.verify_interval.is_some() && self.is_used && !claim.has_verdict {
             (AddressState::Claiming, "waiting for the first verification".to_owned())
+        } else if self.path.is_broken() {
+            let remedy = "Check that server, and this machine's forwarding and routes";
+            (AddressState::Ready, format!("{}. {remedy}", AddressReport::PATH_BROKEN))
         } else {
             (AddressState::Ready, message)
         }
@@ -238,6 +251,18 @@ impl Address {
             Verdict::Inconclusive { .. } => {}
         }
         self.verification = Some(Verification { round: ticket.round, at, verdict });
+    }
+
+    /// As `Path::checked`. `ticket` is that of a verification, or `None` for a standby's check.
+    pub fn path_checked(
+        &mut self,
+        ticket: Option<Ticket>,
+        has_connected: Option<bool>,
+        now: Duration,
+    ) {
+        if ticket.map(|ticket| ticket.claim) == self.claim.as_ref().map(|_| self.claims) {
+            self.path.checked(has_connected, now);
+        }
     }
 
     pub fn report(&self) -> AddressReport {

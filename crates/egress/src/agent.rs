@@ -179,6 +179,7 @@ impl Agent {
         }
         tasks.spawn(reconcile::run(shared.clone(), tables));
         tasks.spawn(claim::check_host(shared.clone()));
+        tasks.spawn(verify::check_as_standby(shared.clone()));
         for index in 0..shared.settings.addresses.len() {
             tasks.spawn(claim::hold(shared.clone(), index));
             tasks.spawn(verify::run(shared.clone(), index));

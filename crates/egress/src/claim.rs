@@ -17,6 +17,7 @@ use crate::provider::{Attacher, Pair, host_addresses};
 use crate::settings::{Declared, Settings};
 
 const CHECK_PERIOD: Duration = Duration::from_secs(2);
+const NO_FORWARDING: &str = "IP forwarding is off. Set the sysctl net.ipv4.ip_forward to 1";
 
 fn pair(declared: &Declared) -> Option<Pair> {
     Some(Pair { local: declared.local?, public: declared.public })
@@ -30,6 +31,9 @@ pub(crate) async fn check_host(shared: Arc<Shared>) {
             // One timeout on a busy machine must not evict its tasks.
             results = check(&shared.settings, &shared.attacher, &pairs).await;
         }
+        if lacks_forwarding(&shared).await {
+            results.fill(Err(NO_FORWARDING.to_owned()));
+        }
         shared.change(|state| {
             for (address, result) in state.addresses.iter_mut().zip(results) {
                 address.host_check = Some(result);
@@ -37,6 +41,16 @@ pub(crate) async fn check_host(shared: Arc<Shared>) {
         });
         sleep(CHECK_PERIOD).await;
     }
+}
+
+/// Only a bridge that exists counts: the container engine enables forwarding when it creates one.
+async fn lacks_forwarding(shared: &Shared) -> bool {
+    let bridges: Vec<String> = {
+        let state = shared.state();
+        state.groups.iter().filter_map(|group| group.site.as_ref()?.bridge.clone()?.ok()).collect()
+    };
+    let is_off = blocking(move || Ok(bridges.iter().any(|it| routing::is_forwarding_off(it))));
+    is_off.await.unwrap_or(false)
 }
 
 impl Settings {

@@ -13,6 +13,7 @@ mod firewall;
 mod group;
 mod http;
 mod kernel;
+mod path;
 pub mod provider;
 mod reconcile;
 mod settings;

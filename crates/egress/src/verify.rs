@@ -1,5 +1,5 @@
 //! Asks the echo server which source it sees: from a project's task network, or from a host socket
-//! on a machine without containers.
+//! on a machine without containers. A standby only checks that it can connect.
 //!
 //! Not here: when a verification is due, and what its verdict means (`address.rs`).
 //! Invariant: the firewall admits a probe only while this process has its source port bound.
@@ -11,12 +11,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::egress::Verdict;
+use bessemer_model::egress::{AddressState, Verdict};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use tokio::net::TcpSocket;
-use tokio::time::timeout;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
 
+use crate::address::{Address, RECHECK_PERIOD};
 use crate::agent::{Shared, next_tick};
 use crate::echo::Echo;
 use crate::firewall::{Probe, Source};
@@ -33,12 +34,15 @@ struct Verifier {
     declared: Declared,
     /// The network of the last probe, kept so that the next one need not create it.
     network: Option<TaskNetwork>,
+    /// Of the last verification, as for `Path::checked`.
+    has_connected: Option<bool>,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>, index: usize) {
     let Some(echo) = shared.settings.echo.clone() else { return };
     let (declared, mut applied) = (shared.settings.addresses[index], shared.applied.subscribe());
-    let mut verifier = Verifier { shared: shared.clone(), echo, declared, network: None };
+    let mut verifier =
+        Verifier { shared: shared.clone(), echo, declared, network: None, has_connected: None };
     loop {
         let due = {
             let (state, now) = (shared.state(), shared.now());
@@ -66,7 +70,11 @@ pub(crate) async fn run(shared: Arc<Shared>, index: usize) {
                     }
                 };
                 let (now, wall) = (shared.now(), shared.wall());
-                shared.change(|state| state.addresses[index].verified(ticket, verdict, now, wall));
+                shared.change(|state| {
+                    let address = &mut state.addresses[index];
+                    address.verified(ticket, verdict, now, wall);
+                    address.path_checked(Some(ticket), verifier.has_connected, now);
+                });
             }
             (None, false) => verifier.network = None,
             (None, true) => {}
@@ -75,10 +83,31 @@ pub(crate) async fn run(shared: Arc<Shared>, index: usize) {
     }
 }
 
+/// Connects from the host's own address, while the machine is a standby of an address in use.
+pub(crate) async fn check_as_standby(shared: Arc<Shared>) {
+    let Some(echo) = shared.settings.echo.clone() else { return };
+    loop {
+        let is_standby = {
+            let (state, now) = (shared.state(), shared.now());
+            let is_used = |it: &Address| state.user_of(it.declared.public, now).is_some();
+            state.addresses.iter().any(|it| it.state() == AddressState::Standby && is_used(it))
+        };
+        let check = async { connect(socket(None).ok()?, echo.resolve().await.ok()?).await.ok() };
+        let has_connected = if is_standby { Some(check.await.is_some()) } else { None };
+        let now = shared.now();
+        shared.change(|state| {
+            state.addresses.iter_mut().for_each(|it| it.path_checked(None, has_connected, now));
+        });
+        sleep(shared.settings.verify_interval.min(RECHECK_PERIOD)).await;
+    }
+}
+
 impl Verifier {
     /// The source address that the echo server sees.
     async fn source(&mut self, group: usize, project: u64) -> Result<Ipv4Addr, String> {
-        let to = self.echo.resolve().await?;
+        let resolved = self.echo.resolve().await;
+        self.has_connected = resolved.is_err().then_some(false);
+        let to = resolved?;
         let unusable = |error| format!("cannot create a socket for the verification: {error}");
         if self.shared.settings.has_containers {
             let group = Group::new(self.shared.clone(), group);
@@ -104,7 +133,7 @@ impl Verifier {
 
     /// Asks through the firewall, whatever the project's rules and the address's state.
     async fn probe(
-        &self,
+        &mut self,
         group: &Group,
         socket: OwnedFd,
         to: SocketAddrV4,
@@ -126,14 +155,18 @@ impl Verifier {
         seen
     }
 
-    async fn ask(&self, socket: OwnedFd, to: SocketAddrV4) -> Result<Ipv4Addr, String> {
-        let connect = TcpSocket::from_std_stream(socket.into()).connect(SocketAddr::V4(to));
-        let connected = timeout(CONNECT_TIMEOUT, connect).await;
-        let stream = connected.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+    async fn ask(&mut self, socket: OwnedFd, to: SocketAddrV4) -> Result<Ipv4Addr, String> {
+        let stream = connect(socket, to).await;
+        self.has_connected = Some(stream.is_ok());
         let stream =
             stream.map_err(|error| format!("cannot connect to the echo server {to}: {error}"))?;
         self.echo.ask(stream).await
     }
+}
+
+async fn connect(socket: OwnedFd, to: SocketAddrV4) -> io::Result<TcpStream> {
+    let connect = TcpSocket::from_std_stream(socket.into()).connect(SocketAddr::V4(to));
+    timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
 }
 
 /// A TCP socket, bound to `address` and a free port if an address is given.

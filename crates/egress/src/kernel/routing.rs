@@ -81,6 +81,10 @@ pub(crate) fn use_marks_in_reverse_path() -> io::Result<()> {
     Ok(())
 }
 
+pub(crate) fn is_forwarding_off(interface: &str) -> bool {
+    fs::read(format!("{SYSCTL}/{interface}/forwarding")).is_ok_and(|value| value.starts_with(b"0"))
+}
+
 pub(crate) fn interface_exists(name: &str) -> bool {
     Socket::open(None).is_ok_and(|socket| name_to_index(&socket.fd, name).is_ok())
 }
