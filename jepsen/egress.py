@@ -15,14 +15,25 @@ import sys
 import time
 
 import testkit as clusters
-from egress_lab import access, bad_input, bench, checker, faults, isolation, network, providers
+from egress_lab import (
+    access,
+    bad_input,
+    bench,
+    checker,
+    faults,
+    fencing,
+    isolation,
+    moves,
+    network,
+    providers,
+)
 from egress_lab.load import Load, note_attempts
 from egress_lab.site import Site, Violation, wait
 from testkit import engine as containers
 from testkit import skips
 
 CONNECTIONS_MIN = 2000
-PROGRAMS = ("nft", "iptables", "conntrack", "arping", "wg", "wireguard-go")
+PROGRAMS = ("nft", "iptables", "conntrack", "arping", "ss", "wg", "wireguard-go")
 SHOWN_MAX = 10
 
 
@@ -64,6 +75,11 @@ UNDER_LOAD = {
     "freeze": faults.freeze,
 }
 WITHOUT_LOAD = {
+    "fencing": fencing.buffered_data,
+    "move": moves.planned,
+    "echo-outage": moves.echo_outage,
+    "broken-path": moves.broken_path,
+    "forwarding-off": moves.forwarding_off,
     "bad-input": bad_input.bad_input,
     "local": providers.local_failover,
     "external": providers.external,

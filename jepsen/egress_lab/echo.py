@@ -23,7 +23,7 @@ from egress_lab.checker import Sighting
 PORT, OTHER_PORT = 7, 8
 URL = f"http://{network.ECHO}/"
 SO_TIMESTAMPNS = 35
-IDLE_S = 60
+IDLE_S = 300
 LINE = re.compile(rb"([\w-]+) ([\w-]+) (\w+) (\d+)")
 
 

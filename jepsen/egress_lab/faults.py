@@ -235,19 +235,19 @@ def kill_nodes(site, load, nodes=network.NODES):
         load.recover(f"a kill of node {node}")
 
 
+@contextlib.contextmanager
+def partitioned(site, node):
+    """The node still reaches the router, but no other node."""
+    peers = [site.machines[other].address for other in network.NODES if other != node]
+    site.down.add(node)
+    network.ip(site.machines[node].namespace, *(f"route add blackhole {one}" for one in peers))
+    yield
+    network.ip(site.machines[node].namespace, *(f"route del blackhole {one}" for one in peers))
+    site.rejoin(node)
+
+
 def partition(site, load):
-    """Node 1 still reaches the router, but no other node."""
-
-    @contextlib.contextmanager
-    def outage():
-        peers = [site.machines[node].address for node in (2, 3)]
-        site.down.add(1)
-        network.ip(site.machines[1].namespace, *(f"route add blackhole {one}" for one in peers))
-        yield
-        network.ip(site.machines[1].namespace, *(f"route del blackhole {one}" for one in peers))
-        site.rejoin(1)
-
-    lose(site, load, 1, outage(), "a partition")
+    lose(site, load, 1, partitioned(site, 1), "a partition")
 
 
 def freeze(site, load):

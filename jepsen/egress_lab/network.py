@@ -8,6 +8,7 @@ secondary address without an Elastic IP, which reaches nothing, as on AWS.
 """
 
 import concurrent.futures
+import contextlib
 import json
 import subprocess
 import threading
@@ -66,6 +67,15 @@ def run(namespace, *words, text=None, check=True):
 
 def ip(namespace, *commands):
     run(namespace, "ip", "-batch", "-", text="".join(f"{command}\n" for command in commands))
+
+
+@contextlib.contextmanager
+def dropping(namespace, match):
+    """Drops the forwarded packets that the nftables expression `match` selects."""
+    chain = f"chain forward {{ type filter hook forward priority -20; {match} drop; }}"
+    run(namespace, "nft", "-f", "-", text=f"table ip fault {{\n{chain}\n}}\n")
+    yield
+    run(namespace, "nft", "delete table ip fault")
 
 
 def add_namespace(name):
