@@ -70,6 +70,8 @@ pub mod operation_options {
         /// Learn the id and name of the token's own project. Any token but a runner's may. Reads of a
         /// task group use it too, and are then authorized by the group's tasks.
         Identify = 11,
+        /// Read a pool's demand. Needs an operator token, or a runner token that covers the pool.
+        Scale = 12,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -90,6 +92,7 @@ pub mod operation_options {
                 Self::Operate => "OPERATE",
                 Self::Run => "RUN",
                 Self::Identify => "IDENTIFY",
+                Self::Scale => "SCALE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -107,6 +110,7 @@ pub mod operation_options {
                 "OPERATE" => Some(Self::Operate),
                 "RUN" => Some(Self::Run),
                 "IDENTIFY" => Some(Self::Identify),
+                "SCALE" => Some(Self::Scale),
                 _ => None,
             }
         }
@@ -1429,7 +1433,7 @@ pub mod application_service_client {
     }
 }
 /// A scoped token gets the items about the queues and code packages that it may read, and those
-/// about quotas only with `read:*`.
+/// about quotas and nodes only with `read:*`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAttentionRequest {
     #[prost(string, tag = "1")]
@@ -1449,7 +1453,7 @@ pub struct ListAttentionResponse {
 pub struct AttentionItem {
     #[prost(enumeration = "AttentionKind", tag = "1")]
     pub kind: i32,
-    /// Name of the queue, code package, task group or quota, or id of the schedule.
+    /// Name of the queue, code package, task group, quota or configuration key, or id of the schedule.
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
     /// The number that `kind` describes.
@@ -1500,6 +1504,9 @@ pub enum AttentionKind {
     /// The code package `subject` does not exist, and `count` routes, schedules, queues or chains
     /// start it.
     CodeMissing = 13,
+    /// The nodes have `count` different values for the configuration key `subject`, which affects
+    /// isolation, egress, pushes or backups. Only operators get the values and nodes in `detail`.
+    NodesDiffer = 14,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1522,6 +1529,7 @@ impl AttentionKind {
             Self::MultiplyingLoop => "ATTENTION_KIND_MULTIPLYING_LOOP",
             Self::TaskGroupFailed => "ATTENTION_KIND_TASK_GROUP_FAILED",
             Self::CodeMissing => "ATTENTION_KIND_CODE_MISSING",
+            Self::NodesDiffer => "ATTENTION_KIND_NODES_DIFFER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1541,6 +1549,7 @@ impl AttentionKind {
             "ATTENTION_KIND_MULTIPLYING_LOOP" => Some(Self::MultiplyingLoop),
             "ATTENTION_KIND_TASK_GROUP_FAILED" => Some(Self::TaskGroupFailed),
             "ATTENTION_KIND_CODE_MISSING" => Some(Self::CodeMissing),
+            "ATTENTION_KIND_NODES_DIFFER" => Some(Self::NodesDiffer),
             _ => None,
         }
     }
@@ -1886,6 +1895,9 @@ pub struct BackupStatus {
     /// Backups that the node is streaming now, scheduled or not.
     #[prost(uint32, tag = "7")]
     pub running: u32,
+    /// The age public keys that the node encrypts backups to. Absent if it does not encrypt them.
+    #[prost(string, repeated, tag = "8")]
+    pub recipients: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduledBackup {
@@ -2095,6 +2107,27 @@ pub struct ClusterStatus {
     /// Whether push deliveries are paused, in any group.
     #[prost(bool, tag = "16")]
     pub pushes_paused: bool,
+    /// Whether the nodes agree on isolation, egress, push and backup policy.
+    #[prost(message, optional, tag = "25")]
+    pub node_settings: ::core::option::Option<NodeSettingsComparison>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeSettingsComparison {
+    /// Ids of the compared nodes. Lacks members that are unreachable, or run 0.2.0 or older.
+    #[prost(uint64, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<u64>,
+    /// In ascending order of key.
+    #[prost(message, repeated, tag = "2")]
+    pub differences: ::prost::alloc::vec::Vec<NodeSettingDifference>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeSettingDifference {
+    /// The configuration key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// Each value with its nodes, for people. Its wording may change.
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
@@ -3784,6 +3817,31 @@ pub struct EgressChange {
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveEgressRequest {
+    /// An assigned public IPv4 address.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// Name of a standby that is not drained; naming the holder leaves the address there. Default: a
+    /// standby that can take over the holder's tasks and push deliveries.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    /// Cancels the address's move, if it has one. Excludes `to`.
+    #[prost(bool, tag = "3")]
+    pub cancel: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveEgressResponse {
+    /// Name of the runner that holds the address now. Absent if none does.
+    #[prost(string, optional, tag = "1")]
+    pub holder: ::core::option::Option<::prost::alloc::string::String>,
+    /// Name of the standby that gets it. Absent if it stays.
+    #[prost(string, optional, tag = "2")]
+    pub moving_to: ::core::option::Option<::prost::alloc::string::String>,
+    /// The tasks and push deliveries that will wait after the move.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEgressRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
@@ -3849,6 +3907,9 @@ pub struct EgressAddress {
     /// The worst of its holders' newest verifications. Absent before the first.
     #[prost(message, optional, tag = "11")]
     pub verification: ::core::option::Option<EgressVerification>,
+    /// Name of the standby that gets it when its tasks on the holder have finished. Only during a move.
+    #[prost(string, optional, tag = "12")]
+    pub moving_to: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What an echo server said about a connection from an address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4368,6 +4429,33 @@ pub mod egress_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.EgressService", "ReleaseEgress"));
             self.inner.unary(req, path, codec).await
         }
+        /// Starts to move an address to a standby, and returns at once. The holder gets no more tasks of
+        /// the projects that use the address, and hands it over when their running tasks have finished.
+        /// Without `to`, a repeat after the move has ended starts another.
+        pub async fn move_egress(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveEgressRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveEgressResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.EgressService/MoveEgress",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.EgressService", "MoveEgress"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the cluster's addresses, sets and projects with egress settings, and runners' problems.
         pub async fn list_egress(
             &mut self,
@@ -4581,7 +4669,8 @@ pub enum RunnerState {
     Drained = 3,
     /// It offers no slots: it was just stopped, or its container engine or egress is not ready.
     Unavailable = 4,
-    /// Its lease expired after it had withdrawn its slots, as it does on SIGTERM.
+    /// Its lease expired after it had withdrawn its slots, as it does on SIGTERM. A runner with
+    /// `drain_on_stop_ms` or `idle_exit_ms` has this state from its stop until its lease expires.
     Stopped = 5,
     /// Its lease expired. Its tasks were given to other runners.
     Lost = 6,
@@ -4834,7 +4923,8 @@ pub mod fleet_service_client {
         }
     }
 }
-/// A project token sees only its own project's reservations.
+/// A project token sees only its own project's reservations, and only the pools with runners or
+/// settings that it may use.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoolsRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
@@ -4881,7 +4971,8 @@ pub struct Pool {
     /// Number of tasks that missed `start_within_ms`.
     #[prost(uint64, tag = "8")]
     pub late: u64,
-    /// Number of tasks waiting for a slot. It can be a lower bound if more than 10,000 wait in all pools.
+    /// Number of tasks waiting for a slot or a limit, including those that queue workers would create.
+    /// Paused work is left out. It can be a lower bound if more than 10,000 wait in all pools.
     #[prost(uint64, tag = "9")]
     pub waiting: u64,
     /// Memory limit per task, in MiB. If absent, the runner's limit applies.
@@ -4890,6 +4981,34 @@ pub struct Pool {
     /// Disk limit per task, in MiB. If absent, the runner's limit applies.
     #[prost(uint32, optional, tag = "11")]
     pub disk_mib: ::core::option::Option<u32>,
+    /// Slots that the pool could use now, as `GetPoolDemand` returns them.
+    #[prost(uint64, tag = "12")]
+    pub demand_slots: u64,
+    /// Id of the only project whose tasks the pool runs. Absent if it is open to all.
+    #[prost(string, optional, tag = "13")]
+    pub project_only: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// An unknown pool has a demand of 0.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPoolDemandRequest {
+    #[prost(string, tag = "1")]
+    pub pool: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PoolDemand {
+    /// Slots that the pool's runners should offer: `running` plus `startable`. Runners divide their
+    /// slots among Raft groups, so with several it is the busiest group's sum times their number.
+    #[prost(uint64, tag = "1")]
+    pub demand_slots: u64,
+    /// Tasks of the pool that runners hold.
+    #[prost(uint64, tag = "2")]
+    pub running: u64,
+    /// Tasks that would start now if there were slots, including those of queue workers.
+    #[prost(uint64, tag = "3")]
+    pub startable: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutPoolRequest {
@@ -4912,6 +5031,10 @@ pub struct PutPoolRequest {
     /// Disk limit per task in MiB, 1 to 67,108,864. Default: the runner's limit.
     #[prost(uint32, optional, tag = "5")]
     pub disk_mib: ::core::option::Option<u32>,
+    /// Restricts the pool to the project with this id; empty lifts the restriction. Unlike the other
+    /// settings, it is kept if absent. Requires cluster version 3.
+    #[prost(string, optional, tag = "6")]
+    pub project_only: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutPoolResponse {}
@@ -5038,6 +5161,28 @@ pub mod pool_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.PoolService", "ListPools"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the slots that a pool could use now, for an autoscaler.
+        pub async fn get_pool_demand(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPoolDemandRequest>,
+        ) -> std::result::Result<tonic::Response<super::PoolDemand>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PoolService/GetPoolDemand",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PoolService", "GetPoolDemand"));
             self.inner.unary(req, path, codec).await
         }
         /// Replaces the settings of a pool.
@@ -8280,6 +8425,13 @@ pub struct RunnerCapabilities {
     /// With `memory_mib`: its limit per task in MiB, if one is configured.
     #[prost(uint32, optional, tag = "7")]
     pub task_memory_mib_max: ::core::option::Option<u32>,
+    /// Whether it was asked to stop. Attempts that it loses are then planned stops. Recorded from
+    /// cluster version 3.
+    #[prost(bool, tag = "12")]
+    pub stopping: bool,
+    /// Whether it is to be forgotten after a stop. Recorded from cluster version 3.
+    #[prost(bool, tag = "13")]
+    pub transient: bool,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8507,6 +8659,9 @@ pub struct Job {
     /// Present if the code package is warm.
     #[prost(message, optional, tag = "21")]
     pub warm: ::core::option::Option<WarmJob>,
+    /// Number of earlier attempts that ended in a planned stop.
+    #[prost(uint32, tag = "22")]
+    pub planned_stops: u32,
 }
 /// A revision of a code package, with the values that its secrets had.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

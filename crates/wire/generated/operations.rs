@@ -404,6 +404,13 @@ impl Operation for ReleaseEgressRequest {
 impl Unary for ReleaseEgressRequest {}
 impl Routed for ReleaseEgressRequest {}
 
+impl Operation for MoveEgressRequest {
+    type Response = MoveEgressResponse;
+    const SPEC: Spec = Spec { name: "move_egress", rpc: "/bessemer.v1.EgressService/MoveEgress", route: Some(Route { method: "POST", path: "/v1/egress/move", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+}
+impl Unary for MoveEgressRequest {}
+impl Routed for MoveEgressRequest {}
+
 impl Operation for ListEgressRequest {
     type Response = ListEgressResponse;
     const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -487,6 +494,14 @@ impl Operation for ListPoolsRequest {
 }
 impl Unary for ListPoolsRequest {}
 impl Routed for ListPoolsRequest {}
+
+impl Operation for GetPoolDemandRequest {
+    type Response = PoolDemand;
+    const SPEC: Spec = Spec { name: "pool_demand", rpc: "/bessemer.v1.PoolService/GetPoolDemand", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/demand", status: 200 }), action: Action::Scale, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetPoolDemandRequest {}
+impl Routed for GetPoolDemandRequest {}
 
 impl Operation for PutPoolRequest {
     type Response = PutPoolResponse;
@@ -1381,6 +1396,7 @@ object!(crate::v1::BackupStatus, self:
     4 Field::new("last_success"), &self.last_success, &mut self.last_success;
     5 Field::new("last_error"), &self.last_error, &mut self.last_error;
     6 Field::new("running"), &self.running, &mut self.running;
+    7 Field { omit_empty: true, ..Field::new("recipients") }, &self.recipients, &mut self.recipients;
 );
 object!(crate::v1::BuryMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1449,6 +1465,7 @@ object!(crate::v1::ClusterStatus, self:
     14 Field::new("origin"), &self.origin, &mut self.origin;
     15 Field::new("tasks_paused"), &self.tasks_paused, &mut self.tasks_paused;
     16 Field::new("pushes_paused"), &self.pushes_paused, &mut self.pushes_paused;
+    17 Field::new("node_settings"), &self.node_settings, &mut self.node_settings;
 );
 object!(crate::v1::Code, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -1685,6 +1702,7 @@ object!(crate::v1::EgressAddress, self:
     8 Field { words: EgressProvider::WORDS, ..Field::new("provider") }, &self.provider, &mut self.provider;
     9 Field::new("detail"), &self.detail, &mut self.detail;
     10 Field::new("verification"), &self.verification, &mut self.verification;
+    11 Field::new("moving_to"), &self.moving_to, &mut self.moving_to;
 );
 object!(crate::v1::EgressChange, self:
     0 Field::new("addresses"), &self.addresses, &mut self.addresses;
@@ -1791,6 +1809,10 @@ object!(crate::v1::GetPackageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { place: Place::Query, ..Field::new("revision") }, &self.revision, &mut self.revision;
+);
+object!(crate::v1::GetPoolDemandRequest, self:
+    0 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetPoolTokenRequest, self:
     0 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
@@ -2272,6 +2294,16 @@ object!(crate::v1::MessageMetadata, self:
 object!(crate::v1::Messages, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
 );
+object!(crate::v1::MoveEgressRequest, self:
+    0 Field { required: true, ..Field::new("address") }, &self.address, &mut self.address;
+    1 Field::new("to"), &self.to, &mut self.to;
+    2 Field::new("cancel"), &self.cancel, &mut self.cancel;
+);
+object!(crate::v1::MoveEgressResponse, self:
+    0 Field::new("holder"), &self.holder, &mut self.holder;
+    1 Field::new("moving_to"), &self.moving_to, &mut self.moving_to;
+    2 Field::new("warnings"), &self.warnings, &mut self.warnings;
+);
 object!(crate::v1::NewMessage, self:
     0 Field { base64_key: Some("body_base64"), required: true, ..Field::new("body") }, &self.body, &mut self.body;
     1 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
@@ -2334,6 +2366,14 @@ object!(crate::v1::NodeChecks, self:
     1 Field::new("wall_clock_ms"), &self.wall_clock_ms, &mut self.wall_clock_ms;
     2 Field::new("findings"), &self.findings, &mut self.findings;
 );
+object!(crate::v1::NodeSettingDifference, self:
+    0 Field::new("key"), &self.key, &mut self.key;
+    1 Field::new("detail"), &self.detail, &mut self.detail;
+);
+object!(crate::v1::NodeSettingsComparison, self:
+    0 Field::new("nodes"), &self.nodes, &mut self.nodes;
+    1 Field::new("differences"), &self.differences, &mut self.differences;
+);
 object!(crate::v1::PatchScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -2393,6 +2433,13 @@ object!(crate::v1::Pool, self:
     8 Field::new("waiting"), &self.waiting, &mut self.waiting;
     9 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
     10 Field::new("disk_mib"), &self.disk_mib, &mut self.disk_mib;
+    11 Field::new("demand_slots"), &self.demand_slots, &mut self.demand_slots;
+    12 Field::new("project_only"), &self.project_only, &mut self.project_only;
+);
+object!(crate::v1::PoolDemand, self:
+    0 Field::new("demand_slots"), &self.demand_slots, &mut self.demand_slots;
+    1 Field::new("running"), &self.running, &mut self.running;
+    2 Field::new("startable"), &self.startable, &mut self.startable;
 );
 object!(crate::v1::PoolToken, self:
     0 Field::new("token"), &self.token, &mut self.token;
@@ -2531,6 +2578,7 @@ object!(crate::v1::PutPoolRequest, self:
     2 Field::new("start_within_ms"), &self.start_within_ms, &mut self.start_within_ms;
     3 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
     4 Field::new("disk_mib"), &self.disk_mib, &mut self.disk_mib;
+    5 Field::new("project_only"), &self.project_only, &mut self.project_only;
 );
 object!(crate::v1::PutPoolResponse);
 object!(crate::v1::PutQueueRequest, self:
@@ -3264,7 +3312,7 @@ object!(crate::v1::VerifyEgressResponse, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
@@ -3343,6 +3391,7 @@ pub const SPECS: &[Spec] = &[
     CheckNodeRequest::SPEC,
     AssignEgressRequest::SPEC,
     ReleaseEgressRequest::SPEC,
+    MoveEgressRequest::SPEC,
     ListEgressRequest::SPEC,
     GetProjectEgressRequest::SPEC,
     SetEgressRulesRequest::SPEC,
@@ -3354,6 +3403,7 @@ pub const SPECS: &[Spec] = &[
     PauseClusterRequest::SPEC,
     ResumeClusterRequest::SPEC,
     ListPoolsRequest::SPEC,
+    GetPoolDemandRequest::SPEC,
     PutPoolRequest::SPEC,
     DeletePoolRequest::SPEC,
     GetPoolTokenRequest::SPEC,
@@ -3496,6 +3546,7 @@ macro_rules! with_operations {
             CheckNodeRequest,
             AssignEgressRequest,
             ReleaseEgressRequest,
+            MoveEgressRequest,
             ListEgressRequest,
             GetProjectEgressRequest,
             SetEgressRulesRequest,
@@ -3507,6 +3558,7 @@ macro_rules! with_operations {
             PauseClusterRequest,
             ResumeClusterRequest,
             ListPoolsRequest,
+            GetPoolDemandRequest,
             PutPoolRequest,
             DeletePoolRequest,
             GetPoolTokenRequest,
