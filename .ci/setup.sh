@@ -64,6 +64,7 @@ missing_packages() {
     have openssl || echo openssl
     # For examples/, the push proxy and the web console. Without them, their tests are skipped.
     if can_install; then
+      have age || echo age
       have node || echo nodejs
       have npm || echo npm
       have ruby || echo ruby

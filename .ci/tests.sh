@@ -12,6 +12,10 @@ SIM=$TARGET/debug/sim
 
 # Runs pytest on $BINARY for at most $1 seconds, with the other arguments.
 run_pytest() {
+  local PATH=$PATH python
+  # Tasks start python3 very often, and a version manager's shim takes longer than Python itself.
+  python=$(python3 -c 'import sys; print(sys.executable)')
+  [ "$python" -ef "$(command -v python3)" ] || PATH=${python%/*}:$PATH
   mkdir -p "$WORK"
   # With --foreground, Ctrl-C reaches pytest. On SIGINT it cleans up and prints its failures.
   BESSEMER_BINARY=$BINARY TEST_WORK_DIR=$WORK timeout --foreground --signal=INT --kill-after=60 "$1" \
