@@ -67,6 +67,12 @@ class SmokeTest(ProjectTest):
         run.send_signal(signal.SIGINT)
         self.assertEqual((run.wait(60), self.temporary()), (1, set()))
 
+    def test_a_cluster_whose_runners_are_all_drained_fails(self):
+        wait_until("the runner", 60, lambda: "node-1" in self.admin("runner", "list"))
+        self.admin("runner", "drain", "node-1")
+        self.addCleanup(self.admin, "runner", "undrain", "node-1")
+        self.assertIn("failure smoke_task no runner takes tasks", self.doctor("--smoke", status=1))
+
     def test_one_voter_and_pushes_without_a_holder(self):
         # Reserved for documentation. Nobody holds it, so nothing is sent.
         self.admin("egress", "assign", "192.0.2.1", "--project", self.project)

@@ -114,6 +114,7 @@ class InventoryTest(GeneratingTest):
         for words, message in (
             ("--set threads", "KEY=VALUE"),
             ("--set thread=1", "unknown key"),
+            ('--set backup_recipients=["AGE-SECRET-KEY-1X"]', "entry 1 is a private key"),
             ("--containers --image-registry https://mirror", "container_images"),
         ):
             self.assertIn(message, self.refused("init", "a", *words.split()))

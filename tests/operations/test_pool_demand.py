@@ -3,11 +3,13 @@
 from testkit import ProjectTest
 
 
-class Pools(ProjectTest):
+class PoolTest(ProjectTest):
     def listed(self, token: str | None = None) -> dict:
         pools = self.ok(self.node.call("GET", "/v1/pools", token=token))["pools"]
         return {pool["name"]: pool for pool in pools}
 
+
+class Pools(PoolTest):
     def test_a_queue_worker_has_demand_without_any_runner(self) -> None:
         self.put_code("job", "true", concurrency_max=40)
         self.output("queue", "create", "q", "--worker", "job", "--worker-pool", "burst")
@@ -23,13 +25,17 @@ class Pools(ProjectTest):
         token = self.cli("pool", "token", "burst", status=0).stdout.strip()
         self.assertEqual(self.cli("pool", "demand", "burst", token=token).stdout, "40\n")
         self.assertEqual(self.node.call("GET", "/v1/pools/other/demand", token=token).status, 403)
+        self.cli("pool", "demand", "", status=2)
+        for verb, slots in [("pause", "0\n"), ("resume", "40\n")]:
+            self.cli("cluster", verb, "--tasks", status=0)
+            self.assertEqual(self.cli("pool", "demand", "burst").stdout, slots)
         self.output("code", "pause", "job")
         for name in ["burst", "unknown"]:
             demand = self.ok(self.node.call("GET", f"/v1/pools/{name}/demand"))
             self.assertEqual(demand, {"demand_slots": 0, "running": 0, "startable": 0})
 
 
-class SeveralGroups(ProjectTest):
+class SeveralGroups(PoolTest):
     config = {"groups": 2, "runner_pools": ["default", "own"]}
 
     def test_the_busiest_group_gets_its_share_of_slots(self) -> None:
@@ -66,5 +72,7 @@ class SeveralGroups(ProjectTest):
         self.output("code", "resume", "job")
         self.ended(self.output("task", "submit", "job").strip())
         self.assertIn("restricted to another project", self.output("task", "explain", early))
+        pool = self.listed()["own"]
+        self.assertEqual((pool["waiting"], pool["demand_slots"]), (1, 0))
         self.cli("pool", "set", "own", "--all-projects", status=0)
         self.ended(early)

@@ -175,8 +175,6 @@ pub fn load(
     warnings.extend(egress::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
-    metrics::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
-    backup::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
     config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(backup::warning(&config));
     warnings.extend(drain::warning(&config));

@@ -43,6 +43,8 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
     members(config)?;
     timing(config)?;
     sizes(config)?;
+    super::metrics::check(config)?;
+    super::backup::check(config)?;
     runner(config)
 }
 

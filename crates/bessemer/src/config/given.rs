@@ -38,5 +38,10 @@ impl<T: for<'a> Deserialize<'a>> FromStr for Given<T> {
 
 /// The message of a TOML error without its line breaks.
 pub fn one_line(error: &toml::de::Error) -> String {
-    error.message().split('\n').collect::<Vec<_>>().join("; ")
+    error
+        .message()
+        .split('\n')
+        .collect::<Vec<_>>()
+        .join("; ")
+        .replace("expected a sequence", r#"expected a list such as ["a", "b"]"#)
 }

@@ -21,6 +21,7 @@ pub enum PoolCommand {
     #[command(after_help = examples(&["pool demand gpu"]))]
     Demand {
         /// Pool name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Replace a pool's settings; those not given are removed, except --project-only. Requires an

@@ -38,9 +38,9 @@ const KEYS_MAX: u64 = 2_000;
 pub struct Demand {
     /// Held by runners.
     pub running: u64,
-    /// Neither delayed, paused nor excluded by the pool's restriction.
+    /// Neither delayed nor paused.
     pub waiting: u64,
-    /// Those of `waiting` that all concurrency and rate limits allow now.
+    /// Those of `waiting` that the pool's restriction and all concurrency and rate limits allow now.
     pub startable: u64,
     /// The greatest `running + startable` of any Raft group.
     busiest: u64,
@@ -53,6 +53,12 @@ impl Demand {
         self.waiting += other.waiting;
         self.startable += other.startable;
         self.busiest = self.busiest.max(other.busiest);
+    }
+
+    /// One group's demand, given the cluster's pause. The rows show that only after a commit.
+    pub fn unless_paused(self, tasks_paused: bool) -> Demand {
+        let paused = Demand { waiting: 0, startable: 0, busiest: self.running, ..self };
+        if tasks_paused { paused } else { self }
     }
 
     /// The slots that runners must offer. They divide them evenly among `groups` Raft groups.
@@ -111,13 +117,10 @@ impl<'a> Census<'a> {
 
     fn take(mut self, known: &[PoolName]) -> Result<BTreeMap<PoolName, Demand>, Fault> {
         let core = read(self.view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
-        let core = core.unwrap_or_default();
-        self.now = self.now.max(core.log_time);
+        self.now = self.now.max(core.unwrap_or_default().log_time);
         self.add_running()?;
-        if !core.cluster.tasks_paused {
-            self.add_codes(known)?;
-            self.add_queues()?;
-        }
+        self.add_codes(known)?;
+        self.add_queues()?;
         let all = self.pools.into_iter().map(|(pool, Tally { demand, .. })| {
             (pool, Demand { busiest: demand.running + demand.startable, ..demand })
         });
@@ -164,12 +167,13 @@ impl<'a> Census<'a> {
         Ok(Some(Code { id, row, starts, usage: usage.unwrap_or_default() }))
     }
 
-    fn counts(&self, code: &Code, pool: &PoolName) -> Result<bool, Fault> {
-        Ok(self.only.is_none_or(|only| only == pool) && admits(self.view, pool, code.row.project)?)
+    fn counts(&self, pool: &PoolName) -> bool {
+        self.only.is_none_or(|only| only == pool)
     }
 
     /// `ready` of the `waiting` tasks could start but for the limits of their code and project.
-    fn add(&mut self, code: &Code, pool: &PoolName, waiting: u64, ready: u64) {
+    fn add(&mut self, code: &Code, pool: &PoolName, waiting: u64, ready: u64) -> Result<(), Fault> {
+        let ready = if admits(self.view, pool, code.row.project)? { ready } else { 0 };
         let tally = self.tally(pool);
         let of_code = tally.of_codes.entry(code.id).or_default();
         let of_project = tally.of_projects.entry(code.row.project).or_default();
@@ -179,6 +183,7 @@ impl<'a> Census<'a> {
         *of_project += starts;
         tally.demand.waiting += waiting;
         tally.demand.startable += starts;
+        Ok(())
     }
 
     fn add_codes(&mut self, known: &[PoolName]) -> Result<(), Fault> {
@@ -207,7 +212,7 @@ impl<'a> Census<'a> {
             pools.extend(known.iter().cloned());
         }
         for pool in &pools {
-            if !self.counts(code, pool)? {
+            if !self.counts(pool) {
                 continue;
             }
             let (unkeyed, keyed) = if is_complete && pools.len() == 1 {
@@ -220,7 +225,7 @@ impl<'a> Census<'a> {
             };
             let has_limit = flow.limits.key_concurrency.is_some() || flow.limits.key_rate.is_some();
             let of_keys = if has_limit && keyed > 0 { self.key_starts(code, pool)? } else { keyed };
-            self.add(code, pool, unkeyed + keyed, unkeyed + of_keys.min(keyed));
+            self.add(code, pool, unkeyed + keyed, unkeyed + of_keys.min(keyed))?;
         }
         Ok(())
     }
@@ -308,13 +313,13 @@ impl<'a> Census<'a> {
         let newest = read(self.view, Table::Row, &key, RevisionRow::decode)?;
         let newest = newest.ok_or_else(|| Fault::corrupt("a code has no newest revision", key))?;
         let pool = newest.settings.defaults.pool_for(worker.pool.clone());
-        if self.counts(&code, &pool)? {
+        if self.counts(&pool) {
             // Of an ordering key or a FIFO group, only the first message is ready.
             let plain = plain_ready(self.view, &row, self.budget(&pool))?.len();
             self.spend(&pool, plain);
             let ready = plain as u64 + row.flow.sorted_ready();
             let tasks = ready.div_ceil(worker.batch.map_or(1, u64::from));
-            self.add(&code, &pool, tasks, tasks.min(TASKS_MAX.saturating_sub(code.usage.tasks)));
+            self.add(&code, &pool, tasks, tasks.min(TASKS_MAX.saturating_sub(code.usage.tasks)))?;
         }
         Ok(())
     }

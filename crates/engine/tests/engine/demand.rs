@@ -26,8 +26,7 @@ fn a_first_runner_starts_exactly_what_was_startable() {
     for (lines, tasks, waiting, startable) in [
         ("submit job x*5 x+9s x/gpu", 7, 5, 5),
         ("submit job x*5 | pause c1", 5, 0, 0),
-        ("submit job x*5 | pause-cluster tasks", 5, 0, 0),
-        ("submit job x*5 | pool default only:other", 5, 0, 0),
+        ("submit job x*5 | pool default only:other", 5, 5, 0),
         ("code job max=2 | submit job x*5", 5, 5, 2),
         ("share 3 | code two | submit job x*2 | submit two x*2", 4, 4, 3),
         ("limits c1 rate=1/m:3 | submit job x*5", 5, 5, 3),

@@ -111,7 +111,9 @@ impl Service {
         let mut pools = Pools::new();
         for group in self.groups.all() {
             let now = self.present_log_time(group);
-            for (name, pool) in group.consensus.find(|rows| read_pools::pools(rows, now))? {
+            let paused = group.consensus.cluster().tasks_paused;
+            for (name, mut pool) in group.consensus.find(|rows| read_pools::pools(rows, now))? {
+                pool.demand = pool.demand.unless_paused(paused);
                 pools.entry(name).or_default().add(pool);
             }
         }
@@ -130,7 +132,8 @@ impl Service {
         for group in self.groups.all() {
             self.catch_up(group, freshness).await?;
             let now = self.present_log_time(group);
-            demand.merge(group.consensus.find(|rows| read_demand::of_pool(rows, pool, now))?);
+            let own = group.consensus.find(|rows| read_demand::of_pool(rows, pool, now))?;
+            demand.merge(own.unless_paused(group.consensus.cluster().tasks_paused));
         }
         Ok(demand)
     }

@@ -111,9 +111,15 @@ async fn tasks(
 ) -> anyhow::Result<()> {
     let mut runners = session.call(ListRunnersRequest::default()).await?.runners;
     found.extend(runners.iter().filter_map(excluded));
+    // Otherwise the cluster serves only queues, or has scaled to zero.
+    let has_runners = runners.iter().any(|it| it.drained || !it.name.starts_with("node-"));
     runners.retain(|runner| excluded(runner).is_none());
     if runners.is_empty() {
-        found.push(Check::SMOKE_TASK.unused("no runner takes tasks"));
+        let (check, fact) = (Check::SMOKE_TASK, "no runner takes tasks");
+        found.push(match has_runners {
+            true => check.failure(fact, "Start or undrain one: see `bessemer runner list`"),
+            false => check.unused(fact),
+        });
         return Ok(());
     }
     upload(&mut session).await.context("cannot upload a code package")?;

@@ -521,6 +521,11 @@ async fn v1_through_the_console() {
         case.path.starts_with("/v1/") && case.spec.is_some() && !case.path.contains('?')
     };
     let cases = cases().into_iter().filter(is_operation);
+    // A runner cannot sign in.
+    let cases = cases.map(|case| match case.rule {
+        "scale" => Case { rule: "operator", ..case },
+        _ => case,
+    });
     check_cases(cases.map(|case| Case { is_console: true, ..case }).collect()).await;
 }
 
