@@ -3,10 +3,11 @@
 import base64
 import io
 import json
+import shutil
 import tarfile
 import unittest
 
-from aws_stack import Stack
+from aws_stack import MODULE, Stack
 from cloud_support import Lab
 
 CALLER = """
@@ -300,11 +301,7 @@ class NewVpcTest(StackTest):
             client_cidrs=["0.0.0.0/0"],
             zones=["eu-west-1a", "eu-west-1a", "eu-west-1b"],
             node_settings={"admin_token": "x"},
-            runners={
-                "media": {"count": 1, "settings": {"log_level": "it's"}},
-                "reversed": {"min": 3, "max": 2},
-                "negative": {"max": 2, "drain_s": -1, "settings": {"idle_exit_ms": 1}},
-            },
+            runners={"media": {"count": 1, "settings": {"log_level": "it's"}}},
             ecr_repositories=["example.com/workers"],
             backup={"recipients": ["not-a-key"]},
             restore={"source": "s3://bucket/backups/"},
@@ -317,14 +314,27 @@ class NewVpcTest(StackTest):
             "three different availability zones",
             "User data is not secret",
             "without single quotes",
-            "either count, or max",
-            "whole numbers from 0",
-            "instead of drain_on_stop_ms and idle_exit_ms",
             "ecr_repositories must have the form",
             "must be age public keys",
             "restore.source must name one backup",
         ):
             self.assert_refused(done, message)
+
+
+class PoolVariablesTest(StackTest):
+    def test_bad_pools_are_refused(self):
+        # One plan each, because OpenTofu reports only one error for a variable.
+        shutil.copy(MODULE / "variables.tf", self.lab.directory)
+        for pool, message in [
+            ({"min": 1}, "either count, or max"),
+            ({"min": 3, "max": 2}, "either count, or max"),
+            ({"count": 1, "max": 2}, "either count, or max"),
+            ({"max": 2, "drain_s": -1}, "whole numbers from 0"),
+            ({"max": 2, "settings": {"idle_exit_ms": 1}}, "instead of drain_on_stop_ms"),
+        ]:
+            runners = f"-var=runners={json.dumps({'media': pool})}"
+            plan = ["tofu", "plan", "-no-color", f"-var=package_file={self.package}", runners]
+            self.assert_refused(self.lab.run(*plan, check=False), message)
 
 
 class ExistingVpcTest(StackTest):
