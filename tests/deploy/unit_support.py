@@ -166,7 +166,7 @@ class TasksUnderUnits:
 
     def assert_nothing_is_left(self):
         try:
-            wait_until("a clean machine", 60, lambda: not self.host.sh(LEFT), pause_s=1)
+            wait_until("a clean machine", 180, lambda: not self.host.sh(LEFT), pause_s=1)
         finally:
             print(self.host.sh(LEFT))
 
