@@ -10,6 +10,7 @@ DIST_SECONDS=3200
 # Name, expected seconds, the build that $BINARY must be, and the command.
 NIGHTLY_STEPS="\
 upgrade           900 optimized upgrade_long
+long-python       900 optimized python_long
 openapi           400 optimized openapi_long
 backups            90 optimized backups_long
 beanstalkd        300 optimized beanstalkd_long
@@ -37,8 +38,8 @@ egress           1000 optimized egress_long
 packages          300 dist      deploy_long packages
 systemd           600 dist      deploy_long systemd
 compose           300 dist      deploy_long compose
-terraform         300 dist      deploy_long terraform
-helm              300 dist      deploy_long helm
+terraform        1200 dist      deploy_long terraform
+helm              600 dist      deploy_long helm
 client           1700 optimized client_long
 cargo-install    3000 none      test_cargo_install
 scale             300 dist      run_bench 1200 scale
@@ -166,6 +167,7 @@ on_loop_devices() {
   if can_cut_power; then run_jepsen "$@"; else skipped "$2" "it needs root, mkfs.ext4 and loop devices"; fi
 }
 
+python_long() { run_pytest 3600 -n "$TEST_WORKERS" -m nightly; }
 backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
 beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
 openapi_long() { OPENAPI_EXAMPLES=200 run_pytest 3600 "$ROOT/tests/operations/test_openapi.py"; }

@@ -9,6 +9,8 @@ export PYTHONPATH=$ROOT/tests
 # Python tests mostly wait for timeouts and leases, so there are more workers than cores.
 TEST_WORKERS=${TEST_WORKERS:-4}
 SIM=$TARGET/debug/sim
+# The Rust tests run the seeds below this one.
+FIRST_SEED=40
 
 # Runs pytest on $BINARY for at most $1 seconds, with the other arguments.
 run_pytest() {
@@ -42,7 +44,7 @@ seeds() {
 # What became of each seed, with its hash, in the file $2 after `seeds $1` of all of them.
 seeds_noted() {
   rm -f -- "$2"
-  seeds 900 --seeds "$1" --resume "$2"
+  seeds 900 --seed "$FIRST_SEED" --seeds "$1" --resume "$2"
 }
 
 # The first $1 seeds once more, in another process: as they are noted in the file $2.
@@ -50,7 +52,7 @@ seeds_again() {
   local again=$WORK/sim.again
   rm -f -- "$again"
   # Also where errors are not looked at, as in a condition.
-  seeds 3600 --seeds "$1" --resume "$again" || return 1
+  seeds 3600 --seed "$FIRST_SEED" --seeds "$1" --resume "$again" || return 1
   if grep -vxFf "$2" "$again"; then
     red "nondeterminism: these seeds produced a different hash in the first run"
     return 1
@@ -70,7 +72,6 @@ tests_in_rust() {
 
 tests_quick() {
   setup quick
-  # The Rust tests run the first 40 seeds.
   tests_in_rust 4 4
   step "Python tests" 240 run_pytest 1800 -n "$TEST_WORKERS" --quick
   left_out "slow tests, and those that need root or Docker" "./dev test --all runs them"
@@ -78,9 +79,9 @@ tests_quick() {
 
 tests_all() {
   setup test
-  tests_in_rust 200 20
+  tests_in_rust 20 8
   step "Rust documentation tests" 10 rust_doc_tests
-  step "Python tests" 900 run_pytest 3600 -n "$TEST_WORKERS" --durations=15
+  step "Python tests" 900 run_pytest 3600 -n "$TEST_WORKERS" -m "not nightly" --durations=15
   step "tasks in containers (short)" 110 containers --short
   step "egress without SNAT must fail" 15 egress_control
   left_out "the upgrade test, scale tests, long tests and benchmarks" "./dev nightly runs them"

@@ -56,7 +56,7 @@ def script(command: str, seconds: int, *marks: pytest.MarkDecorator):
         script("tests/main_job.py --fresh --once", 10),
         script("tests/readme.py", 45),
         script("tests/clients/python_iron_mq.py", 25),
-        script("tests/clients/python_iron_mq.py --tls", 25, mark.slow),
+        script("tests/clients/python_iron_mq.py --tls", 25, mark.nightly),
         script("tests/clients/python_iron_worker.py", 50),
         script("tests/parity.py", 10),
         script("tests/queue_workers.py", 20, mark.slow),
@@ -65,9 +65,9 @@ def script(command: str, seconds: int, *marks: pytest.MarkDecorator):
         script("jepsen/tasks.py --tasks 100 --kills 3 --pauses 1 --cuts 1", 50, mark.slow),
         script("jepsen/egress.py --short", 85, mark.serial),
         script("jepsen/kill.py --rounds 2", 30, mark.serial),
-        script("jepsen/catchup.py --small", 50, mark.serial),
+        script("jepsen/catchup.py --small", 50, mark.serial, mark.nightly),
         script("jepsen/names.py", 15, mark.serial),
-        script("jepsen/full_disk.py --short --result result.json", 40, mark.serial),
+        script("jepsen/full_disk.py --short --result result.json", 40, mark.serial, mark.nightly),
     ],
 )
 def test_script(path: str, arguments: list[str]) -> None:

@@ -34,7 +34,8 @@ def test_the_task_starts_after_the_commit_and_sees_the_row(bessemer_app):
         sign_up("ada")
         assert tasks(bessemer_app) == before
     (task,) = set(tasks(bessemer_app)) - set(before)
-    assert "Subject: Welcome, ada" in bessemer_app.run("task", "logs", "--follow", task)
+    log = bessemer_app.run("task", "logs", "--follow", task)
+    assert "Subject: Welcome, ada" in log, bessemer_app.run("task", "info", task)
 
 
 def test_a_rollback_submits_nothing(bessemer_app):

@@ -184,6 +184,7 @@ class PythonClients(ClientCases, ProjectTest):
 @pytest.mark.slow
 @pytest.mark.online
 @pytest.mark.seconds(90)
+@pytest.mark.nightly
 class RustClient(ClientCases, ProjectTest):
     def test_lambda_runtime(self) -> None:
         cache = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")

@@ -203,6 +203,7 @@ class DifferencesTest(GeneratingTest):
 
 
 @pytest.mark.serial
+@pytest.mark.nightly
 class GeneratedImagesTest(GeneratingTest):
     def test_a_script_runs_in_an_image_that_init_named(self):
         engine = self.enterContext(containers.engine_or_skip())

@@ -1,5 +1,6 @@
 """Planned stops, `drain_on_stop_ms`, `idle_exit_ms`, and a pool under a stand-in autoscaler."""
 
+import fcntl
 import math
 import socket
 
@@ -18,11 +19,14 @@ class LifecycleCase(ClusterTest):
         self.token = self.create_project()
         self.pool_token = self.cli("pool", "token", POOL, status=0).stdout.strip()
         (self.directory / "token").write_text(self.pool_token)
-        self.starts, self.gate = self.directory / "starts", self.directory / "gate"
+        self.starts = self.directory / "starts"
+        # Workers block until it is closed. Twenty that polled could starve the node of CPU.
+        self.gate = self.enterContext(open(self.directory / "gate", "w"))
+        fcntl.flock(self.gate, fcntl.LOCK_EX)
         self.starts.touch()
         command = (
             f'echo "$(cat "$PAYLOAD_FILE").$TASK_ATTEMPT" >> {self.starts}; '
-            f"until [ -e {self.gate} ]; do sleep 0.2; done"
+            f"flock --shared {self.gate.name} true"
         )
         self.call("PUT", "/codes/job", {"command": command})
 
@@ -33,7 +37,7 @@ class LifecycleCase(ClusterTest):
         flags |= {"nodes": self.node.http, "token_file": self.directory / "token", "slots": 2}
         runner = self.spawn_runner(name=name, pools=POOL, dir=self.directory / name, **flags)
         # A drain must not hold up the cleanup of a failed test.
-        self.addCleanup(self.gate.touch)
+        self.addCleanup(self.gate.close)
         return runner
 
     def submit(self, *payloads, pool=POOL):
@@ -75,7 +79,7 @@ class StopTest(LifecycleCase):
                 runner.terminate()
             self.assertEqual(runner.wait(60), 0)
             self.wait_task(task, "waiting")
-        self.gate.touch()
+        self.gate.close()
         self.runner("r")
         *stopped, _ = self.wait_task(task, "complete")["attempts"]
         self.assertEqual(["planned stop" in it["lost_reason"] for it in stopped], [True] * 7)
@@ -94,7 +98,7 @@ class StopTest(LifecycleCase):
         self.wait_runner("r", "draining")
         wait_until("an extension", 60, lambda: b"EXTEND_TIMEOUT_USEC" in systemd.recv(4096))
         [second] = self.submit("b")
-        self.gate.touch()
+        self.gate.close()
         self.assertEqual(runner.wait(60), 0)
         self.wait_task(first, "complete")
         self.assertFalse(self.call("GET", f"/tasks/{second}").get("attempts"))
@@ -107,7 +111,7 @@ class StopTest(LifecycleCase):
         self.node.process.terminate()
         self.wait_runner("node-1", "unavailable")
         self.assertTrue(self.node.is_ready())
-        self.gate.touch()
+        self.gate.close()
         self.assertEqual(self.node.process.wait(60), 0)
         self.node.start()
         self.wait_ready()
@@ -144,9 +148,10 @@ class AutoscalerTest(LifecycleCase):
         for name in [name for name, state in self.states().items() if state == "active"][:3]:
             self.fleet[int(name[1:])].terminate()
             self.wait_runner(name, "draining")
-        self.gate.touch()
+        self.gate.close()
         wait_until("an empty pool", 120, lambda: self.scale() == (0, 0))
 
+        self.assertNotIn("lease expired", self.node.log())
         self.assertEqual({runner.returncode for runner in self.fleet}, {0})
         self.assertEqual(self.started(), sorted(f"{payload}.1" for payload in payloads))
         for task in tasks:

@@ -103,7 +103,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Applies the tier, then orders the groups: the longest first, the serial ones last."""
     groups: dict[str, list[pytest.Item]] = {}
     for item in items:
-        needs_all = marked(item, "slow", "root", "serial") or item.nodeid.startswith(CONSOLE)
+        is_console = item.nodeid.startswith(CONSOLE)
+        needs_all = is_console or marked(item, "slow", "root", "serial", "nightly")
         if config.option.quick and needs_all and not marked(item, "quick"):
             config.hook.pytest_deselected(items=[item])
             continue

@@ -205,7 +205,8 @@ fn processor_time_is_counted_for_each_step_of_a_message() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &["--http-port", &free_base()]);
     wait_for(LONG, "each step to be sampled", || {
-        cluster.run_json(&["bench", "queue", "--secs", "1", "--warmup-secs", "0"]);
+        // It fails if a busy machine completes no cycle in that second.
+        cluster.run(&["bench", "queue", "--secs", "1", "--warmup-secs", "0"]);
         ["parse", "propose", "append", "network", "apply", "respond"].iter().all(|step| {
             cluster.metric(1, &format!("bessemer_step_cpu_seconds_total{{step=\"{step}\"}}")) > 0.0
         })

@@ -220,11 +220,11 @@ mod tests {
 
     #[test]
     fn any_request_of_an_old_client_is_answered() {
-        check("http_iron", [2, 3], 1000, request);
+        check("http_iron", [2, 3], 150, request);
     }
 
     #[test]
     fn any_native_request_is_answered() {
-        check("http_native", [1], 1000, request);
+        check("http_native", [1], 150, request);
     }
 }

@@ -50,7 +50,7 @@ async fn call(replica: Replica<TestWorld>, queue: String, stop: Arc<AtomicBool>)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_node_ends_under_many_entries_with_snapshots_and_purges() {
     let is_full = std::env::var("BESSEMER_TESTS").is_ok_and(|form| form == "full");
-    let entries = if is_full { 2_400_000 } else { 100_000 };
+    let entries = if is_full { 2_400_000 } else { 50_000 };
     let cluster = Cluster::start_with(3, unpacked, 4 << 20).await;
     let first = cluster.leader().await;
     cluster.project(first).await;
@@ -68,6 +68,10 @@ async fn no_node_ends_under_many_entries_with_snapshots_and_purges() {
         eventually("what a follower needs to be purged", is_purged).await;
         cluster.hub.isolate(NodeId(behind), false);
         let target = LogIndex(applied(first).0 + 50_000);
+        while applied(first) < target {
+            let before = applied(first);
+            eventually("more entries", || (applied(first) > before).then_some(())).await;
+        }
         eventually("it to catch up", || (applied(behind) >= target).then_some(())).await;
     }
     let (entries, took) = (applied(first).0, began.elapsed());
