@@ -59,6 +59,8 @@ class VirtualMachine:
             *["setpriv", "--pdeathsig", "KILL", "qemu-system-x86_64", "-accel", "tcg"],
             *["-nodefaults", "-display", "none", "-m", "3072", "-device", "virtio-rng-pci"],
             *["-kernel", root / "vmlinuz", "-initrd", root / "initrd.img", "-cpu", "Westmere"],
+            # A busy guest's clock counts instructions, so slow emulation causes no timeouts.
+            *["-icount", "shift=1"],
             *["-append", KERNEL_OPTIONS, "-serial", f"file:{self.directory}/console"],
             *["-drive", f"file={disk},format=raw,if=virtio,cache=unsafe"],
             *["-nic", f"user,model=virtio-net-pci,{network}"],

@@ -1,6 +1,7 @@
 """Machines that run the packaged units, and the tests of tasks that both cgroup versions share."""
 
 import json
+import time
 
 import package_support as support
 from package_support import blocks, wait_until
@@ -61,7 +62,16 @@ def host_archive():
 
 
 def wait(what, check):
-    return wait_until(what, WAIT_S, check, pause_s=1)
+    """Polls seldom on a slow machine, where the checks would starve tasks of CPU."""
+
+    def paced():
+        began = time.monotonic()
+        result = check()
+        if not result:
+            time.sleep(min(4 * (time.monotonic() - began), 20))
+        return result
+
+    return wait_until(what, WAIT_S, paced, pause_s=1)
 
 
 class Host:
