@@ -54,7 +54,8 @@ def debian_archive():
             no_services.write_text("#!/bin/sh\nexit 101\n")
             no_services.chmod(0o755)
             install = ["apt-get", "install", "--yes", "--no-install-recommends", *PACKAGES.split()]
-            run("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", *install, timeout=1500)
+            variables = ["DEBIAN_FRONTEND=noninteractive", "TMPDIR=/tmp"]
+            run("chroot", root, "env", *variables, *install, timeout=1500)
             no_services.unlink()
             run("tar", "-C", root, "--exclude=*.deb", "-cf", path.with_suffix(".new"), ".")
         path.with_suffix(".new").rename(path)
