@@ -69,6 +69,10 @@ pub enum QueueCommand {
     /// `DeleteQueue` for a queue without messages, from cluster version 3. → `QueueDeleted`.
     /// `QueueMissing`, `QueueNotEmpty`.
     DeleteEmpty { queue: QueueName },
+    /// Acts on a message whoever holds it, and releases the later reserved messages of its ordering
+    /// key. From cluster version 3. → `Done`. `QueueMissing`, `MessageMissing`, `MessageUnavailable`
+    /// in a push queue, and what `Unblock` names.
+    Unblock { queue: QueueName, message: MessageId, how: Unblock },
 }
 
 impl QueueCommand {
@@ -82,6 +86,7 @@ impl QueueCommand {
             | QueueCommand::Change { queue, .. }
             | QueueCommand::Kick { queue, .. }
             | QueueCommand::DeleteEmpty { queue }
+            | QueueCommand::Unblock { queue, .. }
             | QueueCommand::Pause { queue, .. } => std::slice::from_ref(queue),
         }
     }
@@ -180,6 +185,32 @@ impl Changed {
                 Err(Rejection::ReservationStale { message })
             }
             Changed::WrongState => Err(Rejection::MessageUnavailable { message }),
+        }
+    }
+}
+
+/// What a `QueueCommand::Unblock` does to its message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unblock {
+    /// Ends its reservation, delay or burial. `MessageUnavailable` in any other state.
+    Release,
+    /// `SettingInvalid` with `NO_TARGET` if the queue has no dead-letter queue.
+    DeadLetter,
+    Delete,
+}
+
+impl Unblock {
+    /// Each is stored as its index. Only append.
+    pub const ALL: [Unblock; 3] = [Unblock::Release, Unblock::DeadLetter, Unblock::Delete];
+    pub const NO_TARGET: &str =
+        "The queue has no dead-letter queue. Set one, or release or delete the message";
+
+    /// As the APIs show it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Unblock::Release => "release",
+            Unblock::DeadLetter => "dead_letter",
+            Unblock::Delete => "delete",
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bessemer_model::limits::{CHANGE_COUNT_MAX, KICK_COUNT_MAX};
 use bessemer_model::{
     Action, Changed, Command, Failure, KickFrom, MessageId, Millis, NewMessage, NotDone, Outcome,
-    Posted, ProjectId, QueueCommand, QueueName, ReservationId, Rules, ScopedAction,
+    Posted, ProjectId, QueueCommand, QueueName, ReservationId, Rules, ScopedAction, Unblock,
 };
 use bessemer_seam::BoxFuture;
 
@@ -160,6 +160,23 @@ impl Service {
             }
         }
         Ok(kicked)
+    }
+
+    /// `QueueCommand::Unblock`. Needs manage.
+    pub async fn unblock(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: QueueName,
+        message: MessageId,
+        how: Unblock,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::Queue(QueueCommand::Unblock { queue, message, how });
+        match self.propose(caller, project, command, key).await? {
+            Outcome::Done => Ok(()),
+            _ => mismatched("Unblock"),
+        }
     }
 
     /// `delete_queue`, but refuses a queue with messages: `QueueNotEmpty`.

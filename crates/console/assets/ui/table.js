@@ -1,7 +1,8 @@
-// Tables, with paging and filters that are kept in the URL.
+// Tables, with sorting, paging and filters that are kept in the URL.
 
-import { setQuery, useQuery, useRoute } from "../lib/router.js";
-import { h, useEffect, useRef, useState } from "../vendor/react.js";
+import { formatCount } from "../lib/format.js";
+import { setQuery, useQuery, useRoute, withQuery } from "../lib/router.js";
+import { Fragment, h, useEffect, useRef, useState } from "../vendor/react.js";
 import { Button, classes } from "./basics.js";
 import { Icon } from "./icons.js";
 import { oneLine } from "./layout.js";
@@ -18,26 +19,73 @@ const SEARCH_DELAY_MS = 250;
  * @property {boolean} [numeric] Aligned to the right.
  * @property {boolean} [wide] Gets the spare width, and a line of its own on a phone.
  * @property {boolean} [actions] Holds buttons; the label is for screen readers only.
+ * @property {(row: any) => number | string | undefined} [sort] The value to sort by.
  */
 
+const collator = new Intl.Collator(undefined, { numeric: true });
+
+/** The column in the parameter `sort`, where a leading `-` means descending. @param {Column} column */
+const sortName = ({ label }) => label.toLowerCase().replace(/\W+/g, "_");
+
+/** Rows without a value come last. @param {any[]} rows @param {Column["sort"]} value @param {number} sign */
+function sorted(rows, value, sign) {
+  if (!value) return rows;
+  const pairs = rows.map((row) => [value(row), row]);
+  pairs.sort(([a], [b]) => {
+    if (a === undefined || b === undefined)
+      return Number(a === undefined) - Number(b === undefined);
+    return sign * (typeof a === "string" ? collator.compare(a, b) : a - b);
+  });
+  return pairs.map(([, row]) => row);
+}
+
+/** Leads to one direction, then the other, then the list's own order. @param {{column: Column, sort: string}} props */
+function SortLink({ column, sort }) {
+  const name = sortName(column);
+  const orders = column.numeric ? [`-${name}`, name] : [name, `-${name}`];
+  const at = orders.indexOf(sort);
+  return h(
+    "a",
+    { href: withQuery({ sort: orders[at + 1] }) },
+    column.label,
+    h(Icon, { name: at < 0 ? "switch" : sort === name ? "up" : "down" }),
+  );
+}
+
 /**
+ * With `pageSize`, the table pages `rows` itself. `partial` says that the list has further rows.
  * @param {{label: string, rows?: any[], rowKey?: (row: any) => string | number,
- *   columns: (Column | false | null | undefined)[], empty?: Node}} props
+ *   columns: (Column | false | null | undefined)[], empty?: Node, pageSize?: number,
+ *   partial?: boolean}} props
  */
-export function Table({ label, rows = [], rowKey, columns, empty }) {
+export function Table({ label, rows = [], rowKey, columns, empty, pageSize, partial }) {
+  const { sort = "", previous } = useQuery();
   const { ref, overflows } = useWidth();
   if (rows.length === 0) return empty ?? h("p", { className: "table-none muted" }, "None");
   const shown = columns.filter((column) => !!column);
+  const descending = sort.startsWith("-");
+  const by = shown.find((column) => column.sort && sortName(column) === sort.replace(/^-/, ""));
+  const start = pageSize ? Math.min(Math.max(Number(previous) || 0, 0), rows.length - 1) : 0;
+  const end = start + (pageSize ?? rows.length);
+  const page = sorted(rows, by?.sort, descending ? -1 : 1).slice(start, end);
+  const order = descending ? "descending" : "ascending";
   const kinds = shown.map((column) =>
     classes(column.numeric && "numeric", column.wide && "wide", column.actions && "actions"),
   );
   const head = shown.map((column, index) =>
     h(
       "th",
-      { key: index, scope: "col", className: kinds[index] },
+      {
+        key: index,
+        scope: "col",
+        className: kinds[index],
+        "aria-sort": column === by ? order : undefined,
+      },
       column.actions
         ? h("span", { className: "sr-only" }, column.label || "Actions")
-        : column.label,
+        : column.sort
+          ? h(SortLink, { column, sort })
+          : column.label,
     ),
   );
   /** @param {any} row */
@@ -48,7 +96,7 @@ export function Table({ label, rows = [], rowKey, columns, empty }) {
         return h("th", { key: index, scope: "row", className: kinds[index] }, content);
       return h("td", { key: index, className: kinds[index], "data-label": column.label }, content);
     });
-  return h(
+  const table = h(
     "div",
     { className: "table", ref, tabIndex: overflows ? 0 : undefined },
     h(
@@ -58,9 +106,17 @@ export function Table({ label, rows = [], rowKey, columns, empty }) {
       h(
         "tbody",
         null,
-        rows.map((row, index) => h("tr", { key: rowKey?.(row) ?? index }, cells(row))),
+        page.map((row, index) => h("tr", { key: rowKey?.(row) ?? index }, cells(row))),
       ),
     ),
+  );
+  const note = `Only the first ${formatCount(rows.length)} rows of the list are sorted and shown.`;
+  return h(
+    Fragment,
+    null,
+    sort && partial && h("p", { className: "table-none small text-warn" }, note),
+    table,
+    pageSize && h(Pager, { next: end < rows.length && end }),
   );
 }
 

@@ -110,6 +110,7 @@ pub(crate) fn put_origin(writer: &mut Writer, origin: &DeadLetterOrigin) {
     match &origin.reason {
         DeadLetterReason::MaxReservations => writer.u8(1),
         DeadLetterReason::NoRetry => writer.u8(3),
+        DeadLetterReason::Manual => writer.u8(4),
         DeadLetterReason::PushFailed { source, subscribers } => {
             writer.u8(2);
             writer.fixed(source.0);
@@ -123,6 +124,7 @@ pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Box<DeadLetterOrigi
     let reason = match reader.u8()? {
         1 => DeadLetterReason::MaxReservations,
         3 => DeadLetterReason::NoRetry,
+        4 => DeadLetterReason::Manual,
         2 => DeadLetterReason::PushFailed {
             source: MessageId(reader.fixed()?),
             subscribers: reader.list(|reader| reader.text().map(Into::into))?,

@@ -3,8 +3,8 @@
 //! Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::{
-    Action, Changed, KickFrom, MessageId, Millis, MoveFailure, MoveId, MoveStatus, MoveTask,
-    Posted, Priority, QueueCommand, QueueName,
+    Action, Changed, KickFrom, MessageId, Millis, MoveFailure, MoveId, MoveLeft, MoveMode,
+    MoveStatus, MoveTask, Posted, Priority, QueueCommand, QueueName, Unblock,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -22,6 +22,7 @@ const CHANGE: u8 = 5;
 const KICK: u8 = 6;
 const PAUSE: u8 = 7;
 const DELETE_EMPTY: u8 = 8;
+const UNBLOCK: u8 = 9;
 
 /// Numbers of the actions.
 const DELETE: u8 = 1;
@@ -32,6 +33,9 @@ const RELEASE: u8 = 5;
 const ABANDON: u8 = 6;
 const BURY: u8 = 7;
 const KICK_ONE: u8 = 8;
+
+/// Added by format 3. It precedes an option, whose first byte is 0 or 1.
+const MOVE_MODE: u8 = 100;
 
 /// In these tables, each value is encoded as its index. Only append.
 pub(crate) const CHANGED: [Changed; 7] = {
@@ -93,6 +97,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &QueueCommand) {
             writer.option(from.map(|from| index_of(&KICK_FROM, &from)), Writer::u8);
         }
         QueueCommand::DeleteEmpty { queue } => begin(DELETE_EMPTY, queue),
+        QueueCommand::Unblock { queue, message, how } => {
+            begin(UNBLOCK, queue);
+            writer.fixed(message.0);
+            writer.u8(index_of(&Unblock::ALL, how));
+        }
         QueueCommand::Pause { queue, length, must_exist } => {
             begin(PAUSE, queue);
             writer.var(length.0);
@@ -133,6 +142,11 @@ pub(crate) fn take_command(
             from: reader.option(|reader| take_listed(reader, &KICK_FROM))?,
         },
         DELETE_EMPTY => QueueCommand::DeleteEmpty { queue: take_queue(reader)? },
+        UNBLOCK => QueueCommand::Unblock {
+            queue: take_queue(reader)?,
+            message: MessageId(reader.fixed()?),
+            how: take_listed(reader, &Unblock::ALL)?,
+        },
         PAUSE => QueueCommand::Pause {
             queue: take_queue(reader)?,
             length: Millis(reader.var()?),
@@ -220,21 +234,40 @@ pub(crate) fn take_posted(reader: &mut Reader<'_>) -> Result<Posted, DecodeError
     })
 }
 
+pub(crate) fn put_move_mode(writer: &mut Writer, mode: &MoveMode) {
+    let origin = (*mode != MoveMode::Strict).then(|| mode.origin().map(QueueName::as_str));
+    writer.field(MOVE_MODE, origin, Writer::option_text);
+}
+
+pub(crate) fn take_move_mode(reader: &mut Reader<'_>) -> Result<MoveMode, DecodeError> {
+    let origin = reader.field(MOVE_MODE, |reader| reader.option(take_queue))?;
+    Ok(origin.map_or(MoveMode::Strict, |origin| origin.map_or(MoveMode::All, MoveMode::Origin)))
+}
+
 pub(crate) fn put_move_task(writer: &mut Writer, task: &MoveTask) {
     writer.var(task.id.0);
     writer.text(task.source.as_str());
+    put_move_mode(writer, &task.mode);
     writer.option_text(task.target.as_ref().map(QueueName::as_str));
     writer.option_var(task.per_second.map(u64::from));
     writer.u8(index_of(&MOVE_STATUSES, &task.status));
     for number in [task.started_at.0, task.total, task.moved, task.next_step_at.0] {
         writer.var(number);
     }
+    if task.mode != MoveMode::Strict {
+        writer.var(task.left.other_origin);
+        writer.var(task.left.reserved);
+        writer.var(task.left.origin_unknown);
+        writer.var(task.left.target_missing);
+        writer.var(task.left.subscribers_missing);
+    }
 }
 
 pub(crate) fn take_move_task(reader: &mut Reader<'_>) -> Result<MoveTask, DecodeError> {
-    Ok(MoveTask {
+    let mut task = MoveTask {
         id: MoveId(reader.var()?),
         source: take_queue(reader)?,
+        mode: take_move_mode(reader)?,
         target: reader.option(take_queue)?,
         per_second: reader.option_var32()?,
         status: take_listed(reader, &MOVE_STATUSES)?,
@@ -242,5 +275,16 @@ pub(crate) fn take_move_task(reader: &mut Reader<'_>) -> Result<MoveTask, Decode
         total: reader.var()?,
         moved: reader.var()?,
         next_step_at: Millis(reader.var()?),
-    })
+        left: MoveLeft::default(),
+    };
+    if task.mode != MoveMode::Strict {
+        task.left = MoveLeft {
+            other_origin: reader.var()?,
+            reserved: reader.var()?,
+            origin_unknown: reader.var()?,
+            target_missing: reader.var()?,
+            subscribers_missing: reader.var()?,
+        };
+    }
+    Ok(task)
 }

@@ -63,6 +63,7 @@ pub(crate) fn move_message(
         row.details.dead_letter =
             Some(Box::new(DeadLetterOrigin { queue, at: state.now(), reason }));
     }
+    row.details.attempt = None;
     row.details.push_nonce = unique_id::nonce(state, target);
     rejoin(state, id, target, position, row)
 }

@@ -37,6 +37,7 @@ pub(crate) mod rotation;
 pub(crate) mod screen;
 pub(crate) mod store;
 pub(crate) mod touch;
+pub(crate) mod unblock;
 pub(crate) mod undo;
 pub(crate) mod verbs;
 pub(crate) mod worker;

@@ -4,7 +4,7 @@ use bessemer_model::{Outcome, ProjectId, QueueCommand};
 
 use crate::fault::Refusal;
 use crate::queue::receive::Receive;
-use crate::queue::{change, delete, kick, pause, post, receive, reserve_one};
+use crate::queue::{change, delete, kick, pause, post, receive, reserve_one, unblock};
 use crate::state::State;
 
 pub(crate) fn apply(
@@ -28,6 +28,9 @@ pub(crate) fn apply(
             kick::apply(state, project, &queue, count, from)
         }
         QueueCommand::DeleteEmpty { queue } => delete::if_empty(state, project, queue),
+        QueueCommand::Unblock { queue, message, how } => {
+            unblock::apply(state, project, &queue, message, how)
+        }
         QueueCommand::Pause { queue, length, must_exist } => {
             pause::apply(state, project, queue, length, must_exist)
         }

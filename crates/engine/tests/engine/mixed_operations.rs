@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use bessemer_model::limits::{DEDUPLICATION_WINDOW, VISIBILITY_MAX};
 use bessemer_model::{
     Action, Changed, Command, DeadLetterPatch, Handle, Held, KickFrom, Labels, MessageId,
-    MessageOptions, Millis, MoveId, NewMessage, OptionsPatch, OrderingKey, Outcome, Priority,
-    ProjectId, QueueCommand, QueueName, QueuePatch, QuotaPatch, Request, ReservationId,
+    MessageOptions, Millis, MoveId, MoveMode, NewMessage, OptionsPatch, OrderingKey, Outcome,
+    Priority, ProjectId, QueueCommand, QueueName, QueuePatch, QuotaPatch, Request, ReservationId,
     RoutingCommand, Rules,
 };
 
@@ -196,6 +196,10 @@ impl MixedOperations {
             161..=168 => return Command::PutQueue { queue, patch: self.patch() },
             169..=179 => return Command::Routing(self.routing()),
             180 if self.chance.one_in(2) => return Command::ClearQueue { queue },
+            181..=183 => {
+                let how = self.chance.pick(&bessemer_model::Unblock::ALL);
+                QueueCommand::Unblock { queue, message: self.message(), how }
+            }
             _ => return self.basic_command(),
         };
         Command::Queue(command)
@@ -262,6 +266,11 @@ impl MixedOperations {
                 queue: if self.chance.one_in(2) { self.queue.clone() } else { self.any_queue() },
                 target: self.maybe(60, Self::any_queue),
                 per_second: self.chance.pick(&[None, Some(1), Some(3), Some(25)]),
+                mode: match self.chance.below(4) {
+                    0 => MoveMode::All,
+                    1 => MoveMode::Origin(self.any_queue()),
+                    _ => MoveMode::Strict,
+                },
             },
         }
     }

@@ -5,13 +5,14 @@
 //! change q delete:m1:r1 hide:m1:r1:30s remove:m1[:r1] renew:m1:r1 abandon:m1:r1 kick:m1
 //!          release:m1:r1[:priority|-[:delay]] bury:m1:r1[:priority]
 //! kick q 5 [buried|delayed]     pause-queue q 5s|forever|0 [must-exist]
+//! unblock q m1 release|dead_letter|delete
 //! job q m1   next q ready|delayed|buried   buried q 2 [from]   states q   best q r   locate m1 2
 //! ```
 
 use bessemer_engine::read;
 use bessemer_engine::read_messages::{self, Located, MessageStatus, Peek, Stage};
 use bessemer_model::{
-    Action, Command, KickFrom, MessageId, Millis, Priority, QueueCommand, QueueName,
+    Action, Command, KickFrom, MessageId, Millis, Priority, QueueCommand, QueueName, Unblock,
 };
 use bessemer_seam::kv::Kv;
 
@@ -50,6 +51,11 @@ pub fn command(world: &World, words: &[&str]) -> Option<Command> {
                 ["buried"] => Some(KickFrom::Buried),
                 _ => Some(KickFrom::Delayed),
             },
+        },
+        ["unblock", _, message, how] => QueueCommand::Unblock {
+            queue,
+            message: message_id(world, message),
+            how: Unblock::ALL.into_iter().find(|one| one.name() == *how)?,
         },
         ["pause-queue", _, length, rest @ ..] => QueueCommand::Pause {
             queue,

@@ -17,7 +17,7 @@ use crate::respond::Refusal;
 /// gets a blocking thread, and the Raft log needs those too.
 static EXAMINATIONS: Semaphore = Semaphore::const_new(2);
 
-async fn examine<T: Send + 'static>(
+pub(super) async fn examine<T: Send + 'static>(
     cx: &Context,
     run: impl FnOnce(Examination) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, Refusal> {

@@ -1,7 +1,7 @@
 //! Queues: list, put, get, pause, resume and delete.
 
 use bessemer_model::{Millis, QueueName};
-use bessemer_service::{ListQueues, QueueStats};
+use bessemer_service::{BoundedCount, ListQueues, QueueStats};
 use bessemer_wire::v1::{
     DeleteEmptyQueueRequest, DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest,
     ListQueuesRequest, ListQueuesResponse, PauseQueueRequest, PauseQueueResponse, PutQueueRequest,
@@ -25,8 +25,8 @@ impl Handler for ListQueuesRequest {
         }
         let (found, is_counted) = cx.service.listed_queues(&cx.caller, &cx.project, &names).await?;
         // A queue that was deleted meanwhile stays listed, so that a full page stays full.
-        let shown = |(name, found): (&QueueName, Option<QueueStats>)| {
-            found.map_or_else(|| named(name), |found| entry(&found, is_counted))
+        let shown = |(name, found): (&QueueName, Option<(QueueStats, BoundedCount)>)| {
+            found.map_or_else(|| named(name), |(found, blocked)| entry(&found, blocked, is_counted))
         };
         let queues = names.iter().zip(found).map(shown).collect();
         Ok(ListQueuesResponse { queues })
@@ -37,7 +37,7 @@ fn named(name: &QueueName) -> Entry {
     Entry { name: name.to_string(), ..Entry::default() }
 }
 
-fn entry(found: &QueueStats, is_counted: bool) -> Entry {
+fn entry(found: &QueueStats, blocked: BoundedCount, is_counted: bool) -> Entry {
     let settings = &found.settings;
     let dead_letters = match &settings.push {
         Some(push) => push.error_queue.as_ref(),
@@ -57,6 +57,8 @@ fn entry(found: &QueueStats, is_counted: bool) -> Entry {
         buried: Some(found.buried),
         paused: settings.options.pause.is_some(),
         fifo: settings.options.fifo,
+        blocked: blocked.count,
+        blocked_partial: blocked.is_partial,
     }
 }
 
@@ -89,7 +91,7 @@ impl Handler for PutQueueRequest {
 impl Handler for GetQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let (found, tags, is_counted) =
+        let (found, blocked, tags, is_counted) =
             cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
         let pause = found.settings.options.pause;
         Ok(Queue {
@@ -101,6 +103,8 @@ impl Handler for GetQueueRequest {
             paused_until_ms: pause.filter(|it| it.until != Millis::NEVER).map(|it| it.until.0),
             tags: tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             total: Some(found.total),
+            blocked: blocked.count,
+            blocked_partial: blocked.is_partial,
             ready: Some(found.ready),
             oldest_age_ms: found.oldest_age.map(|age| age.0),
             activity: is_counted.then(|| activity(&found)),

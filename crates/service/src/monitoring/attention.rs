@@ -22,6 +22,7 @@ use bessemer_seam::kv::KvRead;
 
 use super::QUEUES_EXAMINED_MAX;
 use crate::caller::Caller;
+use crate::dead_letters::describe_sources;
 use crate::failure::ServiceError;
 use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
@@ -29,10 +30,10 @@ use crate::work::sees_group;
 
 const QUOTA_PERCENT_MIN: u128 = 80;
 /// A message or task that has waited this long is old.
-const OLD_AGE: Millis = Millis::from_secs(300);
+pub(super) const OLD_AGE: Millis = Millis::from_secs(300);
 /// Failures of tasks and of idle subscribers are reported for this long.
 const FAILURE_AGE_MAX: Millis = Millis::from_secs(3_600);
-const FAILURES_IN_A_ROW_MIN: u64 = 3;
+pub(super) const FAILURES_IN_A_ROW_MIN: u64 = 3;
 const FAILED_PERCENT_MIN: u64 = 10;
 const MISSED_RUN_AGE_MAX: Millis = Millis::from_secs(86_400);
 const FAILED_GROUP_AGE_MAX: Millis = Millis::from_secs(86_400);
@@ -86,10 +87,10 @@ pub struct Attention {
 
 /// A frozen view of a project, for a caller who may read some of it.
 pub struct Examination {
-    service: Arc<Service>,
-    caller: Caller,
-    project: ProjectId,
-    view: Arc<dyn KvRead>,
+    pub(super) service: Arc<Service>,
+    pub(super) caller: Caller,
+    pub(super) project: ProjectId,
+    pub(super) view: Arc<dyn KvRead>,
 }
 
 impl Service {
@@ -124,7 +125,20 @@ impl Examination {
         search.task_groups()?;
         search.missing_codes()?;
         search.node_policies();
-        Ok(search.finish())
+        let mut found = search.finish();
+        // After `finish`, which bounds their number.
+        for item in found.items.iter_mut().filter(|item| item.kind == AttentionKind::DeadLetters) {
+            let queue = QueueName::new(item.subject.as_str());
+            if let Some(sources) = describe_sources(view, &self.caller, &self.project, &queue)? {
+                item.detail += &format!(" {sources}");
+            }
+        }
+        for item in found.items.iter_mut().filter(|item| item.kind == AttentionKind::OldMessages) {
+            if let Some(cause) = self.main_cause(&QueueName::new(item.subject.as_str()))? {
+                item.detail = format!("{} {}", cause.detail, cause.advice).trim_end().to_owned();
+            }
+        }
+        Ok(found)
     }
 
     /// What starts the code package `code`, as far as the caller may read it. Blocks on the disk.
@@ -256,7 +270,7 @@ impl Search<'_> {
             let detail = format!("{messages} could not be processed. Fix the cause, then redrive.");
             self.add((AttentionKind::DeadLetters, name), count, age, detail);
         } else if age >= Some(OLD_AGE) && !queue.is_paused {
-            let detail = format!("{messages} waiting. Consumers are missing or too slow.");
+            let detail = format!("{messages} waiting.");
             self.add((AttentionKind::OldMessages, name), count, age, detail);
         }
         Ok(())
@@ -411,6 +425,6 @@ impl Search<'_> {
     }
 }
 
-fn counted(count: u64, noun: &str) -> String {
+pub(super) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

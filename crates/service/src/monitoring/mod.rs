@@ -5,11 +5,15 @@
 //! Both take a view first and read it in a blocking call, for which the caller picks the thread.
 
 mod attention;
+mod explain;
+mod queue_routes;
 mod ranking;
 mod scrape;
 mod selection;
 
 pub use attention::{Attention, AttentionItem, AttentionKind, Examination};
+pub use explain::{Blocker, QueueExplanation, WaitCause, WaitKind};
+pub use queue_routes::{QueueRoute, QueueRoutes};
 pub(crate) use ranking::Rankings;
 pub use scrape::{CodeSample, PeerSample, ProjectSample, QueueSample, Scrape, WorkSamples};
 

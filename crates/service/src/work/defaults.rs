@@ -87,7 +87,7 @@ impl Service {
             .or_else(|| memory.shortage(task.memory_mib).filter(|_| !is_limited)))
     }
 
-    fn pool_memory<'a>(
+    pub(crate) fn pool_memory<'a>(
         &self,
         project: &ProjectId,
         pool: &'a PoolName,
@@ -103,7 +103,7 @@ impl Service {
     }
 }
 
-struct PoolMemory<'a> {
+pub(crate) struct PoolMemory<'a> {
     pool: &'a PoolName,
     limit_mib: Option<u32>,
     /// Those that could take the task, apart from its memory.
@@ -116,7 +116,7 @@ fn offered(runner: &RunnerView) -> RunnerMemory {
 
 impl PoolMemory<'_> {
     /// Why even an idle runner would not take the task.
-    fn misfit(&self, mib: u32) -> Option<String> {
+    pub(crate) fn misfit(&self, mib: u32) -> Option<String> {
         let best = self.runners.iter().max_by_key(|it| offered(it).largest_mib(self.limit_mib))?;
         let (pool, runner, memory) = (self.pool, &best.id, offered(best));
         let largest = memory.largest_mib(self.limit_mib);
@@ -136,7 +136,7 @@ impl PoolMemory<'_> {
     }
 
     /// `None` if it waits only for a slot.
-    fn shortage(&self, mib: u32) -> Option<String> {
+    pub(crate) fn shortage(&self, mib: u32) -> Option<String> {
         let mut fitting =
             self.runners.iter().filter(|it| mib <= offered(it).largest_mib(self.limit_mib));
         let free = |it: &RunnerView| offered(it).total_mib.saturating_sub(it.memory_used_mib);

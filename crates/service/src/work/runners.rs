@@ -75,12 +75,22 @@ impl Service {
         project: &ProjectId,
         task: &TaskView,
     ) -> Result<Option<String>, ServiceError> {
-        let runners = self.look(project, read_work::runners)?;
         let needs =
             self.look(project, |rows| read_work::requirements(rows, task.code, task.revision))?;
+        self.needs_hint(project, &task.pool, &needs)
+    }
+
+    /// Why `needs` keep tasks from some runners of `pool`, if they do.
+    pub(crate) fn needs_hint(
+        &self,
+        project: &ProjectId,
+        pool: &PoolName,
+        needs: &Requirements,
+    ) -> Result<Option<String>, ServiceError> {
+        let runners = self.look(project, read_work::runners)?;
         let cluster = self.groups.of_project(project).consensus.cluster();
-        let (policy, pool) = (ImagePolicy::new(&runners, &cluster), &task.pool);
-        let (eligible, image) = (policy.eligible(pool, &needs), &needs.image);
+        let policy = ImagePolicy::new(&runners, &cluster);
+        let (eligible, image) = (policy.eligible(pool, needs), &needs.image);
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
         let too_old =
             serving.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));

@@ -7,7 +7,7 @@ use bessemer_model::limits::VISIBILITY_MAX;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::{
     Action, Changed, Command, KickFrom, MessageId, Millis, Outcome, Pause, QueueCommand, QueueName,
-    Rejection, ReservationId,
+    Rejection, ReservationId, Unblock,
 };
 
 use super::{Counters, Hold, Message, Project, Queue, Told, within};
@@ -56,6 +56,9 @@ impl Counters {
                 }
                 of.queues.remove(queue);
                 Ok(Outcome::QueueDeleted)
+            }
+            QueueCommand::Unblock { queue, message, how } => {
+                self.unblock(of, queue, *message, *how)
             }
             QueueCommand::Pause { queue, length, must_exist } => {
                 self.pause(of, queue, *length, *must_exist)
@@ -113,6 +116,34 @@ impl Counters {
             Action::Kick => self.wake(queue, position),
         }
         Changed::Done
+    }
+
+    fn unblock(&mut self, of: &mut Project, name: &QueueName, id: MessageId, how: Unblock) -> Told {
+        let queue = of.queue_mut(name)?;
+        let (position, message) = queue.find(id)?;
+        let (is_held, key) = (message.held.is_some(), message.key.clone());
+        let is_free = !is_held && message.buried.is_none() && message.delayed.is_none();
+        if how == Unblock::Release && is_free {
+            return Err(Rejection::MessageUnavailable { message: id });
+        }
+        if how == Unblock::DeadLetter && queue.settings.dead_letter.is_none() {
+            return Err(Rejection::setting(Unblock::NO_TARGET));
+        }
+        let run = queue.messages.iter().filter(|(at, other)| {
+            **at > position && key.is_some() && other.key == key && other.held.is_some()
+        });
+        for at in run.map(|(at, _)| *at).collect::<Vec<_>>() {
+            queue.change(at, Message::end_hold);
+            queue.settle(self.now);
+        }
+        match how {
+            Unblock::Release if is_held => queue.change(position, Message::end_hold),
+            Unblock::Release => self.wake(queue, position),
+            Unblock::Delete => drop(queue.remove(position)),
+            Unblock::DeadLetter => self.dead_letter(of, name, position).expect("it has a target"),
+        }
+        of.queue_mut(name)?.settle(self.now);
+        Ok(Outcome::Done)
     }
 
     /// Why the action does not apply to the message, if it does not.

@@ -37,11 +37,16 @@ impl Counters {
     }
 
     /// `None` if the request has moved as many as it may.
-    fn dead_letter(&mut self, of: &mut Project, name: &QueueName, position: u64) -> Option<()> {
+    pub(super) fn dead_letter(
+        &mut self,
+        of: &mut Project,
+        name: &QueueName,
+        position: u64,
+    ) -> Option<()> {
         self.moves_left = self.moves_left.checked_sub(1)?;
         let queue = of.queue_mut(name).ok()?;
         let target = queue.settings.dead_letter.clone()?.queue;
-        let message = Message { origin: Some(name.clone()), ..queue.remove(position)? };
+        let message = Message { origin: Some(name.clone()), held: None, ..queue.remove(position)? };
         self.arrive(Rc::make_mut(of.queues.entry(target).or_default()), message);
         Some(())
     }

@@ -7,10 +7,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bessemer_model::{
-    Action, DeadLetterPatch, KickFrom, Labels, MessageId, MessageOptions, Millis, MoveStatus,
-    NewMessage, OptionsPatch, Priority, QueuePatch, Quota, ReservedMessage, Rules,
+    Action, DeadLetterPatch, KickFrom, Labels, MessageId, MessageOptions, Millis, MoveMode,
+    MoveStatus, NewMessage, OptionsPatch, Priority, QueuePatch, Quota, ReservedMessage, Rules,
 };
-use bessemer_service::{Caller, Freshness, Receive};
+use bessemer_service::{Caller, Freshness, NewMove, Receive};
 use futures_util::future::{join, join_all};
 
 use super::{
@@ -276,6 +276,14 @@ async fn work(workload: &Workload, rng: &mut Rng) {
         10 => Action::Abandon { reservation },
         _ => Action::Renew { reservation },
     };
+    // An operator deletes some jobs under their worker.
+    if job.message.id.0.is_multiple_of(16) {
+        let (tube, id, how) = (job.queue.clone(), job.message.id, bessemer_model::Unblock::Delete);
+        let unblock = once(workload, rng, |service| async move {
+            service.unblock(Caller::admin(), &project(), tube, id, how, None).await
+        });
+        unblock.await;
+    }
     change(workload, job.queue.as_str(), vec![(job.message.id, action)], rng).await;
 }
 
@@ -308,7 +316,13 @@ async fn move_dead_letters(workload: &Workload, rng: &mut Rng) {
     let (target, per_second) = (rng.chance(600_000), *rng.pick(&[None, Some(3), Some(10)]));
     let started = until_known(workload, rng, |service| async move {
         let target = target.then(|| queue(MOVED));
-        service.start_move(Caller::admin(), &project(), queue(DEAD), target, per_second, None).await
+        let mode = match count % 3 {
+            0 => MoveMode::Strict,
+            1 => MoveMode::All,
+            _ => MoveMode::Origin(queue(WORK)),
+        };
+        let new = NewMove { target, per_second, mode };
+        service.start_move(Caller::admin(), &project(), queue(DEAD), new, None).await
     });
     started.await;
     loop {

@@ -128,6 +128,9 @@ fn of(now: Millis, command: &Command, outcome: &Outcome) -> Vec<Event> {
             let done = changes.iter().zip(results).filter(|(_, it)| **it == Changed::Done);
             done.filter_map(|((id, action), _)| changed(now, *id, *action)).collect()
         }
+        (QueueCommand::Unblock { message, how: bessemer_model::Unblock::Delete, .. }, _) => {
+            vec![Event::Removed { id: *message, by: None }]
+        }
         (QueueCommand::Pause { queue, length, .. }, _) => {
             vec![Event::Paused { queue: queue.clone(), until: now.after(*length) }]
         }

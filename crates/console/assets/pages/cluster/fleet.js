@@ -15,7 +15,6 @@ import {
   h,
   Meter,
   openDialog,
-  Pager,
   Panel,
   path,
   plural,
@@ -97,14 +96,13 @@ function confirmDrain({ name, used, slots, pools }, runners) {
 
 /** @param {{status: Status}} props */
 export function Runners({ status }) {
-  const { search = "", previous } = useQuery();
+  const { search = "" } = useQuery();
   const list = useFleet("/v1/runners", status);
   /** @type {Runner[]} */
   const runners = list.data?.runners ?? [];
   const matching = runners.filter(({ name, pools }) =>
     [name, ...pools].some((text) => text.includes(search)),
   );
-  const start = Math.max(Number(previous) || 0, 0);
   /** @param {Runner} runner */
   const undrain = ({ name }) =>
     act(() => api.post(path`/v1/runners/${name}/undrain`, {}), `Runner ${name} takes tasks again.`);
@@ -120,22 +118,33 @@ export function Runners({ status }) {
     );
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
-    { label: "Runner", cell: ({ name }) => h(Text, { value: name }) },
+    { label: "Runner", sort: (row) => row.name, cell: ({ name }) => h(Text, { value: name }) },
     {
       label: "State",
+      sort: (row) => row.state,
       cell: ({ state }) => h(Badge, { tone: STATES[state]?.[1] }, STATES[state]?.[0] ?? state),
     },
     { label: "Pools", cell: ({ pools }) => h(Text, { value: pools.join(", ") }) },
-    { label: "Slots", wide: true, cell: (runner) => h(Slots, { of: runner }) },
+    {
+      label: "Slots",
+      sort: (row) => row.used,
+      wide: true,
+      cell: (runner) => h(Slots, { of: runner }),
+    },
     runners.some((runner) => runner.memory_used_mib) && {
       label: "Declared memory",
       numeric: true,
       cell: ({ memory_mib: total, memory_used_mib: used = 0 }) =>
         total && `${formatBytes(used * MIB)} of ${formatBytes(total * MIB)}`,
     },
-    { label: "Version", cell: (runner) => h(Text, { value: runner.program_version ?? "Unknown" }) },
+    {
+      label: "Version",
+      sort: (row) => row.program_version,
+      cell: (runner) => h(Text, { value: runner.program_version ?? "Unknown" }),
+    },
     {
       label: "Last contact",
+      sort: (row) => row.last_contact_ms,
       numeric: true,
       cell: ({ last_contact_ms: ms }) =>
         ms === undefined ? "Unknown" : `${formatDuration(ms)} ago`,
@@ -171,13 +180,13 @@ export function Runners({ status }) {
       render: () =>
         h(Table, {
           label: "Runners",
-          rows: matching.slice(start, start + PAGE_SIZE),
+          rows: matching,
+          pageSize: PAGE_SIZE,
           rowKey: (runner) => runner.name,
           columns,
           empty,
         }),
     }),
-    h(Pager, { next: matching.length > start + PAGE_SIZE && start + PAGE_SIZE }),
   );
 }
 
@@ -206,15 +215,26 @@ function settings(pool) {
 
 /** @type {import("../../kit.js").Column[]} */
 const POOL_COLUMNS = [
-  { label: "Pool", cell: ({ name }) => h(Text, { value: name }) },
+  { label: "Pool", sort: (row) => row.name, cell: ({ name }) => h(Text, { value: name }) },
   {
     label: "Runners",
+    sort: (row) => row.runners,
     numeric: true,
     cell: ({ runners, demand_slots: demand }) =>
       runners > 0 || demand === 0 ? formatCount(runners) : h(Badge, { tone: "warn" }, "None"),
   },
-  { label: "Waiting tasks", numeric: true, cell: ({ waiting }) => formatCount(waiting) },
-  { label: "Slots needed", numeric: true, cell: (pool) => formatCount(pool.demand_slots) },
+  {
+    label: "Waiting tasks",
+    sort: (row) => row.waiting,
+    numeric: true,
+    cell: ({ waiting }) => formatCount(waiting),
+  },
+  {
+    label: "Slots needed",
+    sort: (row) => row.demand_slots,
+    numeric: true,
+    cell: (pool) => formatCount(pool.demand_slots),
+  },
   { label: "Slots", wide: true, cell: (pool) => h(Slots, { of: pool }) },
   { label: "Settings", wide: true, cell: settings },
 ];

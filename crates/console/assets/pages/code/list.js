@@ -18,6 +18,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { useListing } from "../../lib/listing.js";
 import { RunDialog } from "../tasks/actions.js";
 import { CodeLink } from "../tasks/common.js";
 import { Starts } from "./settings.js";
@@ -52,8 +53,8 @@ function useSuccessRate(project) {
   };
 }
 
-/** @param {{project: string, codes: Code[]}} props */
-function CodeTable({ project, codes }) {
+/** @param {{project: string, listing: import("../../lib/listing.js").Listing}} props */
+function CodeTable({ project, listing }) {
   const { can } = useSession();
   const successRate = useSuccessRate(project);
   /** @param {Code} code */
@@ -73,7 +74,7 @@ function CodeTable({ project, codes }) {
   };
   return h(Table, {
     label: "Code packages",
-    rows: codes,
+    ...listing,
     rowKey: (code) => code.name,
     empty: h(
       Empty,
@@ -81,22 +82,36 @@ function CodeTable({ project, codes }) {
       "A code package is the program that tasks run: a script, a zip or a container image.",
     ),
     columns: [
-      { label: "Name", cell: title },
+      { label: "Name", sort: (row) => row.name, cell: title },
       { label: "Command", wide: true, cell: (code) => h(Starts, { of: code }) },
       { label: "Revision", numeric: true, cell: (code) => code.revision },
       successRate && { label: `Success, ${USAGE_DAYS} days`, numeric: true, cell: successRate },
-      { label: "Waiting", numeric: true, cell: (code) => count(code.waiting) },
-      { label: "Running", numeric: true, cell: (code) => count(code.running) },
-      { label: "Changed", cell: (code) => h(Time, { ms: code.changed_at_ms }) },
+      {
+        label: "Waiting",
+        sort: (row) => row.waiting,
+        numeric: true,
+        cell: (code) => count(code.waiting),
+      },
+      {
+        label: "Running",
+        sort: (row) => row.running,
+        numeric: true,
+        cell: (code) => count(code.running),
+      },
+      {
+        label: "Changed",
+        sort: (row) => row.changed_at_ms,
+        cell: (code) => h(Time, { ms: code.changed_at_ms }),
+      },
       can("member", "invoke") && { label: "Actions", actions: true, cell: run },
     ],
   });
 }
 
 /** @param {{project: string, query: Record<string, string>}} props */
-export function CodeList({ project, query: { previous } }) {
+export function CodeList({ project, query: { sort } }) {
   const { can } = useSession();
-  const list = useGet(path`/v1/projects/${project}/codes`, { previous, per_page: 50 });
+  const list = useListing(path`/v1/projects/${project}/codes`, "codes");
   const onClick = () => openDialog((onClose) => h(UploadDialog, { project, onClose }));
   return h(
     "div",
@@ -112,9 +127,9 @@ export function CodeList({ project, query: { previous } }) {
       { flush: true },
       h(Panel, {
         of: list,
-        render: ({ codes, next }) => [
-          h(CodeTable, { key: "table", project, codes }),
-          h(Pager, { key: "pager", next }),
+        render: (listing) => [
+          h(CodeTable, { key: "table", project, listing }),
+          !sort && h(Pager, { key: "pager", next: listing.next }),
         ],
       }),
     ),

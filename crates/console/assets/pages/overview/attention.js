@@ -97,7 +97,7 @@ function List({ items }) {
             title,
             subject && [": ", h(Text, { key: "subject", value: subject, max: 80 })],
           ),
-          h("div", { className: "muted small" }, h(Text, { value: detail, max: 300 })),
+          h("div", { className: "muted small" }, h(Text, { value: detail, max: 500 })),
         ),
         h(Icon, { name: "right" }),
       ),

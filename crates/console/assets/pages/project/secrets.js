@@ -151,8 +151,17 @@ export function Secrets({ project }) {
     );
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
-    { label: "Name", wide: true, cell: ({ name }) => h(Text, { value: name, mono: true }) },
-    { label: "Last set", cell: (secret) => h(Time, { ms: secret.changed_at_ms }) },
+    {
+      label: "Name",
+      sort: (row) => row.name,
+      wide: true,
+      cell: ({ name }) => h(Text, { value: name, mono: true }),
+    },
+    {
+      label: "Last set",
+      sort: (row) => row.changed_at_ms,
+      cell: (secret) => h(Time, { ms: secret.changed_at_ms }),
+    },
     {
       label: "Encryption key",
       cell: (secret) => h("span", { className: "mono muted" }, secret.key_id),

@@ -22,13 +22,13 @@ import {
   Text,
   Time,
   toast,
-  useGet,
   useQuery,
   useSession,
   useState,
 } from "../../kit.js";
+import { useListing } from "../../lib/listing.js";
 
-/** @typedef {{id: string, name: string, role?: string, allow?: string[], expires_at_ms?: number, token?: string, secret?: string, account?: string}} Token */
+/** @typedef {{id: string, name: string, role?: string, allow?: string[], expires_at_ms?: number, created_at_ms?: number, last_used_at_ms?: number, unused_since_ms?: number, token?: string, secret?: string, account?: string}} Token */
 
 /**
  * What differs between tokens and access keys.
@@ -233,6 +233,20 @@ function expires({ expires_at_ms: ms }) {
     : h(Time, { ms });
 }
 
+const unknown = () =>
+  h("span", { className: "muted", title: "Recorded from cluster version 3 on" }, "Unknown");
+
+/** @param {Token} token */
+const createdAt = ({ created_at_ms: ms }) => (ms === undefined ? unknown() : h(Time, { ms }));
+
+/** Only a token that was observed from its creation on was never used. @param {Token} token */
+function lastUsed({ created_at_ms, last_used_at_ms, unused_since_ms: ms }) {
+  if (last_used_at_ms !== undefined) return h(Time, { ms: last_used_at_ms });
+  if (ms === undefined) return unknown();
+  if (created_at_ms !== undefined) return h("span", { className: "muted nowrap" }, "Never used");
+  return h("span", { className: "muted" }, "Not since ", h(Time, { ms, absolute: true }));
+}
+
 /** @param {{project: string}} props */
 export function Tokens({ project }) {
   return h(Credentials, { project, kind: TOKENS });
@@ -242,9 +256,10 @@ export function Tokens({ project }) {
 export function Credentials({ project, kind }) {
   const { can, token_id: own } = useSession();
   const url = path`/v1/projects/${project}/${kind.resource}`;
-  const list = useGet(url, { previous: useQuery().previous, per_page: PAGE_SIZE + 1 });
+  const { sort } = useQuery();
+  const list = useListing(url, kind.field, { cursor: (token) => token.id, size: PAGE_SIZE });
   /** @type {Token[]} */
-  const tokens = list.data?.[kind.field] ?? [];
+  const tokens = list.data?.rows ?? [];
   /** @param {Token} token */
   const name = (token) =>
     h(
@@ -257,6 +272,7 @@ export function Credentials({ project, kind }) {
   const columns = [
     {
       label: kind.label,
+      sort: (token) => token.name,
       cell: (token) =>
         h(
           "div",
@@ -266,8 +282,9 @@ export function Credentials({ project, kind }) {
         ),
     },
     { label: "Access", wide: true, cell: (token) => h(Access, { token }) },
-
-    { label: "Expires", cell: expires },
+    { label: "Created", cell: createdAt, sort: (token) => token.created_at_ms ?? 0 },
+    { label: "Last used", cell: lastUsed, sort: (token) => token.last_used_at_ms ?? 0 },
+    { label: "Expires", cell: expires, sort: (token) => token.expires_at_ms },
     {
       label: "Actions",
       actions: true,
@@ -301,12 +318,13 @@ export function Credentials({ project, kind }) {
       render: () =>
         h(Table, {
           label: `${kind.label}s`,
-          rows: tokens.slice(0, PAGE_SIZE).sort((a, b) => a.name.localeCompare(b.name)),
+          ...list.data,
+          rows: tokens.toSorted((a, b) => a.name.localeCompare(b.name)),
           rowKey: (token) => token.id,
           columns,
           empty,
         }),
     }),
-    h(Pager, { next: tokens.length > PAGE_SIZE && tokens[PAGE_SIZE - 1].id }),
+    !sort && h(Pager, { next: list.data?.next }),
   );
 }

@@ -17,7 +17,6 @@ import {
   h,
   href,
   Notice,
-  Pager,
   Panel,
   path,
   plural,
@@ -179,16 +178,16 @@ function dailyPoints(rows, { from, to }) {
 
 /** @param {{project: string, rows: Row[]}} props */
 function Breakdown({ project, rows }) {
-  const { by = "", previous } = useQuery();
+  const { by = "" } = useQuery();
   const grouped = by === "day" || by === "code" ? sumBy(rows, by) : rows;
   const sorted = grouped.toSorted(
     (a, b) => (by === "code" ? 0 : b.day.localeCompare(a.day)) || b.run_ms - a.run_ms,
   );
-  const start = Math.max(Number(previous) || 0, 0);
   /** @param {string} label @param {Measure} measure @returns {import("../../kit.js").Column} */
   const count = (label, measure) => ({
     label,
     numeric: true,
+    sort: (row) => row[measure],
     cell: (row) =>
       h("span", { className: row[measure] ? undefined : "muted" }, formatCount(row[measure])),
   });
@@ -199,14 +198,24 @@ function Breakdown({ project, rows }) {
       : "Other code packages";
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
-    by !== "code" && { label: "Day", cell: (row) => row.day },
-    by !== "day" && { label: "Code package", wide: true, cell: code },
+    by !== "code" && { label: "Day", sort: (row) => row.day, cell: (row) => row.day },
+    by !== "day" && { label: "Code package", sort: (row) => row.code, wide: true, cell: code },
     count("Complete", "complete"),
     count("Error", "error"),
     count("Timed out", "timed_out"),
     count("Cancelled", "cancelled"),
-    { label: "Run time", numeric: true, cell: (row) => formatDuration(row.run_ms) },
-    { label: "Wait time", numeric: true, cell: (row) => formatDuration(row.wait_ms) },
+    {
+      label: "Run time",
+      sort: (row) => row.run_ms,
+      numeric: true,
+      cell: (row) => formatDuration(row.run_ms),
+    },
+    {
+      label: "Wait time",
+      sort: (row) => row.wait_ms,
+      numeric: true,
+      cell: (row) => formatDuration(row.wait_ms),
+    },
   ];
   return h(
     Card,
@@ -220,8 +229,7 @@ function Breakdown({ project, rows }) {
       }),
       flush: true,
     },
-    h(Table, { label: "Usage", rows: sorted.slice(start, start + PAGE_SIZE), columns }),
-    h(Pager, { next: sorted.length > start + PAGE_SIZE && start + PAGE_SIZE }),
+    h(Table, { label: "Usage", rows: sorted, pageSize: PAGE_SIZE, columns }),
   );
 }
 

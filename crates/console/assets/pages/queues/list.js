@@ -16,19 +16,27 @@ import {
   SearchBox,
   Table,
   Text,
-  useGet,
   useSession,
 } from "../../kit.js";
+import { useListing } from "../../lib/listing.js";
 import { CreateQueue } from "./configure.js";
-import { Count, isOld, NameLink, rate, TypeBadge } from "./model.js";
-
-const PAGE_SIZE = 50;
+import {
+  available,
+  availableText,
+  blockedText,
+  Count,
+  isOld,
+  NameLink,
+  rate,
+  TypeBadge,
+} from "./model.js";
 
 /** @typedef {import("./model.js").Queue & {dead_letter_queue?: string, worker_code?: string}} Entry */
 
 /** @param {{project: string, entry: Entry}} props */
 function Name({ project, entry }) {
   const notes = [
+    entry.blocked && `${blockedText(entry)} blocked`,
     entry.buried && `${formatCount(entry.buried)} buried`,
     entry.worker_code && `Worker ${entry.worker_code}`,
     entry.dead_letter_queue && `Dead letters to ${entry.dead_letter_queue}`,
@@ -48,7 +56,12 @@ const quietIfZero = (amount, text) => h("span", { className: amount ? undefined 
 
 /** @param {string} project @param {Entry[]} entries @returns {import("../../kit.js").Column[]} */
 const columns = (project, entries) => [
-  { label: "Queue", wide: true, cell: (entry) => h(Name, { project, entry }) },
+  {
+    label: "Queue",
+    sort: (row) => row.name,
+    wide: true,
+    cell: (entry) => h(Name, { project, entry }),
+  },
   {
     label: "Type",
     cell: ({ name, type, fifo, size }) =>
@@ -56,11 +69,27 @@ const columns = (project, entries) => [
         ? h(Badge, { tone: size ? "bad" : "neutral" }, "Dead letters")
         : h(TypeBadge, { type, fifo }),
   },
-  { label: "Ready", numeric: true, cell: (entry) => h(Count, { value: entry.ready }) },
-  { label: "Reserved", numeric: true, cell: (entry) => h(Count, { value: entry.reserved }) },
-  { label: "Delayed", numeric: true, cell: (entry) => h(Count, { value: entry.delayed }) },
+  {
+    label: "Ready",
+    sort: available,
+    numeric: true,
+    cell: (entry) => quietIfZero(available(entry), availableText(entry)),
+  },
+  {
+    label: "Reserved",
+    sort: (row) => row.reserved,
+    numeric: true,
+    cell: (entry) => h(Count, { value: entry.reserved }),
+  },
+  {
+    label: "Delayed",
+    sort: (row) => row.delayed,
+    numeric: true,
+    cell: (entry) => h(Count, { value: entry.delayed }),
+  },
   {
     label: "Oldest",
+    sort: (row) => row.oldest_age_ms,
     numeric: true,
     cell: (entry) =>
       isOld(entry)
@@ -69,12 +98,14 @@ const columns = (project, entries) => [
   },
   {
     label: "Posts",
+    sort: (row) => row.activity?.posted_per_minute,
     numeric: true,
     cell: ({ activity }) =>
       quietIfZero(activity?.posted_per_minute, rate(activity?.posted_per_minute)),
   },
   {
     label: "Acks",
+    sort: (row) => row.activity?.acked_per_minute,
     numeric: true,
     cell: ({ activity }) =>
       quietIfZero(activity?.acked_per_minute, rate(activity?.acked_per_minute)),
@@ -82,17 +113,14 @@ const columns = (project, entries) => [
 ];
 
 /** @param {{project: string, query: Record<string, string>}} props */
-export function QueueList({ project, query: { prefix, previous } }) {
+export function QueueList({ project, query: { prefix, previous, sort } }) {
   const { can } = useSession();
-  // One entry more than is shown tells whether another page follows.
-  const list = useGet(path`/v1/projects/${project}/queues`, {
-    prefix,
-    previous,
-    counts: true,
-    per_page: PAGE_SIZE + 1,
+  const list = useListing(path`/v1/projects/${project}/queues`, "queues", {
+    query: { prefix, counts: true },
+    cursor: (entry) => entry.name,
   });
   /** @type {Entry[]} */
-  const entries = list.data?.queues ?? [];
+  const entries = list.data?.rows ?? [];
   const create = () => openDialog((onClose) => h(CreateQueue, { project, onClose }));
   const empty =
     prefix || previous
@@ -128,13 +156,13 @@ export function QueueList({ project, query: { prefix, previous } }) {
         render: () =>
           h(Table, {
             label: "Queues",
-            rows: entries.slice(0, PAGE_SIZE),
+            ...list.data,
             rowKey: (entry) => entry.name,
             columns: columns(project, entries),
             empty,
           }),
       }),
-      h(Pager, { next: entries.length > PAGE_SIZE && entries[PAGE_SIZE - 1].name }),
+      !sort && h(Pager, { next: list.data?.next }),
     ),
   );
 }

@@ -54,7 +54,9 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {Push} [push]
  * @property {{id: string, type: string, direction: string, trigger: number, queue: string}[]} [alerts]
  * @property {number} size
- * @property {number} ready
+ * @property {number} ready Includes `blocked`.
+ * @property {number} [blocked]
+ * @property {boolean} [blocked_partial]
  * @property {number} reserved
  * @property {number} delayed
  * @property {number} [buried]
@@ -71,6 +73,9 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {string} [body_base64]
  * @property {number} reserved_count
  * @property {string} [state]
+ * @property {boolean} [blocked]
+ * @property {number} [until_ms]
+ * @property {{field: string, before: string, text: string, after: string}} [excerpt]
  * @property {number} [priority]
  * @property {string} [ordering_key]
  * @property {string} [deduplication_id]
@@ -98,6 +103,19 @@ export const isOld = (queue) => !queue.paused && (queue.oldest_age_ms ?? 0) >= O
 
 /** @param {string} project @param {string} name */
 export const queuePath = (project, name) => path`/v1/projects/${project}/queues/${name}`;
+
+/** @typedef {Pick<Queue, "ready" | "blocked" | "blocked_partial">} Waiting */
+
+/** The ready messages that no ordering key blocks. @param {Waiting} counts */
+export const available = ({ ready = 0, blocked = 0 }) => ready - blocked;
+
+/** @param {Waiting} counts */
+export const availableText = (counts) =>
+  (counts.blocked_partial ? "≤ " : "") + formatCount(available(counts));
+
+/** @param {Waiting} counts */
+export const blockedText = ({ blocked = 0, blocked_partial }) =>
+  formatCount(blocked) + (blocked_partial ? "+" : "");
 
 /** The queue that receives this queue's dead letters. @param {Queue} queue */
 export const deadLetterQueue = (queue) => queue.dead_letter?.queue ?? queue.push?.error_queue;
@@ -132,6 +150,7 @@ export function NameLink({ project, name, page = "queues" }) {
 /** Why a message became a dead letter. @param {Message} message */
 export function reason({ dead_letter: origin, reserved_count: count }) {
   if (!origin) return "Posted directly";
+  if (origin.reason === "manual") return "Moved by an unblock";
   if (origin.reason === "no_retry") return "The worker reported a permanent failure";
   if (origin.reason === "push_failed") {
     return `Push failed for ${(origin.subscribers ?? []).join(", ") || "its subscribers"}`;

@@ -1,4 +1,4 @@
-// Pausing and resuming a queue, and the notice that says it is paused.
+// Pausing and resuming a queue.
 
 import {
   act,
@@ -7,9 +7,7 @@ import {
   Field,
   FormDialog,
   h,
-  Notice,
   openDialog,
-  Time,
   toast,
   useSession,
 } from "../../kit.js";
@@ -56,16 +54,4 @@ export function PauseButton({ project, queue: { name, paused } }) {
   return paused
     ? h(Button, { icon: "play", onClick: resume }, "Resume")
     : h(Button, { icon: "pause", onClick: pause }, "Pause");
-}
-
-/** @param {{queue: import("./model.js").Queue}} props */
-export function PauseNotice({ queue: { paused, paused_until_ms: ms } }) {
-  if (!paused) return null;
-  return h(
-    Notice,
-    { tone: "warn", title: "This queue is paused" },
-    "No message is delivered until ",
-    ms === undefined ? "it is resumed" : h(Time, { ms, absolute: true }),
-    ".",
-  );
 }

@@ -17,14 +17,18 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { Activity } from "./activity.js";
 import { Buried } from "./buried.js";
 import { DeadLetters } from "./dead-letters.js";
+import { Explanation } from "./explain.js";
 import { MessageView } from "./message.js";
 import { Messages } from "./messages.js";
-import { deadLetterQueue, isOld, queuePath, rate, TypeBadge } from "./model.js";
-import { PauseButton, PauseNotice } from "./pause.js";
+import { availableText, blockedText, isOld, queuePath, rate, TypeBadge } from "./model.js";
+import { PauseButton } from "./pause.js";
 import { PostMessage } from "./post.js";
+import { Routes } from "./routes.js";
 import { Settings } from "./settings.js";
+import { useDeadLetterCount } from "./sources.js";
 import { Subscribers } from "./subscribers.js";
 
 /** @typedef {import("./model.js").Queue} Queue */
@@ -34,11 +38,19 @@ const TABS = [
   { id: "subscribers", label: "Subscribers", view: Subscribers },
   { id: "buried", label: "Buried", view: Buried },
   { id: "dead-letters", label: "Dead letters", view: DeadLetters },
+  { id: "activity", label: "Activity", view: Activity },
+  { id: "routes", label: "Routes", view: Routes },
   { id: "settings", label: "Settings", view: Settings },
 ];
 
-/** @param {{queue: Queue}} props */
-function Counts({ queue }) {
+/** @param {{queue: Queue, explained?: {available: number, blocked: number}}} props */
+function Counts({ queue, explained }) {
+  // The explanation counts further.
+  const waiting =
+    queue.blocked_partial && explained
+      ? { ...explained, ready: explained.available + explained.blocked }
+      : queue;
+  const taker = queue.push ? "For subscribers" : queue.worker ? "For the worker" : "For consumers";
   const { activity, push } = queue;
   /** @param {number | undefined} count */
   const total = (count) =>
@@ -48,13 +60,15 @@ function Counts({ queue }) {
     { className: "stats queues-stats" },
     h(Stat, {
       label: "Ready",
-      value: formatCount(queue.ready),
-      hint: queue.paused ? "Held by the pause" : "Available now",
+      value: availableText(waiting),
+      hint: queue.paused ? "Held by the pause" : taker,
     }),
+    Boolean(queue.fifo || queue.blocked) &&
+      h(Stat, { label: "Blocked", value: blockedText(waiting), hint: "By their key" }),
     h(Stat, {
       label: "Reserved",
       value: formatCount(queue.reserved),
-      hint: push ? "Being pushed" : "Being processed",
+      hint: push ? "Being pushed" : "In progress",
     }),
     h(Stat, { label: "Delayed", value: formatCount(queue.delayed), hint: "Not yet due" }),
     h(Stat, {
@@ -103,13 +117,13 @@ function Totals({ queue: { activity, push } }) {
 
 /** @param {import("./model.js").QueueProps & {tab: string, id?: string}} props */
 function Content({ project, queue, tab, id }) {
-  const target = deadLetterQueue(queue);
-  const dead = useGet(target ? queuePath(project, target) : null);
-  /** @type {Record<string, number | undefined>} */
+  const explanation = useGet(`${queuePath(project, queue.name)}/explanation`);
+  const deadLetters = useDeadLetterCount(project, queue);
+  /** @type {Record<string, number | string | undefined>} */
   const counts = {
     subscribers: queue.push?.subscribers.length,
     buried: queue.buried || undefined,
-    "dead-letters": dead.data?.size,
+    "dead-letters": deadLetters,
   };
   const absent = queue.push ? "buried" : "subscribers";
   const view = TABS.find((one) => one.id === tab)?.view;
@@ -127,8 +141,8 @@ function Content({ project, queue, tab, id }) {
   return h(
     "div",
     { className: "stack" },
-    h(PauseNotice, { queue }),
-    h(Counts, { queue }),
+    h(Explanation, { project, queue, of: explanation, withBlockers: tab === "messages" }),
+    h(Counts, { queue, explained: explanation.data }),
     h(Totals, { queue }),
     h(Tabs, { label: "Queue", items: tabs }),
     body(),

@@ -19,7 +19,9 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
-import { EXAMINE_MAX, FAILED, managesAndStarts, StateBadge } from "../tasks/common.js";
+import { useListing } from "../../lib/listing.js";
+import { useScan } from "../../lib/scan.js";
+import { EXAMINE_MAX, FAILED, listTasks, managesAndStarts, StateBadge } from "../tasks/common.js";
 import { formatRun, nameOf, ScheduleBadge, Timetable } from "./common.js";
 import { ScheduleDialog } from "./form.js";
 
@@ -35,8 +37,7 @@ const twoLines = (first, second) => [
 const count = (value) => h("span", { className: value ? undefined : "muted" }, formatCount(value));
 
 /**
- * The project's newest tasks and its newest failures. Two requests cannot find the last task of every
- * schedule; the page of a schedule searches further.
+ * The project's newest tasks and its newest failures.
  * @param {string} project
  * @returns {import("../tasks/common.js").Task[]}
  */
@@ -50,16 +51,50 @@ function useNewestTasks(project) {
   return polls.flatMap(({ data, error }) => (data && !error ? data.tasks : []));
 }
 
-/** @param {{project: string, schedules: Schedule[]}} props */
-function ScheduleTable({ project, schedules }) {
-  const tasks = useNewestTasks(project);
+/**
+ * The failures of the schedules' last runs, behind any number of tasks.
+ * @param {string} project
+ * @param {Schedule[]} schedules
+ */
+function useLastFailures(project, schedules) {
+  const times = schedules.map((one) => one.last_at_ms ?? one.created_at_ms);
+  return useScan(
+    async (previous, signal) => {
+      if (times.length === 0) return { rows: [], examined: 0 };
+      const query = {
+        state: FAILED.join(","),
+        not_retried: true,
+        from_ms: Math.min(...times),
+        per_page: 100,
+        previous,
+      };
+      const page = await listTasks(project, query, signal);
+      return {
+        ...page,
+        rows: page.rows.filter((task) => schedules.some((one) => isLastRun(task, one))),
+      };
+    },
+    [project, schedules.map(({ id }) => id).join()],
+    { want: Infinity, everyMs: 30_000 },
+  );
+}
+
+/** @param {import("../tasks/common.js").Task} task @param {Pick<Schedule, "id" | "last_at_ms">} schedule */
+const isLastRun = (task, { id, last_at_ms }) =>
+  task.schedule === id && task.created_at_ms >= (last_at_ms ?? 0);
+
+/** @param {{project: string, listing: import("../../lib/listing.js").Listing}} props */
+function ScheduleTable({ project, listing }) {
+  const failures = useLastFailures(project, listing.rows);
+  const tasks = [...useNewestTasks(project), ...(failures.data?.rows ?? [])];
   /** @param {Schedule} schedule */
   const outcome = ({ id, last_at_ms, message }) => {
     if (message)
       return h("span", { className: "small text-warn" }, h(Text, { value: message, max: 80 }));
-    const task = tasks.find(
-      (task) => task.schedule === id && task.created_at_ms >= (last_at_ms ?? 0),
-    );
+    const task = tasks.find((task) => isLastRun(task, { id, last_at_ms }));
+    if (!task && last_at_ms) {
+      return h("a", { href: href(project, "tasks", [], { schedule: id }) }, "See tasks");
+    }
     if (!task) return h("span", { className: "muted" }, "–");
     return h(
       "a",
@@ -83,7 +118,7 @@ function ScheduleTable({ project, schedules }) {
   const command = ["bessemer", "schedule", "create", "CODE", { cron: "30 3 * * *" }];
   return h(Table, {
     label: "Schedules",
-    rows: schedules,
+    ...listing,
     rowKey: (schedule) => schedule.id,
     empty: h(
       Empty,
@@ -91,22 +126,35 @@ function ScheduleTable({ project, schedules }) {
       "A schedule starts tasks by a cron expression, at an interval, or once.",
     ),
     columns: [
-      { label: "Schedule", cell: title },
-      { label: "State", cell: ({ state }) => h(ScheduleBadge, { state }) },
+      { label: "Schedule", sort: (row) => nameOf(row), cell: title },
+      {
+        label: "State",
+        sort: (row) => row.state,
+        cell: ({ state }) => h(ScheduleBadge, { state }),
+      },
       { label: "Timetable", cell: (schedule) => h(Timetable, { schedule }) },
-      { label: "Next run", cell: next },
-      { label: "Last run", cell: (row) => h(Time, { ms: row.last_at_ms }) },
+      { label: "Next run", sort: (row) => row.next_at_ms, cell: next },
+      {
+        label: "Last run",
+        sort: (row) => row.last_at_ms,
+        cell: (row) => h(Time, { ms: row.last_at_ms }),
+      },
       { label: "Outcome", cell: outcome },
-      { label: "Runs", numeric: true, cell: ({ runs }) => count(runs) },
-      { label: "Skipped", numeric: true, cell: (row) => count(row.skipped + row.errors) },
+      { label: "Runs", sort: (row) => row.runs, numeric: true, cell: ({ runs }) => count(runs) },
+      {
+        label: "Skipped",
+        sort: (row) => row.skipped + row.errors,
+        numeric: true,
+        cell: (row) => count(row.skipped + row.errors),
+      },
     ],
   });
 }
 
 /** @param {{project: string, query: Record<string, string>}} props */
-export function ScheduleList({ project, query: { previous } }) {
+export function ScheduleList({ project, query: { sort } }) {
   const session = useSession();
-  const list = useGet(path`/v1/projects/${project}/schedules`, { previous, per_page: 50 });
+  const list = useListing(path`/v1/projects/${project}/schedules`, "schedules");
   const onClick = () => openDialog((onClose) => h(ScheduleDialog, { project, onClose }));
   return h(
     "div",
@@ -123,9 +171,9 @@ export function ScheduleList({ project, query: { previous } }) {
       { flush: true },
       h(Panel, {
         of: list,
-        render: ({ schedules, next }) => [
-          h(ScheduleTable, { key: "table", project, schedules }),
-          h(Pager, { key: "pager", next }),
+        render: (listing) => [
+          h(ScheduleTable, { key: "table", project, listing }),
+          !sort && h(Pager, { key: "pager", next: listing.next }),
         ],
       }),
     ),

@@ -1,0 +1,130 @@
+"""`bessemer queue explain`, `unblock` and `routes` against a real node."""
+
+import json
+from typing import Any
+
+from testkit import ProjectTest, free_ports, wait_until
+from testkit.receiver import ALLOW_LOOPBACK
+
+
+class ExplainTest(ProjectTest):
+    config = {**ALLOW_LOOPBACK, "runner_slots": 2}
+
+    def api(self, method: str, path: str, body: Any = None) -> Any:
+        return self.ok(self.call(method, f"{self.v1}/{path}", body))
+
+    def post(self, count: int, **fields: Any) -> list[str]:
+        messages = [{"body": "x", **fields}] * count
+        return self.api("POST", "queues/q/messages", {"messages": messages})["ids"]
+
+    def reserve(self) -> dict[str, Any]:
+        return self.api("POST", "queues/q/reservations", {"timeout_ms": 600_000})["messages"][0]
+
+    def causes(self) -> dict[str, Any]:
+        return {one["kind"]: one for one in self.api("GET", "queues/q/explanation")["causes"]}
+
+    def wait_for(self, kind: str, text: str) -> None:
+        wait_until(kind, 30, lambda: text in self.causes().get(kind, {}).get("detail", ""))
+
+    def scoped(self, *allow: str) -> str:
+        return self.api("POST", "tokens", {"name": "scoped", "allow": allow})["token"]
+
+    def test_a_blocked_group_is_named_and_unblocked(self) -> None:
+        self.api("PUT", "queues/q", {"fifo": True})
+        self.assertEqual(self.output("queue", "explain", "q"), "the queue is empty\n")
+        ids = self.post(300, ordering_key="k\x1b[2J")
+        held = self.reserve()
+        queue = self.api("GET", "queues/q")
+        self.assertEqual((queue["ready"], queue["blocked"]), (299, 299))
+        self.assertEqual(list(self.causes()), ["blocked", "in_flight"])
+        text = self.output("queue", "explain", "q")
+        self.assertIn(f"Message {ids[0]} blocks 299 messages", text)
+        self.assertNotIn("\x1b", text)
+
+        unblock = ("queue", "unblock", "q", ids[0])
+        self.bessemer(*unblock, status=2)
+        self.assertIn("no dead-letter queue", self.run_cli(*unblock, "--dead-letter").stderr)
+        refused = self.run_cli(*unblock, "--delete", token=self.scoped("consume:q"))
+        self.assertIn("manage", refused.stderr)
+        self.bessemer(*unblock, "--release")
+        late = self.run_cli("queue", "ack", "q", ids[0], "--reservation-id", held["reservation_id"])
+        self.assertNotEqual(late.returncode, 0)
+        self.assertEqual(self.reserve()["id"], ids[0])
+        self.api("PUT", "queues/q", {"dead_letter": {"queue": "dead"}})
+        self.bessemer(*unblock, "--dead-letter")
+        origin = self.api("GET", f"queues/dead/messages/{ids[0]}")["dead_letter"]
+        self.assertEqual((origin["queue"], origin["reason"]), ("q", "manual"))
+        self.assertIn("dead_letters (needs action)", self.output("queue", "explain", "dead"))
+        self.bessemer("queue", "unblock", "q", self.reserve()["id"], "--delete")
+        self.assertEqual(self.reserve()["id"], ids[2])
+        self.assertIn(f"message={ids[1]} action=delete", json.dumps(self.api("GET", "audit")))
+
+    def test_pause_delay_and_burial(self) -> None:
+        self.post(2, ordering_key="k")
+        self.post(1, delay_ms=600_000)
+        self.assertEqual(list(self.causes()), ["no_consumer", "blocked", "delayed"])
+        held = self.reserve()
+        self.bessemer("queue", "bury", "q", held["id"], "--reservation-id", held["reservation_id"])
+        self.bessemer("queue", "pause", "q")
+        self.assertEqual(list(self.causes()), ["queue_paused", "blocked", "buried", "delayed"])
+        self.assertIn("It is buried", self.causes()["blocked"]["detail"])
+        self.assertEqual(self.call("GET", f"{self.v1}/queues/none/explanation").status, 404)
+
+    def test_each_obstacle_of_a_worker(self) -> None:
+        self.put_code("w", "sleep 600", concurrency_max=1)
+        self.api("PUT", "queues/q", {"worker": {"code": "w", "pool": "gpu"}})
+        self.post(5)
+        self.assertEqual(self.causes()["no_runner"]["subject"], "gpu")
+        self.bessemer("code", "pause", "w")
+        self.api("PUT", "queues/q", {"worker": {"code": "w"}})
+        wait_until("the node's runner", 30, lambda: list(self.causes()) == ["code_paused"])
+        hidden = self.output("queue", "explain", "q", token=self.scoped("read:q"))
+        self.assertTrue(hidden.startswith("unknown:") and "paused" not in hidden, hidden)
+        self.cli("cluster", "pause", "--tasks", status=0)
+        self.bessemer("code", "resume", "w")
+        self.assertEqual(list(self.causes()), ["cluster_paused"])
+        self.cli("cluster", "resume", "--tasks", status=0)
+        self.wait_for("limit", "concurrency limit of 1")
+        self.put_code("w", "sleep 600", concurrency_max=9)
+        self.wait_for("runners_busy", "2 slots")
+        self.api("DELETE", "codes/w")
+        self.assertIn("code_missing", self.causes())
+        for task in self.api("GET", "tasks")["tasks"]:
+            self.bessemer("task", "cancel", task["id"])
+
+    def test_a_failing_and_a_limited_worker(self) -> None:
+        self.put_code("w", "false", retry_delay_ms=600_000)
+        self.bessemer("code", "limits", "w", "--rate", "1/h")
+        self.api("PUT", "queues/q", {"worker": {"code": "w"}})
+        first, _ = self.post(2)
+        self.wait_for("retrying", first)
+        self.assertIn("rate limit of 1/h", self.causes()["limit"]["detail"])
+
+    def test_a_failing_subscriber(self) -> None:
+        subscriber = {"name": "billing", "url": f"http://127.0.0.1:{free_ports(1)}/?key=secret"}
+        for kind in ("multicast", "unicast"):
+            self.api("PUT", "queues/q", {"type": kind, "push": {"subscribers": [subscriber]}})
+            self.post(1)
+            self.wait_for("subscriber_failing", "Subscriber billing failed")
+            self.assertNotIn("secret", json.dumps(self.causes()))
+            self.api("DELETE", "queues/q")
+
+    def test_routes_within_the_scope_of_the_token(self) -> None:
+        self.put_code("w", "true")
+        self.put_code("first", "true", on_success={"queue": "q"})
+        self.api("PUT", "queues/q", {"worker": {"code": "w"}, "dead_letter": {"queue": "dead"}})
+        self.api("PUT", "queues/other", {"dead_letter": {"queue": "q"}})
+        self.bessemer("route", "add", "POST", "/orders", "--queue", "q")
+
+        def routes(**options: Any) -> list[str]:
+            lines = self.output("queue", "routes", "q", **options).splitlines()[1:]
+            return [" ".join(line.split()) for line in lines]
+
+        inbound = [
+            "in route - - POST /orders",
+            "in on_success - first -",
+            "in dead_letter other - -",
+        ]
+        outbound = ["out worker - w -", "out dead_letter dead - -"]
+        self.assertEqual(routes(), inbound + outbound)
+        self.assertEqual(routes(token=self.scoped("read:q")), outbound)
