@@ -99,6 +99,12 @@ class Files(unittest.TestCase):
                 link = alert["annotations"]["runbook"]
                 self.assertEqual(link, f"docs/runbooks.md#{name.lower()}")
 
+    def test_each_alert_about_a_project_looks_up_its_name(self):
+        for name, alert in ALERTS.items():
+            is_of_project = bool(re.search("(queue|code|project):bessemer", alert["expr"]))
+            summary = alert["annotations"]["summary"]
+            self.assertEqual("bessemer_project_info" in summary, is_of_project, name)
+
     def test_the_commands_of_the_runbooks_exist(self):
         commands = set(re.findall(r"`bessemer ([^`]+)`", RUNBOOKS))
         self.assertGreater(len(commands), 40)
@@ -301,6 +307,15 @@ class RealCluster(unittest.TestCase):
         # The free space of the test's disk is not the test's to choose.
         expected.add("BessemerDiskFilling")
         self.eventually_none(lambda: sorted(self.prometheus.active_alerts() - expected))
+
+    def test_alerts_name_the_project(self):
+        name = self.call("GET", "")["name"]
+        self.assertNotEqual(name, self.project)
+        self.wait_for_alerts("DeadLetters")
+        summaries = [
+            one["annotations"]["summary"] for one in self.prometheus.get("alerts")["alerts"]
+        ]
+        self.assertIn(f"queue poison of project {name} in cluster all", "\n".join(summaries))
 
     def test_zz_values_survive_a_node_and_lost_quorum_alerts(self):
         """Runs last, because it stops the cluster."""

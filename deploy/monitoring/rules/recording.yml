@@ -13,6 +13,10 @@ groups:
         expr: max by (cluster, project, queue) (bessemer_queue_oldest_message_age_seconds)
       - record: queue:bessemer_queue_paused:max
         expr: max by (cluster, project, queue) (bessemer_queue_paused)
+      - record: queue:bessemer_queue_posts:max
+        expr: max by (cluster, project, queue) (bessemer_queue_posts_total)
+      - record: queue:bessemer_queue_acks:max
+        expr: max by (cluster, project, queue) (bessemer_queue_acks_total)
       - record: queue:bessemer_queue_posts:rate5m
         expr: max by (cluster, project, queue) (rate(bessemer_queue_posts_total[5m]))
       - record: queue:bessemer_queue_acks:rate5m

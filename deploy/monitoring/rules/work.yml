@@ -1,15 +1,20 @@
 # Alerts about queues, tasks and quotas, over the series of recording.yml. The thresholds suit work
 # that is done within minutes; change them, or exclude batch queues by label.
+#
+# A summary looks up the project's name, and falls back to its id. The name is not a label, so an
+# alert keeps its identity, routes and silences when the name is missing or changes.
 groups:
   - name: bessemer-work
     rules:
-      # Only for a queue that had consumers in the last 6 hours, which a dead-letter queue has not.
+      # Only for a queue that ever had consumers. The counters are replicated state, so this needs no
+      # history. A dead-letter queue has no posts, and its few acks are letters deleted by hand.
       # Consumers that hold messages and return none are busy, not stopped.
       - alert: BessemerQueueStalled
         expr: |
           queue:bessemer_queue_oldest_message_age_seconds:max > 900
           and max_over_time(queue:bessemer_queue_acks:rate5m[10m]) == 0
-          and max_over_time(queue:bessemer_queue_acks:rate5m[6h]) > 0
+          and queue:bessemer_queue_acks:max > 0
+          unless (queue:bessemer_queue_posts:max == 0 and queue:bessemer_queue_acks:max < 100)
           unless ignoring (state) (
             queue:bessemer_queue_messages:max{state="reserved"} > 0
             unless ignoring (state) max_over_time(queue:bessemer_queue_redeliveries:rate5m[10m]) > 0
@@ -20,8 +25,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            The consumers of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} have stopped.
+            The consumers of queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} have stopped.
           runbook: docs/runbooks.md#bessemerqueuestalled
 
       - alert: BessemerOldMessages
@@ -32,8 +40,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            A message in queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} has waited {{ $value | humanizeDuration }}.
+            A message in queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} has waited {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#bessemeroldmessages
 
       - alert: BessemerQueuePaused
@@ -44,8 +55,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Queue {{ $labels.queue }} of project {{ $labels.project }} in cluster {{ $labels.cluster }}
-            is paused, and a message has waited {{ $value | humanizeDuration }}.
+            Queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} is paused, and a message has waited
+            {{ $value | humanizeDuration }}.
           runbook: docs/runbooks.md#bessemerqueuepaused
 
       - alert: BessemerDeadLetters
@@ -53,17 +68,37 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Messages of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} were dead-lettered in the last hour.
+            Messages of queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} were dead-lettered in the last hour.
           runbook: docs/runbooks.md#bessemerdeadletters
+
+      # Buried messages never expire, and do not count towards the age of the oldest message.
+      - alert: BessemerMessagesBuried
+        expr: max without (state) (queue:bessemer_queue_messages:max{state="buried"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} has buried messages: {{ $value | humanize }}.
+          runbook: docs/runbooks.md#bessemermessagesburied
 
       - alert: BessemerMessagesExpired
         expr: max_over_time(queue:bessemer_queue_expiries:rate5m[1h]) > 0
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Messages of queue {{ $labels.queue }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} expired unconsumed in the last hour.
+            Messages of queue {{ $labels.queue }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} expired unconsumed in the last hour.
           runbook: docs/runbooks.md#bessemermessagesexpired
 
       - alert: BessemerPushFailing
@@ -76,7 +111,10 @@ groups:
         annotations:
           summary: >-
             {{ $value | humanizePercentage }} of the pushes of queue {{ $labels.queue }} of project
-            {{ $labels.project }} in cluster {{ $labels.cluster }} fail.
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} fail.
           runbook: docs/runbooks.md#bessemerpushfailing
 
       # Over an hour, so that one failure of a nightly task counts.
@@ -92,7 +130,10 @@ groups:
         annotations:
           summary: >-
             {{ $value | humanizePercentage }} of the tasks of {{ $labels.code }} of project
-            {{ $labels.project }} in cluster {{ $labels.cluster }} failed in the last hour.
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} failed in the last hour.
           runbook: docs/runbooks.md#bessemertasksfailing
 
       - alert: BessemerTaskWaitHigh
@@ -101,8 +142,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Tasks of {{ $labels.code }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} wait {{ $value | humanizeDuration }} to start (p95).
+            Tasks of {{ $labels.code }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} wait {{ $value | humanizeDuration }} to start (p95).
           runbook: docs/runbooks.md#bessemertaskwaithigh
 
       # A task that never starts is in no histogram.
@@ -115,8 +159,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            A task of {{ $labels.code }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} has waited {{ $value | humanizeDuration }} to start.
+            A task of {{ $labels.code }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} has waited {{ $value | humanizeDuration }} to start.
           runbook: docs/runbooks.md#bessemertasksnotstarting
 
       - alert: BessemerCodePaused
@@ -127,8 +174,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Code package {{ $labels.code }} of project {{ $labels.project }} in cluster
-            {{ $labels.cluster }} is paused, and its tasks have waited over 4 hours.
+            Code package {{ $labels.code }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} is paused, and its tasks have waited over 4 hours.
           runbook: docs/runbooks.md#bessemercodepaused
 
       - alert: BessemerPoolWithoutRunners
@@ -158,8 +208,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            A schedule of project {{ $labels.project }} in cluster {{ $labels.cluster }} missed a
-            run in the last hour.
+            A schedule of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} missed a run in the last hour.
           runbook: docs/runbooks.md#bessemerschedulemissed
 
       - alert: BessemerQuotaNearlyFull
@@ -168,8 +221,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            Project {{ $labels.project }} in cluster {{ $labels.cluster }} uses
-            {{ $value | humanizePercentage }} of its quota {{ $labels.quota }}.
+            Project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota
+            {{ $labels.quota }}.
           runbook: docs/runbooks.md#bessemerquotanearlyfull
 
       - alert: BessemerQuotaExhausted
@@ -178,6 +235,10 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            Project {{ $labels.project }} in cluster {{ $labels.cluster }} has reached its quota
-            {{ $labels.quota }}, so new work is refused.
+            Project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} has reached its quota {{ $labels.quota }}, so new work
+            is refused.
           runbook: docs/runbooks.md#bessemerquotaexhausted

@@ -57,6 +57,75 @@ tests:
               runbook: docs/runbooks.md#bessemerqueuestalled
       - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
 
+  - name: a stall lasts until the next ack, and its summary names the project
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0x9 60+60x40
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="q"}
+        values: 0+10x9 90x29 91+1x9
+      - series: bessemer_queue_posts_total{cluster="a", instance="n1", project="p", queue="q"}
+        values: 200x50
+      - series: bessemer_project_info{cluster="a", instance="n1", project="p", project_name="shop"}
+        values: 1x50
+      - series: bessemer_project_info{cluster="a", instance="n2", project="p", project_name="shop"}
+        values: 1x50
+    alert_rule_test:
+      - alertname: BessemerQueueStalled
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: The consumers of queue q of project shop in cluster a have stopped.
+              runbook: docs/runbooks.md#bessemerqueuestalled
+      - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
+
+  - name: a stall is a day old, with no ack in the history, and a dead letter is deleted by hand
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="moved"}
+        values: 90000x30
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="moved"}
+        values: 5000x30
+      - series: bessemer_queue_posts_total{cluster="a", instance="n1", project="p", queue="moved"}
+        values: 0x30
+      - series: bessemer_queue_oldest_message_age_seconds{cluster="a", instance="n1", project="p", queue="dead"}
+        values: 90000x30
+      - series: bessemer_queue_acks_total{cluster="a", instance="n1", project="p", queue="dead"}
+        values: 0 1x29
+      - series: bessemer_queue_posts_total{cluster="a", instance="n1", project="p", queue="dead"}
+        values: 0x30
+      - series: bessemer_project_info{cluster="b", instance="n1", project="p", project_name="of-another-cluster"}
+        values: 1x30
+    alert_rule_test:
+      - alertname: BessemerQueueStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, project: p, queue: moved}
+            exp_annotations:
+              summary: The consumers of queue moved of project p in cluster a have stopped.
+              runbook: docs/runbooks.md#bessemerqueuestalled
+
+  - name: messages stay buried until they are kicked
+    interval: 1m
+    input_series:
+      - series: bessemer_queue_messages{cluster="a", instance="n1", project="p", queue="q", state="buried"}
+        values: 0x4 3x24 0x9
+      - series: bessemer_queue_messages{cluster="a", instance="n1", project="p", queue="q", state="ready"}
+        values: 9x40
+      - series: bessemer_project_info{cluster="a", instance="n1", project="p", project_name="shop"}
+        values: 1x40
+    alert_rule_test:
+      - {alertname: BessemerMessagesBuried, eval_time: 15m, exp_alerts: []}
+      - alertname: BessemerMessagesBuried
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
+            exp_annotations:
+              summary: "Queue q of project shop in cluster a has buried messages: 3."
+              runbook: docs/runbooks.md#bessemermessagesburied
+      - {alertname: BessemerMessagesBuried, eval_time: 33m, exp_alerts: []}
+
   - name: two nodes report an old message, and one alert fires
     interval: 1m
     input_series:

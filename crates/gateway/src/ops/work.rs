@@ -32,6 +32,8 @@ impl Collector for WorkCollector {
         write_queues(&mut Writer { encoder: &mut encoder, rows: of_queues })?;
         write_codes(&mut Writer { encoder: &mut encoder, rows: of_codes })?;
         write_projects(&mut Writer { encoder: &mut encoder, rows: of_projects })?;
+        let names = labeled(&self.work.project_names, |(id, name)| vec![id.as_str(), &**name]);
+        write_names(&mut Writer { encoder: &mut encoder, rows: names })?;
         write_peers(&mut Writer { encoder: &mut encoder, rows: peers.collect() })?;
         write_coverage(&mut Writer { encoder: &mut encoder, rows: vec![(vec![], &self.work)] })
     }
@@ -268,6 +270,15 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     out.split(limit, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.limit))))?;
     write_task_groups(out)?;
     write_history(out)
+}
+
+fn write_names<T>(out: &mut Writer<'_, '_, T>) -> fmt::Result {
+    let info = Family::gauge(
+        "bessemer_project_info",
+        "Always 1. Gives the name of each project that has any other series",
+        &["project", "project_name"],
+    );
+    out.each(info, |_| Some(Value::Count(1)))
 }
 
 fn write_task_groups(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {

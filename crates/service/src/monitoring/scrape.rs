@@ -38,6 +38,8 @@ pub struct WorkSamples {
     pub queues: Vec<QueueSample>,
     pub codes: Vec<CodeSample>,
     pub projects: Vec<ProjectSample>,
+    /// Of every project that has a sample of any kind.
+    pub project_names: Vec<(ProjectId, Box<str>)>,
     /// How many have no sample because of the limits; `None` while a group is stale.
     pub omitted: Option<ByKind<u64>>,
     /// Groups that are left out because this node has no leader in them or is behind.
@@ -237,6 +239,14 @@ impl<'a> Listing<'a> {
         Ok(Choice { subjects, count, needs_ranking: !all_fit && limit > 0 })
     }
 
+    fn project_names(&self, choices: [&Choice; 3]) -> Result<Vec<(ProjectId, Box<str>)>, Fault> {
+        let subjects = choices.into_iter().flat_map(|choice| &choice.subjects);
+        let ids: BTreeSet<&ProjectId> = subjects.map(|(project, _)| project).collect();
+        let found =
+            ids.into_iter().filter_map(|id| read::project(self.group(id)?.view, id).transpose());
+        found.map(|project| project.map(|it| (it.id, it.name))).collect()
+    }
+
     /// Leaves out subjects in stale groups, and those that were deleted since the ranking.
     fn sample<T>(
         &self,
@@ -268,6 +278,7 @@ impl Scrape {
             queues: listing.sample(&queues, queue_sample)?,
             codes: listing.sample(&codes, code_sample)?,
             projects: listing.sample(&projects, project_sample)?,
+            project_names: listing.project_names([&queues, &codes, &projects])?,
             omitted: None,
             stale_groups: self.views.iter().filter(|view| view.is_none()).count() as u64,
         };
