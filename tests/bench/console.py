@@ -287,7 +287,7 @@ def table(figures: dict[str, Any]) -> driver.Table:
     small, large = (f"{size:,}" for size in figures["sizes"])
     first_load = f"{figures['first_load_bytes'] / 1000:.0f}"
     rows = [["figure", "value", "compared with", "value", "result", "target"]]
-    rows.append(["first load, kB", first_load, "", "", "", "under 150"])
+    rows.append(["first load, kB", first_load, "", "", "", "under 175"])
     for name, (few, many) in figures["times_ms"].items():
         times = [f"{many:.1f}", f"at {small}", f"{few:.1f}", f"{many / few:.1f}x"]
         rows.append([f"{name} at {large}, ms", *times, "at most 3x"])

@@ -1,10 +1,11 @@
 """The base class of the console's tests. crates/console/README.md shows how to use it."""
 
+import contextlib
 import functools
 import time
 import unittest
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from axe_playwright_python.sync_playwright import Axe
@@ -28,6 +29,12 @@ OVERFLOW = """() => {
     .filter((element) => element.getBoundingClientRect().right > width);
   return ["too wide", ...outside.slice(0, 5).map((element) => element.outerHTML.slice(0, 120))];
 }"""
+# Enter counts as a click. The clicks that a browser derives from a key or a label do not.
+COUNT_CLICKS = """() => {
+  window.clicks = 0;
+  addEventListener("pointerdown", () => window.clicks++, true);
+  addEventListener("keydown", (event) => event.key === "Enter" && window.clicks++, true);
+}"""
 TWO_FRAMES = "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 
 
@@ -47,6 +54,8 @@ class ConsoleTest(unittest.TestCase):
     project: str
     tokens: dict[str, str]
     page: Page
+    #: URL prefixes of the test's own servers that the browser may also load.
+    other_origins: tuple[str, ...] = ()
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -127,7 +136,7 @@ class ConsoleTest(unittest.TestCase):
 
         def on_request(request: Request) -> None:
             allowed = (*(f"{url}/" for url in self.nodes.urls), "blob:", "data:")
-            if not request.url.startswith(allowed):
+            if not request.url.startswith(allowed + self.other_origins):
                 problems.append(f"request to {request.url}")
 
         context.on("console", on_console)
@@ -156,6 +165,17 @@ class ConsoleTest(unittest.TestCase):
         page.goto(f"{self.url(path, node)}#{fragment}")
         page.locator(".shell").wait_for()
         return page
+
+    @contextlib.contextmanager
+    def clicks_at_most(self, limit: int, **options: Any) -> Iterator[Page]:
+        """Opens the Overview. Fails if the block needs more clicks, or loads a URL."""
+        page = self.open(**options)
+        expect(page.get_by_role("heading", name="Overview")).to_be_visible()
+        page.evaluate(COUNT_CLICKS)
+        yield page
+        clicks = page.evaluate("window.clicks")
+        self.assertIsNotNone(clicks, "the test loaded a URL instead of clicking")
+        self.assertIn(clicks, range(1, limit + 1))
 
     def dialog(self) -> Locator:
         """The topmost dialog."""

@@ -29,12 +29,18 @@ def views(shop: Shop) -> dict[str, str]:
         "overview": "",
         "overview-15m": "?range=15m",
         "overview-day": "?range=day",
+        "search": "/search?q=order",
         "queues": "/queues",
         "queue": "/queues/orders",
         "queue-messages": "/queues/shipments/messages",
         "queue-subscribers": "/queues/order-events/subscribers",
         "queue-dead-letters": "/queues/orders/dead-letters",
         "queue-settings": "/queues/orders/settings",
+        "queue-search": "/queues/shipments/messages?q=1",
+        "queue-routes": "/queues/orders/routes",
+        "queue-fifo": "/queues/ledger.fifo",
+        "queue-blocked": "/queues/ledger.fifo/messages?state=blocked",
+        "task-search": "/tasks?search=order",
         "tasks": "/tasks",
         "task-failures": "/tasks/failures",
         "task-failed": f"/tasks/{task('code=charge-card&state=error')}",
@@ -53,7 +59,7 @@ def views(shop: Shop) -> dict[str, str]:
         below_project[f"project-{tab}"] = f"/project/{tab}"
     paths = {name: f"/ui/p/{shop.project}{path}" for name, path in below_project.items()}
     paths["cluster"] = "/ui/cluster"
-    for tab in ("runners", "pools", "backups"):
+    for tab in ("runners", "pools", "backups", "sign-ins"):
         paths[f"cluster-{tab}"] = f"/ui/cluster/{tab}"
     return paths
 

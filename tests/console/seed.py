@@ -76,6 +76,9 @@ class Shop:
         self.post("shipments", 340)
         self.api("POST", "queues/shipments/reservations", {"count": 12})
         self.post("emails", 25, delay_ms=7_200_000)
+        self.api("PUT", "queues/ledger.fifo", {"fifo": True, "content_based_deduplication": True})
+        self.post("ledger.fifo", 40, ordering_key="cus_48213")
+        self.api("POST", "queues/ledger.fifo/reservations", {"count": 1, "timeout_ms": 3_600_000})
 
     def create_code(self) -> None:
         for name in ("STRIPE_KEY", "SMTP_PASSWORD"):

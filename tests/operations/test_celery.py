@@ -3,10 +3,8 @@
 import contextlib
 import importlib
 import os
-import pathlib
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from unittest import mock
@@ -15,27 +13,7 @@ import pytest
 
 import botocore.exceptions
 import sqs_support
-from testkit import ClusterTest, Failed, die_with_parent, free_ports, own_environment, wait_until
-from testkit.cli import spawn
-
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/load-balancers.md"
-# What Debian's nginx.conf provides, with its paths in the test's directory.
-NGINX_CONF = """
-daemon off;
-master_process off;
-pid nginx.pid;
-events {}
-http {
-    log_format short "$http_x_amz_target $status $upstream_status";
-    access_log access.log short;
-    client_body_temp_path temp;
-    proxy_temp_path temp;
-    fastcgi_temp_path temp;
-    scgi_temp_path temp;
-    uwsgi_temp_path temp;
-    include bessemer.conf;
-}
-"""
+from testkit import ClusterTest, Failed, die_with_parent, nginx, own_environment, wait_until
 
 
 @pytest.mark.slow
@@ -47,27 +25,8 @@ class CeleryTest(ClusterTest):
             self.skipTest("nginx is not installed")
 
     def start_balancer(self) -> str:
-        """Changes only the addresses in the manual's example. Returns the balancer's."""
-        port = free_ports(1)
-        example = MANUAL.read_text().split("```nginx\n")[1].split("```")[0]
         addresses = {f"10.0.0.{node.id}:8080": node.http for node in self.nodes}
-        for old, new in (addresses | {"listen 8080": f"listen 127.0.0.1:{port}"}).items():
-            self.assertIn(old, example)
-            example = example.replace(old, new)
-        (self.directory / "bessemer.conf").write_text(example)
-        (self.directory / "nginx.conf").write_text(NGINX_CONF)
-        log = self.directory / "nginx.log"
-        nginx = spawn("nginx", "-p", self.directory, "-c", "nginx.conf", "-e", "stderr", log=log)
-        self.addCleanup(nginx.wait, 60)
-        self.addCleanup(nginx.kill)
-
-        def listens() -> bool:
-            self.assertIsNone(nginx.poll(), log.read_text())
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
-
-        wait_until("nginx listens", 30, listens)
-        return f"127.0.0.1:{port}"
+        return self.enterContext(nginx.from_manual("load-balancers.md", self.directory, addresses))
 
     def failed_polls(self) -> int:
         lines = (self.directory / "access.log").read_text().splitlines()

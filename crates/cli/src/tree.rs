@@ -3,7 +3,7 @@
 use crate::cli::{With, examples};
 use crate::commands::{
     access_key, app, attention, audit, code, console, context, deploy, egress, init, pool, project,
-    queue, registry, route, schedule, secret, stats, task, token,
+    queue, registry, route, schedule, search, secret, stats, task, token,
 };
 
 #[derive(Debug, clap::Subcommand)]
@@ -47,6 +47,8 @@ pub enum ClientCommand {
     Usage(stats::UsageArgs),
     /// List what needs attention in a project: dead letters, old backlogs, failures and quotas.
     Attention(attention::AttentionArgs),
+    /// Find an id, a name or text in a project's queues, messages, tasks and schedules.
+    Search(search::SearchArgs),
     /// Manage projects and their quotas. Requires an operator token.
     #[command(after_help = examples(&["project create shop", "project quota shop"]))]
     Project(With<project::ProjectCommand>),
@@ -101,6 +103,7 @@ impl ClientCommand {
             Self::Stats(args) => block_on(stats::project(&args)),
             Self::Usage(args) => block_on(stats::usage(&args)),
             Self::Attention(args) => block_on(attention::run(args)),
+            Self::Search(args) => block_on(search::run(args)),
             Self::Project(with) => block_on(project::run(with.command, &with.access)),
             Self::Pool(with) => block_on(pool::run(with.command, &with.access)),
             Self::Egress(with) => block_on(egress::run(with.command, &with.access)),

@@ -4,3 +4,6 @@ try {
 } catch {
   // Storage is disabled, so the system's theme applies.
 }
+
+// The icon's URL is relative, and browsers resolve it again after each change of the view.
+for (const link of document.querySelectorAll("link")) link.setAttribute("href", link.href);

@@ -2,7 +2,7 @@
 
 import { reportFailure } from "./connection.js";
 import { ApiError, exchange, pause, readJson } from "./http.js";
-import { queryString } from "./router.js";
+import { queryString, ROOT } from "./router.js";
 import { endSession } from "./session.js";
 
 export { ApiError };
@@ -38,7 +38,7 @@ export function newKey() {
  * @param {(response: Response) => T | Promise<T>} read
  */
 async function request(method, url, { query, key, ...options }, read) {
-  const target = `/ui/api${url}${queryString(query)}`;
+  const target = `${ROOT}/api${url}${queryString(query)}`;
   if (key)
     options.headers = { ...options.headers, "Idempotency-Key": key === true ? newKey() : key };
   let unknown = false;

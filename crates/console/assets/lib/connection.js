@@ -3,6 +3,7 @@
 
 import { ApiError, exchange, pause, readJson } from "./http.js";
 import { refresh } from "./refresh.js";
+import { ROOT } from "./router.js";
 import { createStore } from "./store.js";
 
 const PROBE_EVERY_MS = 2000;
@@ -53,7 +54,7 @@ export function checkConnection() {
 async function probe() {
   try {
     // One slow operation does not mean that the node is gone, so a static file decides that.
-    await exchange("GET", "/ui/assets/favicon.svg", { timeoutMs: PROBE_TIMEOUT_MS }, (file) =>
+    await exchange("GET", `${ROOT}/assets/favicon.svg`, { timeoutMs: PROBE_TIMEOUT_MS }, (file) =>
       file.text(),
     );
     if (quorumProbe) await exchange("GET", quorumProbe, {}, readJson);

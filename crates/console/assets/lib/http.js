@@ -1,6 +1,11 @@
 // One HTTP exchange with the node, with its failures as `ApiError`.
 
+import { createStore } from "./store.js";
+
 const TIMEOUT_MS = 15_000;
+
+/** From the node's last response: `ok`, `no-quorum` or `behind`. Some reads succeed in any of them. */
+export const nodeHealth = createStore("ok");
 
 /** A problem document of the API, or a request that got none (`status` 0). */
 export class ApiError extends Error {
@@ -52,6 +57,7 @@ export async function exchange(method, url, { body, headers, signal, timeoutMs }
       cache: "no-store",
       signal: signal ? AbortSignal.any([signal, timeout.signal]) : timeout.signal,
     });
+    nodeHealth.set(response.headers.get("X-Bessemer-Health") ?? nodeHealth.get());
     if (!response.ok) throw await failure(response);
     return await read(response);
   } catch (error) {

@@ -5,6 +5,11 @@ import { createStore } from "./store.js";
 
 /** @typedef {Record<string, unknown>} Query */
 
+/** The console's path: `/ui`, after the prefix that a proxy removes. */
+export const ROOT = new URL("../..", import.meta.url).pathname.slice(0, -1);
+/** The node's root as this browser reaches it, without a final slash. */
+export const NODE_URL = location.origin + ROOT.slice(0, -"/ui".length);
+
 const here = () => location.pathname + location.search;
 const current = createStore(here());
 addEventListener("popstate", () => current.set(here()));
@@ -45,7 +50,7 @@ function decodeSegment(segment) {
  */
 export function href(project, page = "overview", segments = [], query = {}) {
   const base = page === "cluster" ? [page] : ["p", project, ...(page === "overview" ? [] : [page])];
-  return `/ui/${[...base, ...segments].map(encodeSegment).join("/")}${queryString(query)}`;
+  return `${ROOT}/${[...base, ...segments].map(encodeSegment).join("/")}${queryString(query)}`;
 }
 
 /** @param {string} url @param {{replace?: boolean}} [options] */
@@ -74,7 +79,7 @@ export function useRoute() {
   const url = current.use();
   return useMemo(() => {
     const { pathname, searchParams } = new URL(location.origin + url);
-    const parts = pathname.split("/").filter(Boolean).slice(1).map(decodeSegment);
+    const parts = pathname.slice(ROOT.length).split("/").filter(Boolean).map(decodeSegment);
     const route = { pathname, query: Object.fromEntries(searchParams), project: "" };
     if (parts[0] === "p" && parts[1] && parts[2] !== "cluster") {
       return {
@@ -100,7 +105,8 @@ export function interceptLinks() {
     const link = event.target instanceof Element ? event.target.closest("a") : null;
     if (!link || modified || event.defaultPrevented || link.target || link.download) return;
     if (link.origin !== location.origin || link.hash) return;
-    if (!/^\/ui\/(?!api\/|assets\/)/.test(link.pathname)) return;
+    if (!link.pathname.startsWith(ROOT)) return;
+    if (!/^\/(?!api\/|assets\/)/.test(link.pathname.slice(ROOT.length))) return;
     event.preventDefault();
     navigate(link.pathname + link.search);
   });

@@ -13,6 +13,7 @@ import {
   navigate,
   openDialog,
   PageHeader,
+  ROOT,
   readSession,
   Skeleton,
   signIn,
@@ -66,6 +67,7 @@ async function followLink() {
 /** Finds out who is signed in. */
 export async function start() {
   addEventListener("hashchange", followLink);
+  if (location.pathname === `${ROOT}/callback`) await (await import("./sso.js")).complete();
   await followLink();
   while (signInState.get().session === undefined) {
     await checkSession();
@@ -78,7 +80,7 @@ function useNavigationFocus(pathname) {
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const previous = useRef(pathname);
   useEffect(() => {
-    const redirected = /^\/ui\/?$/.test(previous.current);
+    const redirected = previous.current === `${ROOT}/`;
     const moved = previous.current !== pathname;
     previous.current = pathname;
     if (!moved || redirected || document.activeElement?.closest(".tabs")) return;
@@ -90,7 +92,7 @@ function useNavigationFocus(pathname) {
 
 function Content() {
   const { page, project, segments, query } = useRoute();
-  const { project: own, can } = useSession();
+  const { project: own, kind, role, can } = useSession();
   useEffect(() => {
     if (!page && own) navigate(href(own.id), { replace: true });
   }, [page, own]);
@@ -101,6 +103,13 @@ function Content() {
   if (!page) return own ? null : h(Home);
   if (page === "cluster" && !can("operator"))
     return refusal("Cluster", h(Forbidden, { needs: "operator" }));
+  if (kind === "person" && project && !role) {
+    const actions = h(Button, { href: `${ROOT}/` }, "Go to your project");
+    return refusal(
+      "Another project",
+      h(Empty, { icon: "lock", title: "You have no role in this project", actions }),
+    );
+  }
   if (own && project && project !== own.id) {
     const actions = h(Button, { href: href(own.id) }, "Go to your project");
     return refusal(

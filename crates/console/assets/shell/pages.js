@@ -7,6 +7,7 @@ import {
   Empty,
   h,
   PageHeader,
+  ROOT,
   Skeleton,
   useEffect,
   useState,
@@ -34,7 +35,7 @@ const loaded = new Map();
 
 /** @param {string} id */
 async function load(id) {
-  const directory = `/ui/assets/pages/${id}`;
+  const directory = `${ROOT}/assets/pages/${id}`;
   const styles = new Promise((onload, onerror) => {
     const attributes = { rel: "stylesheet", href: `${directory}/${id}.css`, onload, onerror };
     document.head.append(Object.assign(document.createElement("link"), attributes));
@@ -76,7 +77,7 @@ class Boundary extends Component {
 /** @param {PageProps & {id: string}} props */
 export function Page({ id, ...props }) {
   const [status, setStatus] = useState("loading");
-  const known = PAGES.some((page) => page.id === id);
+  const known = id === "search" || PAGES.some((page) => page.id === id);
   useEffect(() => {
     if (!known || loaded.has(id)) return;
     load(id).then(
@@ -88,7 +89,7 @@ export function Page({ id, ...props }) {
     );
   }, [id]);
   if (!known) {
-    const actions = h(Button, { href: "/ui/" }, "Go to the overview");
+    const actions = h(Button, { href: `${ROOT}/` }, "Go to the overview");
     return h(
       "div",
       { className: "stack" },

@@ -9,6 +9,7 @@ import {
   href,
   Icon,
   openDialog,
+  ROOT,
   Segmented,
   signOut,
   Text,
@@ -18,7 +19,9 @@ import {
   useSession,
   useState,
 } from "../kit.js";
+import { nodeHealth } from "../lib/http.js";
 import { setPreference } from "../lib/store.js";
+import { Find } from "./find.js";
 import { PAGES } from "./pages.js";
 import { ProjectPicker, useProjectName } from "./projects.js";
 
@@ -27,13 +30,19 @@ const THEMES = [
   { value: "light", label: "Light theme", icon: "sun" },
   { value: "dark", label: "Dark theme", icon: "moon" },
 ];
-const STATUS = { ok: "Live", offline: "Disconnected", "no-quorum": "No quorum" };
+/** @type {Record<string, string>} */
+const STATUS = {
+  ok: "Live",
+  offline: "Disconnected",
+  "no-quorum": "No quorum",
+  behind: "Node is behind",
+};
 
 export function Brand() {
   return h(
     "span",
     { className: "brand" },
-    h("img", { src: "/ui/assets/favicon.svg", alt: "", width: 26, height: 26 }),
+    h("img", { src: `${ROOT}/assets/favicon.svg`, alt: "", width: 26, height: 26 }),
     "Bessemer",
   );
 }
@@ -60,7 +69,7 @@ function CurrentProject({ project, page }) {
     h("span", { className: "muted" }, "Project"),
     h(Text, { value: name || "None selected" }),
   );
-  if (!session.can("operator")) return h("div", { className: "project-switch" }, content);
+  if (session.project) return h("div", { className: "project-switch" }, content);
   const target = PAGES.some(({ id }) => id === page && id !== "cluster") ? page : "overview";
   const onClick = () =>
     openDialog((onClose) => h(ProjectPicker, { current: project, page: target, onClose }));
@@ -74,9 +83,11 @@ function CurrentProject({ project, page }) {
 }
 
 function Account() {
-  const { kind, name, role, scoped, node, version } = useSession();
-  const { state } = useConnection();
-  const rights = kind === "project" ? (scoped ? "scoped token" : `${role} role`) : `${kind} token`;
+  const { kind, name, role, scoped, operator, node, version } = useSession();
+  const [connection, health] = [useConnection().state, nodeHealth.use()];
+  const state = connection === "ok" ? health : connection;
+  const ofToken = kind === "project" ? (scoped ? "scoped token" : `${role} role`) : `${kind} token`;
+  const rights = kind === "person" ? (operator ? "operator" : `${role ?? "no"} role`) : ofToken;
   return h(
     Fragment,
     null,
@@ -141,7 +152,8 @@ export function Sidebar({ project }) {
     h(
       "div",
       { className: "sidebar-top" },
-      h("a", { href: "/ui/" }, h(Brand)),
+      h("a", { href: `${ROOT}/` }, h(Brand)),
+      project && h(Find, { project }),
       h(
         "button",
         {

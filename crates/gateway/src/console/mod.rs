@@ -1,12 +1,14 @@
 //! `/ui`: the web console's files, its sessions, and `/v1` for a signed-in browser.
 //!
-//! Invariants: only `/ui/session` and `/ui/api` read the cookie, and only for requests from the
-//! console's own scripts; an API request then takes the router and pipeline of `/v1`.
+//! Invariants: only `/ui/session`, `/ui/sso` and `/ui/api` read cookies, and only for requests from
+//! the console's own scripts; an API request then takes the router and pipeline of `/v1`.
 
 mod assets;
+mod cookies;
 mod gzip;
 mod origin;
 mod session;
+mod sso;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,6 +17,8 @@ use std::time::Instant;
 use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
+use bessemer_seam::health::Health;
+use bessemer_seam::identity::IdentityProvider;
 use http::header::{
     ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, LOCATION,
     REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
@@ -31,15 +35,19 @@ pub(crate) use origin::OverTls;
 use session::SignIn;
 
 /// For `route_table.rs`.
-pub(crate) const ROUTES: [(&str, &str); 5] = [
+pub(crate) const ROUTES: [(&str, &str); 8] = [
     ("GET", "/ui/{path}"),
     ("POST", SESSION),
     ("GET", SESSION),
     ("DELETE", SESSION),
+    ("GET", SSO),
+    ("POST", SSO),
+    ("PUT", SSO),
     (ANY, "/ui/api/v1/{operation}"),
 ];
 
 const SESSION: &str = "/ui/session";
+const SSO: &str = "/ui/sso";
 const API: &str = "/ui/api";
 /// The `door` label in metrics. Operations under `/ui/api` count as `native`.
 const DOOR: &str = "console";
@@ -52,6 +60,7 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
 const DATA_POLICY: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 const OPENER_POLICY: HeaderName = HeaderName::from_static("cross-origin-opener-policy");
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+const HEALTH: HeaderName = HeaderName::from_static("x-bessemer-health");
 
 /// Turns the console on.
 #[derive(Clone, Debug)]
@@ -60,6 +69,8 @@ pub struct ConsoleOptions {
     pub assets: &'static [(&'static str, &'static [u8])],
     /// Keeps the sessions of clusters that share a secret apart.
     pub cluster_id: String,
+    /// Turns single sign-on on.
+    pub provider: Option<Arc<dyn IdentityProvider>>,
 }
 
 pub(crate) struct Console {
@@ -86,14 +97,14 @@ impl Console {
             pipeline: pipeline.clone(),
             native,
             assets: Assets::new(options.assets),
-            sign_in: SignIn::new(pipeline.clone(), &options.cluster_id),
+            sign_in: SignIn::new(pipeline.clone(), options),
         }
     }
 
     pub async fn serve(&self, request: Request<Body>) -> Response {
         let (started, path) = (Instant::now(), request.uri().path());
         let is_api = path.strip_prefix(API).is_some_and(|rest| rest.starts_with('/'));
-        let is_data = is_api || path == SESSION;
+        let is_data = is_api || path == SESSION || path == SSO;
         let is_code =
             path.starts_with("/ui/assets/") && (path.ends_with(".js") || path.ends_with(".css"));
         let (verb, result) = if is_api {
@@ -103,7 +114,7 @@ impl Console {
                         request.method() == Method::GET && gzip::is_accepted(request.headers());
                     let Ok(response) = self.native.clone().call(request).await;
                     let response = if compresses { gzip::json(response).await } else { response };
-                    return protected(response, Content::Data);
+                    return protected(self.with_health(response), Content::Data);
                 }
                 Err(refusal) => ("api", Err(refusal)),
             }
@@ -128,7 +139,21 @@ impl Console {
         let status = response.status();
         let status = if status.is_redirection() { StatusCode::OK } else { status };
         self.pipeline.record(DOOR, verb, status.as_u16(), started.elapsed());
-        protected(response, content)
+        protected(if is_code { response } else { self.with_health(response) }, content)
+    }
+
+    /// Adds this node's health in its worst group. Some requests succeed without a quorum, so the
+    /// console cannot infer it from failures.
+    fn with_health(&self, mut response: Response) -> Response {
+        let groups = self.pipeline.service.statuses().map(|status| match status.health {
+            Health::Healthy => (0, "ok"),
+            Health::NotReplicating | Health::CatchingUp => (1, "behind"),
+            Health::NoLeader | Health::NoQuorum | Health::Unreachable => (2, "no-quorum"),
+        });
+        if let Some((_, word)) = groups.max() {
+            response.headers_mut().insert(HEALTH, HeaderValue::from_static(word));
+        }
+        response
     }
 
     /// The same request as `/v1` would get it, with the session's token instead of the cookie.
@@ -149,12 +174,11 @@ impl Console {
         let Some(path) = request.uri().path().strip_prefix("/ui/") else {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::FOUND;
-            response.headers_mut().insert(LOCATION, HeaderValue::from_static("/ui/"));
+            // Relative, because a proxy may have removed a prefix.
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
             return Ok(response);
         };
-        // Any other path is a view, which the page's router resolves.
-        let name = path.strip_prefix("assets/").unwrap_or("index.html");
-        self.assets.respond(name, request.headers()).ok_or(Refusal::NoRoute)
+        self.assets.respond(path, request.headers()).ok_or(Refusal::NoRoute)
     }
 }
 

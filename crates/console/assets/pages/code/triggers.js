@@ -13,6 +13,7 @@ import {
   FormDialog,
   formatRate,
   h,
+  NODE_URL,
   Notice,
   openDialog,
   Panel,
@@ -37,7 +38,7 @@ const TOKEN_NAME_BYTES_MAX = 255;
 function webhookUrl(project, name, query) {
   // Unlike `path`, for the public API: a client would resolve the names `.` and `..`.
   const code = encodeURIComponent(name).replace(/^\.\.?$/, (dots) => "%2E".repeat(dots.length));
-  return `${location.origin}/v1/projects/${encodeURIComponent(project)}/codes/${code}/webhook${queryString(query)}`;
+  return `${NODE_URL}/v1/projects/${encodeURIComponent(project)}/codes/${code}/webhook${queryString(query)}`;
 }
 
 /** The permission for exactly this name, whatever characters it has. @param {string} name */
@@ -111,7 +112,7 @@ function WebhookDialog({ project, code: { name }, onClose }) {
 function Routes({ project, code: { name } }) {
   const list = useGet(path`/v1/projects/${project}/routes`);
   /** @param {Route} route */
-  const url = ({ url_path }) => h(Text, { value: location.origin + url_path, mono: true });
+  const url = ({ url_path }) => h(Text, { value: NODE_URL + url_path, mono: true });
   const command = ["bessemer", "route", "add", "POST", "/hooks/example", { code: name }];
   /** @param {{routes: Route[]}} data */
   const render = ({ routes }) =>

@@ -1,6 +1,6 @@
 // A project's access keys for SQS clients. A new secret exists only in the dialog that shows it.
 
-import { CopyButton, Dialog, h, KeyValues, Notice } from "../../kit.js";
+import { CopyButton, Dialog, h, KeyValues, NODE_URL, Notice } from "../../kit.js";
 import { Credentials } from "./tokens.js";
 
 /** @param {string} text @param {string} label */
@@ -27,7 +27,13 @@ function Created({ token: { id, name, secret = "", account = "" }, onClose }) {
       items: [
         ["Access key id", copyable(id, "Copy access key id")],
         ["Secret access key", copyable(secret, "Copy secret access key")],
-        ["Endpoint", copyable(location.origin, "Copy endpoint")],
+        // A signature covers the path, so a proxy that removes a prefix breaks it.
+        [
+          "Endpoint",
+          NODE_URL === location.origin
+            ? copyable(NODE_URL, "Copy endpoint")
+            : "The cluster's own URL. SQS does not work under this console's path prefix.",
+        ],
         ["Account number", copyable(account, "Copy account number")],
       ],
     }),

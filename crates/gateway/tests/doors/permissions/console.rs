@@ -19,7 +19,7 @@ const SCRIPT: &[u8] = &[b';'; 1_000];
 pub fn options(cluster_id: &str) -> HttpOptions {
     const ASSETS: &[(&str, &[u8])] =
         &[("index.html", b"<!doctype html>"), ("lib/a.js", SCRIPT), ("a.css", b"")];
-    let console = ConsoleOptions { assets: ASSETS, cluster_id: cluster_id.into() };
+    let console = ConsoleOptions { assets: ASSETS, cluster_id: cluster_id.into(), provider: None };
     HttpOptions { console: Some(console), ..HttpOptions::default() }
 }
 
@@ -100,8 +100,9 @@ async fn every_view_is_the_page_under_a_strict_policy() {
     }
     for (path, accept) in [("/ui", ""), ("/", "Accept: text/html,*/*\r\n")] {
         let moved = send(&server, "GET", path, accept, "").await;
-        assert_eq!((moved.status, moved.header("location")), (302, Some("/ui/")));
+        assert_eq!((moved.status, moved.header("location")), (302, Some("ui/")));
     }
+    assert_eq!(send(&server, "GET", &format!("/ui{}", "/a".repeat(33)), "", "").await.status, 404);
     assert_eq!(send(&server, "GET", "/", "", "").await.status, 404);
 }
 
@@ -120,7 +121,7 @@ async fn a_session_describes_its_token_and_hides_it() {
     let (server, token) = (&fixture.server, fixture.scoped(&["post:a*"]).await.token);
     let answer = sign_in(server, &format!(" {token}\n")).await;
     let cookie = set_cookie(&answer).unwrap();
-    assert!(cookie.ends_with("; Path=/ui; Max-Age=43200; HttpOnly; SameSite=Strict"), "{cookie}");
+    assert!(cookie.ends_with("; Max-Age=43200; HttpOnly; SameSite=Strict"), "{cookie}");
     assert!(!format!("{}{}", answer.head, answer.json()).contains(&token[21..]));
     let session = send(server, "GET", "/ui/session", &signed(&answer), "").await;
     assert_eq!(session.header("cache-control"), Some("no-store"));
@@ -138,7 +139,7 @@ async fn a_session_describes_its_token_and_hides_it() {
 
     let out = send(server, "DELETE", "/ui/session", &signed(&answer), "").await;
     let name = cookie.split('=').next().unwrap();
-    assert!(out.head.contains(&format!("{name}=; Path=/ui; Max-Age=0;")), "{out:?}");
+    assert!(out.head.contains(&format!("{name}=; Max-Age=0;")), "{out:?}");
     // A cookie's name is derived from a secret, so only its holder learns it.
     for guess in [OWN.to_owned(), format!("Cookie: {name}=AAAA\r\n{OWN}")] {
         let out = send(server, "DELETE", "/ui/session", &guess, "").await;
