@@ -12,6 +12,7 @@ hotspots     40 the nodes' CPU profile under load; needs perf
 push        120 push deliveries relative to pulls, a dead subscriber, and invoke
 backup      170 memory and throughput during a 2 GB backup
 console     240 the console's pages and /metrics with 100,000 queues and tasks
+search      150 memory and throughput during a search through 1,000,000 messages
 backlog     300 memory, disk and restart time with 1,000,000 messages
 scale       300 latency while many long polls wake, reservations expire or messages are cleared
 strain     5400 slow followers, many queues, a short log, and an hour of steady load

@@ -6,6 +6,7 @@
 import hmac
 import json
 import re
+import urllib.parse
 
 import data_sample
 from data_sample import ACTIVE, FROZEN, NEWEST_VERSION
@@ -63,9 +64,28 @@ class ReleasedDataTest(ClusterTest):
         self.check_everything(0, version)
         self.cli("cluster", "upgrade", status=0)
         self.check_everything(1, NEWEST_VERSION)
+        self.check_search_lists_every_message()
         self.node.kill()
         self.start()
         self.check_everything(2, NEWEST_VERSION)
+
+    def test_redrives_work_and_are_audited_before_the_upgrade(self):
+        self.open_data(2)
+        self.create_project("moves")
+
+        def call(method, path, body=None):
+            return self.node.call(method, f"/v1/projects/moves/{path}", body)
+
+        for queue in "dead", "work":
+            self.ok(call("POST", f"queues/{queue}/messages", {"messages": [{"body": "x"}]}))
+        self.ok(call("POST", "queues/dead/redrive", {"to": "work"}))
+        self.assertEqual(self.ok(call("GET", "audit"))["records"][0]["action"], "redrive")
+        self.assertEqual(call("POST", "queues/dead/moves", {"source": "work"}).status, 409)
+        self.assertTrue(self.ok(call("POST", "queues/work/moves", {}))["strict"])
+        waited = self.cli("queue", "move", "wait", "work", "--project", "moves", status=1)
+        self.assertIn("stopped at a message: no source queue", waited.stdout)
+        self.cli("cluster", "upgrade", status=0)
+        self.assertFalse(self.ok(call("POST", "queues/work/moves", {}))["strict"])
 
     def test_a_result_is_dropped_until_the_upgrade(self):
         def run():
@@ -108,6 +128,26 @@ class ReleasedDataTest(ClusterTest):
     def check_interrupted_task_runs_again(self):
         log = self.wait_complete(self.record["running_task"])
         self.assertEqual(log.count("hello, hang, from flushed\n"), 2, log)
+
+    def check_search_lists_every_message(self):
+        def states(queue, query=""):
+            path = f"{FROZEN}/queues/{urllib.parse.quote(queue['name'], safe='')}/search"
+            found, page = {}, {"next": ""}
+            while "next" in page:
+                page = self.ok(self.node.call("GET", f"{path}?previous={page['next']}{query}"))
+                found |= {message["id"]: message["state"] for message in page["messages"]}
+            return found
+
+        queues = self.ok(self.node.call("GET", f"{FROZEN}/queues?counts=true&per_page=100"))
+        seen = set()
+        for queue in queues["queues"]:
+            listed = states(queue)
+            self.assertEqual(sum(state != "failed" for state in listed.values()), queue["size"])
+            for state in set(listed.values()):
+                expected = {message: state for message in listed if listed[message] == state}
+                self.assertEqual(states(queue, f"&state={state}"), expected, queue["name"])
+                seen.add(state)
+        self.assertLessEqual({"ready", "reserved", "delayed"}, seen)
 
     def check_everything(self, turn, version):
         self.assertEqual(self.ok(self.node.call("GET", "/v1/cluster"))["cluster_version"], version)

@@ -4,20 +4,31 @@
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{
-    CodeName, MessageId, Millis, PoolName, QueueWorker, Quota, ReservationId, TaskId, WorkerPatch,
+    CodeName, MessageId, MessageRef, Millis, PoolName, QueueWorker, Quota, ReservationId, TaskId,
+    WorkerPatch,
 };
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
+use crate::pipeline::Context;
 use crate::respond::Refusal;
 
 pub(crate) use bessemer_model::permission::DEFAULT_POOL;
 
 /// The message and the reservation that never are.
-const NO_MESSAGE: MessageId = MessageId(0);
+pub(crate) const NO_MESSAGE: MessageId = MessageId(0);
 const NO_RESERVATION: ReservationId = ReservationId(0);
 
+impl Context {
+    /// A message id in the form of any protocol.
+    pub(crate) fn message_id(&self, text: &str) -> Result<MessageId, Refusal> {
+        let given: MessageRef = text.parse().map_err(Refusal::NotMessageId)?;
+        Ok(self.service.resolve_message(&self.project, given))
+    }
+}
+
+/// For `/3`, which has only its own form.
 pub(crate) fn message_id(text: &str) -> MessageId {
     text.parse().unwrap_or(NO_MESSAGE)
 }

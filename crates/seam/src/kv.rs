@@ -56,6 +56,19 @@ pub trait KvRead: Send + Sync {
     ) -> io::Result<()> {
         self.scan(table, from, to, each)
     }
+
+    /// As `scan_uncached`, but it may give up after `skips_max` (at least 1) consecutive deleted or
+    /// overwritten entries. It then returns false, and `each` has seen a prefix of the range.
+    fn scan_bounded(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        _skips_max: u64,
+        each: EachPair<'_>,
+    ) -> io::Result<bool> {
+        self.scan_uncached(table, from, to, each).map(|()| true)
+    }
 }
 
 /// The map itself: a cheap handle; clones share one map.

@@ -21,6 +21,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// Runs `task` until it ends or the node stops. Whoever spawns makes sure that it ends.
     fn spawn(&self, task: BoxFuture<'static, ()>);
 
+    /// Runs short `work` that may block, off the threads of the tasks. A simulation runs it at once.
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+
     /// A random number: seeded in simulation, from the system otherwise.
     fn random(&self) -> u64;
 }

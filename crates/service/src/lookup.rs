@@ -9,7 +9,7 @@ use bessemer_engine::read_messages::{self, BuriedPage, Located, MessageStatus, P
 use bessemer_engine::{Fault, read};
 use bessemer_model::ScopedAction::Consume;
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
-use bessemer_model::{GroupId, MessageId, Millis, ProjectId, QueueName};
+use bessemer_model::{GroupId, MessageId, MessageRef, Millis, ProjectId, QueueName};
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
@@ -31,8 +31,13 @@ type Found = (QueueName, MessageStatus);
 impl Service {
     /// The id of the project's message with this `MessageId::sequence`; `None` if no id has it.
     pub fn message_id(&self, project: &ProjectId, sequence: u64) -> Option<MessageId> {
-        let group = GroupId(group_of(project, self.groups.all().len()) as u16);
-        (sequence < 1 << MESSAGE_SEQ_BITS).then(|| MessageId::new(group, sequence))
+        (sequence < 1 << MESSAGE_SEQ_BITS)
+            .then(|| self.resolve_message(project, MessageRef::Job(sequence)))
+    }
+
+    /// The id that `given` stands for in this project.
+    pub fn resolve_message(&self, project: &ProjectId, given: MessageRef) -> MessageId {
+        given.resolve(|| GroupId(group_of(project, self.groups.all().len()) as u16))
     }
 
     /// The present in the project's log time, for ages and remaining times. Log time itself stands

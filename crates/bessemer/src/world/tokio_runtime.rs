@@ -82,6 +82,10 @@ impl Runtime for TokioRuntime {
         }));
     }
 
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        drop(self.handle.spawn_blocking(work));
+    }
+
     fn random(&self) -> u64 {
         u64::from_le_bytes(random_bytes())
     }

@@ -43,6 +43,7 @@ pub fn refusal(reply: &Reply) -> Ended {
 pub fn with_typed_id(mut error: Ended, request: &dyn Object) -> Ended {
     let (noun, fields): (_, &[&str]) = match &*error.code {
         "QueueMissing" => ("Queue", &["queue"]),
+        "MessageMissing" if error.message.contains("is not a message id") => return error,
         "MessageMissing" => ("Message", &["message", "id"]),
         "TaskMissing" => ("Task", &["task"]),
         "ScheduleMissing" => ("Schedule", &["schedule"]),

@@ -22,16 +22,20 @@ pub(crate) fn extras(rows: &dyn KvRead, row: &MessageRow) -> Result<Extras, Faul
 }
 
 pub(crate) fn metadata(rows: &dyn KvRead, row: &MessageRow) -> Result<Metadata, Fault> {
-    Ok(Metadata {
+    Ok(metadata_with(row, extras(rows, row)?))
+}
+
+pub(crate) fn metadata_with(row: &MessageRow, extras: Extras) -> Metadata {
+    Metadata {
         posted_at: row.details.posted_at,
         first_delivered_at: row.details.first_delivered_at,
-        extras: extras(rows, row)?,
+        extras,
         dead_letter: row.details.dead_letter.clone(),
         priority: row.details.priority,
         time_to_run: row.details.time_to_run,
         labels: row.details.labels.clone(),
         place: None,
-    })
+    }
 }
 
 /// `Metadata::place`, which only a receive returns.

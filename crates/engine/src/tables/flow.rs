@@ -68,7 +68,7 @@ impl Entry {
         key
     }
 
-    fn of_key(key: &[u8]) -> Result<Entry, Fault> {
+    pub fn of_key(key: &[u8]) -> Result<Entry, Fault> {
         Ok(Entry { order: number_at(key, 10)?, position: Position(number_at(key, 18)?) })
     }
 

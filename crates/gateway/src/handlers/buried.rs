@@ -8,7 +8,7 @@ use bessemer_wire::v1::{
 
 use super::shapes::described;
 use super::{Handled, Handler};
-use crate::names::{message_id, per_page, reservation_id};
+use crate::names::{per_page, reservation_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -29,7 +29,7 @@ impl Handler for KickMessageRequest {
 }
 
 async fn change(cx: &Context, queue: String, id: &str, action: Action) -> Result<(), Refusal> {
-    let (queue, id) = (QueueName::new(queue), message_id(id));
+    let (queue, id) = (QueueName::new(queue), cx.message_id(id)?);
     let changed = cx.service.change(&cx.caller, &cx.project, queue, id, action, cx.key()).await?;
     Ok(changed.into_result(id)?)
 }

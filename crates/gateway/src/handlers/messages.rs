@@ -11,10 +11,9 @@ use bessemer_wire::v1::{
     ReserveMessagesRequest, TouchMessageRequest, TouchMessageResponse,
 };
 
-use super::shapes::{all_messages, described, handle, reserved, seen};
+use super::shapes::{all_messages, described, handles, reserved, seen};
 use super::{Handled, Handler};
-use crate::names::number;
-use crate::names::{message_id, reservation_id};
+use crate::names::{number, reservation_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -57,7 +56,7 @@ impl Handler for ReserveMessagesRequest {
 
 impl Handler for AckMessagesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let handles = self.messages.iter().map(handle).collect();
+        let handles = handles(cx, &self.messages)?;
         let queue = QueueName::new(self.queue);
         let deleted = cx.service.ack_all(&cx.caller, &cx.project, queue, handles, cx.key()).await?;
         Ok(AckMessagesResponse { deleted })
@@ -67,7 +66,7 @@ impl Handler for AckMessagesRequest {
 impl Handler for TouchMessageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let ask = Touch {
-            message: message_id(&self.message),
+            message: cx.message_id(&self.message)?,
             reservation: reservation_id(&self.reservation_id),
             timeout: self.timeout_ms.map(Millis),
         };
@@ -80,7 +79,7 @@ impl Handler for TouchMessageRequest {
 impl Handler for ExtendMessageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (message, reservation) =
-            (message_id(&self.message), reservation_id(&self.reservation_id));
+            (cx.message_id(&self.message)?, reservation_id(&self.reservation_id));
         let ask = Touch { message, reservation, timeout: self.timeout_ms.map(Millis) };
         let queue = QueueName::new(self.queue);
         cx.service.extend(&cx.caller, &cx.project, queue, ask, cx.key()).await?;
@@ -91,7 +90,7 @@ impl Handler for ExtendMessageRequest {
 impl Handler for ReleaseMessageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let ask = Release {
-            message: message_id(&self.message),
+            message: cx.message_id(&self.message)?,
             reservation: reservation_id(&self.reservation_id),
             delay: Millis(self.delay_ms),
         };
@@ -121,7 +120,7 @@ impl Handler for PeekMessagesRequest {
 impl Handler for GetMessageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let queue = QueueName::new(self.queue);
-        let id = message_id(&self.message);
+        let id = cx.message_id(&self.message)?;
         Ok(described(cx.service.message(&cx.caller, &cx.project, &queue, id, cx.freshness).await?))
     }
 }

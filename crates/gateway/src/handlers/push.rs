@@ -14,7 +14,6 @@ use bessemer_wire::v1::{
 
 use super::metadata::{headers, shown_headers};
 use super::{Handled, Handler, listed};
-use crate::names::message_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -58,7 +57,7 @@ impl Handler for RemoveSubscriberRequest {
 
 impl Handler for GetPushStatusRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (queue, id) = (QueueName::new(self.queue), message_id(&self.message));
+        let (queue, id) = (QueueName::new(self.queue), cx.message_id(&self.message)?);
         let found =
             cx.service.push_status(&cx.caller, &cx.project, &queue, id, cx.freshness).await?;
         let waiting =

@@ -12,7 +12,7 @@ use super::alerts::{rules, shown_alerts};
 use super::metadata::{extras, shown_metadata};
 use super::options::{message_options, options_patch, shown_options};
 use super::push::{push_patch, shown_push, shown_type};
-use crate::names::{message_id, queue_worker, reservation_id};
+use crate::names::{NO_MESSAGE, queue_worker, reservation_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::trace_context;
@@ -38,11 +38,19 @@ fn new_message(new: v1::NewMessage) -> Result<NewMessage, Refusal> {
     })
 }
 
-pub(super) fn handle(handle: &v1::Handle) -> Handle {
-    Handle {
-        message: message_id(&handle.id),
-        reservation: handle.reservation_id.as_deref().map(reservation_id),
+/// A malformed id is skipped like that of a missing message, unless all are malformed.
+pub(super) fn handles(cx: &Context, given: &[v1::Handle]) -> Result<Vec<Handle>, Refusal> {
+    let handle = |given: &v1::Handle| Handle {
+        message: cx.message_id(&given.id).unwrap_or(NO_MESSAGE),
+        reservation: given.reservation_id.as_deref().map(reservation_id),
+    };
+    let handles: Vec<Handle> = given.iter().map(handle).collect();
+    if let Some(first) = given.first()
+        && handles.iter().all(|handle| handle.message == NO_MESSAGE)
+    {
+        cx.message_id(&first.id)?;
     }
+    Ok(handles)
 }
 
 /// A message under its new reservation.
@@ -80,6 +88,7 @@ pub(super) fn described(message: MessageView) -> v1::Message {
     let mut shown = seen(message);
     let metadata = shown.metadata.get_or_insert_default();
     metadata.set_state(state);
+    metadata.blocked = status.stage == Stage::Blocked;
     metadata.ordering_key = status.ordering_key.map(|key| key.as_str().to_owned());
     metadata.expires_at_ms = status.expires_at.map(|at| at.0);
     shown

@@ -5,9 +5,9 @@ use bessemer_wire::v1::transact_command::Command as Asked;
 use bessemer_wire::v1::{TransactCommand, TransactRequest, TransactResponse};
 
 use super::messages::new_messages;
-use super::shapes::{handle, patch, transacted};
+use super::shapes::{handles, patch, transacted};
 use super::{Handled, Handler};
-use crate::names::{message_id, reservation_id};
+use crate::names::reservation_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -69,24 +69,22 @@ async fn read(cx: &Context, command: TransactCommand) -> Result<(String, Command
             timeout: of.timeout_ms.map(Millis),
             delete: of.delete,
         },
-        Asked::Ack(of) => {
-            Command::AckMessages { queue, handles: of.messages.iter().map(handle).collect() }
-        }
+        Asked::Ack(of) => Command::AckMessages { queue, handles: handles(cx, &of.messages)? },
         Asked::Touch(of) => Command::TouchMessage {
             queue,
-            message: message_id(&of.message),
+            message: cx.message_id(&of.message)?,
             reservation: reservation_id(&of.reservation_id),
             timeout: of.timeout_ms.map(Millis),
         },
         Asked::Extend(of) => Command::ExtendMessage {
             queue,
-            message: message_id(&of.message),
+            message: cx.message_id(&of.message)?,
             reservation: reservation_id(&of.reservation_id),
             timeout: of.timeout_ms.map(Millis),
         },
         Asked::Release(of) => Command::ReleaseMessage {
             queue,
-            message: message_id(&of.message),
+            message: cx.message_id(&of.message)?,
             reservation: reservation_id(&of.reservation_id),
             delay: Millis(of.delay_ms),
         },

@@ -46,4 +46,15 @@ where
     ) -> io::Result<()> {
         self.watch(self.rows.scan_uncached(table, from, to, each))
     }
+
+    fn scan_bounded(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        skips_max: u64,
+        each: EachPair<'_>,
+    ) -> io::Result<bool> {
+        self.watch(self.rows.scan_bounded(table, from, to, skips_max, each))
+    }
 }

@@ -8,6 +8,7 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bessemer_seam::kv::{EachPair, Kv, KvRead, Table, Write, WriteBatch};
@@ -136,6 +137,45 @@ impl<V: KvRead> KvRead for StagedView<V> {
     ) -> io::Result<()> {
         scan(&self.staged, &Uncached(&self.store), table, (from, to), each)
     }
+
+    fn scan_bounded(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        skips_max: u64,
+        each: EachPair<'_>,
+    ) -> io::Result<bool> {
+        let store = Bounded { store: &self.store, skips_max, gave_up: AtomicBool::new(false) };
+        // Staged rows beyond the place where the store gave up would leave a hole in the result.
+        scan(&self.staged, &store, table, (from, to), &mut |key, value| {
+            if store.gave_up.load(Ordering::Relaxed) {
+                ControlFlow::Break(())
+            } else {
+                each(key, value)
+            }
+        })?;
+        Ok(!store.gave_up.into_inner())
+    }
+}
+
+/// A store whose scans are bounded.
+struct Bounded<'a> {
+    store: &'a dyn KvRead,
+    skips_max: u64,
+    gave_up: AtomicBool,
+}
+
+impl KvRead for Bounded<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.store.get(table, key)
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
+        let is_read = self.store.scan_bounded(table, from, to, self.skips_max, each)?;
+        self.gave_up.store(!is_read, Ordering::Relaxed);
+        Ok(())
+    }
 }
 
 /// A store whose scans are uncached.
@@ -262,6 +302,44 @@ mod tests {
                 assert_eq!(calls, pairs.len().min(2));
             }
         }
+    }
+
+    /// Has the key 2, and gives up after it.
+    struct GivingUp;
+
+    impl KvRead for GivingUp {
+        fn get(&self, _: Table, _: &[u8]) -> io::Result<Option<Vec<u8>>> {
+            unreachable!()
+        }
+
+        fn scan(&self, _: Table, _: &[u8], _: &[u8], _: EachPair<'_>) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn scan_bounded(
+            &self,
+            _: Table,
+            _: &[u8],
+            _: &[u8],
+            _: u64,
+            each: EachPair<'_>,
+        ) -> io::Result<bool> {
+            Ok(each(&[2], &[]).is_break())
+        }
+    }
+
+    #[test]
+    fn a_scan_that_gives_up_shows_no_later_staged_row() {
+        let (mut batch, mut seen) = (WriteBatch::default(), Vec::new());
+        batch.put(Table::Row, [1], [0]);
+        batch.put(Table::Row, [9], [0]);
+        let view =
+            StagedView { store: GivingUp, staged: Some(Arc::new(Layer { batch, older: None })) };
+        let is_read = view.scan_bounded(Table::Row, &[0], &[10], 1, &mut |key, _| {
+            seen.push(key[0]);
+            ControlFlow::Continue(())
+        });
+        assert_eq!((is_read.unwrap(), seen), (false, vec![1, 2]));
     }
 
     #[test]

@@ -304,4 +304,25 @@ impl KvRead for RocksView {
         let pairs = self.frozen.borrow_dependent().raw_iterator_cf_opt(&open.table(table), options);
         walk(pairs, from, each).map_err(|error| open.get_error(error))
     }
+
+    fn scan_bounded(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        skips_max: u64,
+        each: EachPair<'_>,
+    ) -> io::Result<bool> {
+        if from >= to {
+            return Ok(true);
+        }
+        let (open, mut options) = (self.frozen.borrow_owner(), until(to));
+        options.fill_cache(false);
+        options.set_max_skippable_internal_keys(skips_max);
+        let pairs = self.frozen.borrow_dependent().raw_iterator_cf_opt(&open.table(table), options);
+        match walk(pairs, from, each) {
+            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(false),
+            result => result.map(|()| true).map_err(|error| open.get_error(error)),
+        }
+    }
 }

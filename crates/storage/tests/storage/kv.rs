@@ -61,6 +61,24 @@ fn keeps_the_contract() {
     });
 }
 
+#[test]
+fn a_bounded_scan_gives_up_in_a_run_of_tombstones() {
+    let dir = tempfile::tempdir().unwrap();
+    let kv = RocksKv::open(dir.path(), StorageOptions::default()).unwrap();
+    let mut batch = WriteBatch::default();
+    (0..=200).for_each(|key| batch.put(Table::Row, [key], [key]));
+    (1..200).for_each(|key| batch.delete(Table::Row, [key]));
+    kv.write(batch).unwrap();
+    for (skips_max, expected) in [(50, (false, vec![0])), (u64::MAX, (true, vec![0, 200]))] {
+        let mut seen = Vec::new();
+        let is_read = kv.view().scan_bounded(Table::Row, &[0], &[255], skips_max, &mut |key, _| {
+            seen.push(key[0]);
+            ControlFlow::Continue(())
+        });
+        assert_eq!((is_read.unwrap(), seen), expected);
+    }
+}
+
 /// Bodies are put once and deleted once, as the contract asks; other rows as it comes.
 fn random_batch(chance: &mut Chance, bodies: &mut BTreeSet<Vec<u8>>) -> WriteBatch {
     let mut batch = WriteBatch::default();

@@ -45,7 +45,6 @@ pub struct KickArgs {
     delayed: bool,
     /// Kick only this buried or delayed message.
     #[arg(long, value_name = "MESSAGE", conflicts_with_all = ["count", "all", "delayed"])]
-    #[arg(value_parser = super::sqs::message_id)]
     id: Option<String>,
 }
 

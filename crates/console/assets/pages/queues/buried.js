@@ -21,7 +21,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { confirmDeleteMessage } from "./delete.js";
-import { MessageLink, Preview } from "./messages.js";
+import { PreviewLink } from "./messages.js";
 import { Count, Priority, queuePath } from "./model.js";
 
 const PAGE_SIZE = 25;
@@ -73,8 +73,7 @@ export function Buried({ project, queue: { name, buried = 0 } }) {
     );
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
-    { label: "Id", cell: ({ id }) => h(MessageLink, { project, name, id }) },
-    { label: "Body", wide: true, cell: (message) => h(Preview, { message }) },
+    { label: "Message", wide: true, cell: (message) => h(PreviewLink, { project, name, message }) },
     { label: "Posted", cell: (message) => h(Time, { ms: message.posted_at_ms }) },
     { label: "Priority", numeric: true, cell: (message) => h(Priority, { message }) },
     {

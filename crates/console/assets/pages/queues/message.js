@@ -24,9 +24,10 @@ import {
   useSession,
 } from "../../kit.js";
 import { Prose } from "../../ui/prose.js";
+import { MessageLineage } from "../tasks/lineage.js";
 import { kickMessage } from "./buried.js";
 import { confirmDeleteMessage } from "./delete.js";
-import { MessageLink } from "./messages.js";
+import { KeyLink, MessageLink, StateBadge, useMessages } from "./messages.js";
 import { NameLink, PRIORITY_DEFAULT, queuePath, reason } from "./model.js";
 import { openRedrive } from "./redrive.js";
 import { AttemptResult } from "./subscribers.js";
@@ -39,15 +40,6 @@ const STATES = {
   reserved: ["In flight", "info"],
   retrying: ["Retrying", "warn"],
   delivered: ["Delivered", "ok"],
-  failed: ["Failed", "bad"],
-};
-
-/** Label and tone by the state of a message. @type {Record<string, [string, string] | undefined>} */
-const MESSAGE_STATES = {
-  ready: ["Ready", "ok"],
-  delayed: ["Delayed", "neutral"],
-  reserved: ["Reserved", "info"],
-  buried: ["Buried", "warn"],
   failed: ["Failed", "bad"],
 };
 
@@ -93,8 +85,21 @@ function Deliveries({ url }) {
   );
 }
 
-/** @param {{project: string, message: Message}} props */
-function Properties({ project, message }) {
+/** The oldest message with the key. @param {{project: string, name: string, message: Message}} props */
+function Blocker({ project, name, message: { id, ordering_key } }) {
+  const scan = useMessages(project, name, { ordering_key }, 1);
+  const first = scan.data?.rows[0];
+  if (!first || first.id === id) return "An older message with its ordering key";
+  return h(
+    "div",
+    { className: "row" },
+    h(MessageLink, { project, name, id: first.id }),
+    h(StateBadge, { message: first }),
+  );
+}
+
+/** @param {import("./model.js").QueueProps & {message: Message}} props */
+function Properties({ project, queue: { name, push }, message }) {
   const { dead_letter: origin, state, traceparent, tracestate } = message;
   const trace = traceparent?.split("-")[1];
   /** @param {number | undefined} ms */
@@ -103,12 +108,10 @@ function Properties({ project, message }) {
   const code = (value) => value && h(Text, { value, mono: true, max: 512 });
   return h(KeyValues, {
     items: [
-      state && [
-        "State",
-        h(Badge, { tone: MESSAGE_STATES[state]?.[1] }, MESSAGE_STATES[state]?.[0] ?? state),
-      ],
+      state && ["State", h(StateBadge, { message })],
+      message.blocked && !push && ["Blocked by", h(Blocker, { project, name, message })],
       ["Priority", String(message.priority ?? PRIORITY_DEFAULT)],
-      ["Ordering key", code(message.ordering_key)],
+      ["Ordering key", message.ordering_key && h(KeyLink, { project, name, message, max: 128 })],
       ["Deduplication id", code(message.deduplication_id)],
       message.timeout_ms && ["Reservation timeout", formatDuration(message.timeout_ms)],
       ["Posted", time(message.posted_at_ms)],
@@ -178,6 +181,10 @@ export function MessageView({ project, queue, id }) {
   const { can } = useSession();
   const url = queuePath(project, name) + path`/messages/${id}`;
   const poll = useGet(url);
+  const missing = poll.error?.code === "MessageMissing";
+  const malformed = missing && poll.error?.message.includes("is not a message id");
+  const search = h(Button, { href: href(project, "search", [], { q: id }) }, "Search the project");
+  const lineage = h(MessageLineage, { project, queue: name, id });
   const leave = () => navigate(href(project, "queues", [name, "messages"]), { replace: true });
   /** @param {Message} message */
   const actions = (message) =>
@@ -187,11 +194,11 @@ export function MessageView({ project, queue, id }) {
       null,
       !queue.push &&
         (message.state === "buried" || message.state === "delayed") &&
-        h(Button, { small: true, onClick: () => kickMessage(project, name, id) }, "Kick"),
+        h(Button, { small: true, onClick: () => kickMessage(project, name, message.id) }, "Kick"),
       message.dead_letter &&
         h(
           Button,
-          { small: true, icon: "undo", onClick: () => openRedrive(project, name, [id]) },
+          { small: true, icon: "undo", onClick: () => openRedrive(project, name, [message.id]) },
           "Redrive",
         ),
       h(
@@ -200,7 +207,7 @@ export function MessageView({ project, queue, id }) {
           small: true,
           kind: "danger",
           icon: "trash",
-          onClick: () => confirmDeleteMessage(project, name, id, leave),
+          onClick: () => confirmDeleteMessage(project, name, message.id, leave),
         },
         "Delete message",
       ),
@@ -219,23 +226,31 @@ export function MessageView({ project, queue, id }) {
           filename: `message-${message.id}`,
         }),
       ),
-      h(Card, { title: "Properties" }, h(Properties, { project, message })),
+      lineage,
+      h(Card, { title: "Properties" }, h(Properties, { project, queue, message })),
       h(Attributes, { message }),
     );
   return h(
     Fragment,
     null,
-    poll.error?.code === "MessageMissing"
+    missing
       ? h(
           Card,
           null,
           h(
             Empty,
-            { icon: "search", title: "This message is not in the queue" },
-            "It was acknowledged, delivered, deleted or moved, or it has expired.",
+            {
+              icon: "search",
+              title: malformed ? "Invalid message id" : "This message is not in the queue",
+              actions: search,
+            },
+            malformed
+              ? h(Text, { value: poll.error?.message, max: 500 })
+              : "It was acknowledged, delivered, deleted or moved, it has expired, or it belongs to another queue.",
           ),
         )
       : h(Panel, { of: poll, render }),
-    queue.push && poll.error?.status !== 400 && h(Deliveries, { url }),
+    missing && !malformed && lineage,
+    queue.push && !malformed && poll.error?.status !== 400 && h(Deliveries, { url }),
   );
 }
