@@ -18,6 +18,7 @@ mod keys;
 pub mod memory;
 mod metrics;
 mod names;
+mod oidc;
 mod otlp;
 mod policy;
 mod push;
@@ -175,6 +176,7 @@ pub fn load(
     warnings.extend(egress::check_node(&config).map_err(|problem| ended(Exit::Usage, problem))?);
     encryption_keys(&config.encryption_key_file)?;
     push::check(&config).map_err(|problem| ended(Exit::Usage, problem))?;
+    config.identity_provider().map_err(|problem| ended(Exit::Usage, problem))?;
     config.collector().map_err(|problem| ended(Exit::Usage, problem))?;
     warnings.extend(backup::warning(&config));
     warnings.extend(drain::warning(&config));

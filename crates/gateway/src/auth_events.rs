@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_seam::identity::IdentityError;
 use bessemer_service::Caller;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -48,6 +49,8 @@ impl Throttle {
 pub(crate) struct AuthEvents {
     failures: Family<Reason, Counter>,
     denials: Counter,
+    sso_failures: Family<Reason, Counter>,
+    provider_log: Throttle,
     broad_webhooks: Counter,
     failure_log: Throttle,
     webhook_log: Throttle,
@@ -76,6 +79,15 @@ impl AuthEvents {
             "Webhook requests whose URL has a token with a role instead of a scoped one",
             events.broad_webhooks.clone(),
         );
+        for reason in ["refused", "unavailable"] {
+            events.sso_failures.get_or_create(&Reason { reason }).inc_by(0);
+        }
+        registry.register(
+            "bessemer_sso_failures",
+            "Single sign-ons that failed, by reason: refused (a wrong state, code or ID token), or \
+             unavailable (no usable response from the identity provider)",
+            events.sso_failures.clone(),
+        );
         events
     }
 
@@ -93,6 +105,20 @@ impl AuthEvents {
         if let Some(suppressed) = self.failure_log.pass(FAILURE_LOG_PERIOD) {
             let address = &*address.0;
             tracing::warn!(address, operation, signature = ?error, suppressed, "authentication failed");
+        }
+    }
+
+    pub fn sso_failed(&self, error: &IdentityError, address: &ClientAddress) {
+        let (reason, cause, log) = match error {
+            IdentityError::Refused(cause) => ("refused", cause.as_str(), &self.failure_log),
+            IdentityError::Unavailable(cause) => {
+                ("unavailable", cause.as_str(), &self.provider_log)
+            }
+        };
+        self.sso_failures.get_or_create(&Reason { reason }).inc();
+        if let Some(suppressed) = log.pass(FAILURE_LOG_PERIOD) {
+            let address = &*address.0;
+            tracing::warn!(address, cause, suppressed, "single sign-on failed");
         }
     }
 

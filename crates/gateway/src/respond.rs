@@ -43,12 +43,16 @@ pub(crate) enum Refusal {
     Bad(String),
     /// The request lacks what it must have; the sentence says what. Of `/2` alone.
     Missing(String),
+    /// The text has no form of a message id; the sentence says so. Its code is `MessageMissing`.
+    NotMessageId(String),
     /// The task has no log yet.
     NoLog,
     /// The task has not ended, or wrote no result.
     NoResult,
     /// An invoked task did not complete; the sentence says how. gRPC reports that in its response.
     TaskFailed(String),
+    /// The identity provider gave no usable response. Of the console alone.
+    ProviderUnavailable,
     /// A request to a route lacks a valid signature.
     Signature(SignatureError),
     /// A route is over its rate limit on this node.
@@ -94,13 +98,18 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Service(error) => error.fmt(f),
-            Refusal::Bad(why) | Refusal::Missing(why) | Refusal::TaskFailed(why) => {
-                f.write_str(why)
-            }
+            Refusal::Bad(why)
+            | Refusal::Missing(why)
+            | Refusal::NotMessageId(why)
+            | Refusal::TaskFailed(why) => f.write_str(why),
             Refusal::NoResult => f.write_str(
                 "The task has no result: it has not ended, or it did not write $RESULT_FILE",
             ),
             Refusal::Signature(error) => error.fmt(f),
+            Refusal::ProviderUnavailable => f.write_str(
+                "The identity provider is unavailable; the node's log has the cause. Try again, or \
+                 sign in with a token",
+            ),
             Refusal::RouteRateLimited { rate_per_s } => write!(
                 f,
                 "This route is limited to {rate_per_s} requests per second. Retry later, or raise \
@@ -157,9 +166,11 @@ impl Refusal {
             Refusal::Service(error) => error.code(),
             Refusal::Bad(_) => "RequestMalformed",
             Refusal::Missing(_) => "FieldMissing",
+            Refusal::NotMessageId(_) => "MessageMissing",
             Refusal::NoLog => "LogMissing",
             Refusal::NoResult => "ResultMissing",
             Refusal::TaskFailed(_) => "TaskFailed",
+            Refusal::ProviderUnavailable => "ProviderUnavailable",
             Refusal::Signature(_) => "SignatureInvalid",
             Refusal::RouteRateLimited { .. } => "RateLimited",
             Refusal::NoPackage => "CodeWithoutPackage",
@@ -185,7 +196,7 @@ impl Refusal {
             Refusal::Bad(_) | Refusal::Unsupported(_) => StatusCode::BAD_REQUEST,
             Refusal::Missing(_) => StatusCode::NOT_ACCEPTABLE,
             Refusal::NoResult => StatusCode::NOT_FOUND,
-            Refusal::TaskFailed(_) => StatusCode::BAD_GATEWAY,
+            Refusal::TaskFailed(_) | Refusal::ProviderUnavailable => StatusCode::BAD_GATEWAY,
             Refusal::Signature(_) => StatusCode::UNAUTHORIZED,
             Refusal::RouteRateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => StatusCode::NOT_FOUND,
@@ -193,7 +204,7 @@ impl Refusal {
             | Refusal::WebhookTooLarge { .. }
             | Refusal::PackageTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
-            Refusal::NoRoute => StatusCode::NOT_FOUND,
+            Refusal::NotMessageId(_) | Refusal::NoRoute => StatusCode::NOT_FOUND,
             Refusal::WrongVerb => StatusCode::METHOD_NOT_ALLOWED,
             Refusal::DeadlineOver { .. } => StatusCode::GATEWAY_TIMEOUT,
         }

@@ -400,6 +400,7 @@ impl fmt::Display for Rejection {
                 what:
                     what @ (Quotum::Secrets
                     | Quotum::OperatorTokens
+                    | Quotum::SignIns
                     | Quotum::Routes
                     | Quotum::Applications
                     | Quotum::ApplicationResources),

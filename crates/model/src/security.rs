@@ -1,14 +1,16 @@
 //! Commands for secrets, access keys, encryption keys, operator tokens and the audit log.
 //!
-//! Not here: encryption itself (crate `duties`). All need cluster version 2.
+//! Not here: encryption itself (crate `duties`). All need cluster version 2, and sign-ins 3.
 
 use std::fmt;
 
 use crate::access::TokenRecord;
 use crate::access_key::AccessKeyRecord;
+use crate::activity::Sighting;
 use crate::ids::TokenId;
 use crate::limits::SECRET_NAME_BYTES_MAX;
 use crate::rejection::Rejection;
+use crate::sign_in::SignInRecord;
 
 /// Identifies an encryption key without revealing it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,8 +65,15 @@ pub enum SecurityCommand {
     /// → `TokenCreated`. `ProjectMissing`, `TokenExists`, `OverQuota`, `SecretInvalid`,
     /// `EncryptionKeyChanged`.
     CreateAccessKey { key: AccessKeyRecord },
+    /// → `Done`. `LengthOutOfRange`, `CountOutOfRange`, `TokenExists`, `OverQuota`. Of no project.
+    SignIn { record: Box<SignInRecord> },
+    /// Ends one sign-in of a person, or without `id` all of them. → `Done`. Of no project.
+    SignOut { subject: Box<str>, id: Option<TokenId> },
     /// Only carries the audit events of its request. → `Done`.
     Record,
+    /// Stores when tokens and consumers were last seen, and skips missing tokens, queues and
+    /// projects. Needs cluster version 3. → `Done`.
+    RecordActivity { sightings: Vec<Sighting> },
 }
 
 /// A secret's name is also that of its environment variable. Rejects: `SecretInvalid`.

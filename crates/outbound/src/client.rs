@@ -10,14 +10,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bessemer_model::ProjectId;
 use bessemer_model::egress::{EgressRules, Ipv4Net};
 use bessemer_model::push::AttemptResult;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::outbound::{Outbound, OutboundRequest};
 use bessemer_tls::web::WebTls;
 use bytes::Bytes;
-use http::header::PROXY_AUTHORIZATION;
-use http_body_util::Full;
+use http::header::{PROXY_AUTHORIZATION, USER_AGENT};
+use http::{HeaderValue, Request, Response};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use hyper_util::client::legacy::{Client, Error};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -179,6 +181,30 @@ impl HttpOutbound {
             Ok(None) => (AttemptResult::NotSent, Vec::new()),
             Err(why) => (AttemptResult::NoResponse { detail: one_line(&why) }, Vec::new()),
         }
+    }
+
+    /// Sends any request once, on its own connection, and reads the whole response.
+    pub(crate) async fn fetch(
+        &self,
+        mut request: Request<Vec<u8>>,
+        timeout: Duration,
+        bytes_max: usize,
+    ) -> Result<Response<Vec<u8>>, String> {
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("bessemer"));
+        let (clients, mut request) = (self.clients((None, None)), request.map(Full::from));
+        let connection = capture_connection(&mut request);
+        let mut guard = CloseOnDrop { connection, is_answered: false, is_reusable: false };
+        let asker = Asker { project: ProjectId::new(""), timeout };
+        let deadline = Instant::now() + timeout;
+        let late = |_| format!("No response within {} ms", timeout.as_millis());
+        let responding = ASKER.scope(asker, async { clients.unpooled.request(request).await });
+        let response = timeout_at(deadline, responding).await.map_err(late)?;
+        let (head, body) = response.map_err(|error| describe(&error))?.into_parts();
+        guard.is_answered = true;
+        let body = timeout_at(deadline, Limited::new(body, bytes_max).collect()).await;
+        let body = body.map_err(late)?.map_err(|why| format!("Cannot read the response: {why}"))?;
+        drop(guard);
+        Ok(Response::from_parts(head, body.to_bytes().into()))
     }
 
     /// `None` if the request was not sent, through no fault of the receiver.

@@ -1,4 +1,5 @@
-//! HTTP requests to URLs that users choose, and to the operator's collector of spans.
+//! HTTP requests to URLs that users choose, and to the operator's collector of spans and identity
+//! provider.
 //!
 //! Invariants: a socket is only ever connected to an address that the [`AddressPolicy`] allows, or
 //! to the operator's [`Proxy`]; there are no redirects; a receiver cannot make a request hold time,
@@ -8,6 +9,7 @@ mod address;
 mod client;
 mod connector;
 mod destinations;
+mod oidc;
 mod proxy;
 mod request;
 mod resolver;
@@ -18,4 +20,5 @@ mod socket;
 
 pub use address::AddressPolicy;
 pub use client::{HttpOutbound, OutboundOptions};
+pub use oidc::{OidcOptions, OidcProvider};
 pub use proxy::Proxy;

@@ -7,6 +7,7 @@ pub mod consensus;
 pub mod cpu;
 pub mod dispatcher;
 pub mod health;
+pub mod identity;
 pub mod kv;
 pub mod kv_memory;
 pub mod kv_suite;

@@ -115,6 +115,9 @@ impl Caller {
     /// Refuses unless the caller is an operator or belongs to `project`.
     pub(crate) fn is_in(&self, project: &ProjectId) -> Result<(), ServiceError> {
         self.may_enter(false)?;
+        if let Principal::Person(person) = &self.principal {
+            return person.may(project, Role::Reader);
+        }
         match self.project() {
             Some(own) if own != project => deny(Denial::OtherProject),
             Some(_) | None => Ok(()),
@@ -127,6 +130,7 @@ impl Caller {
         match &self.principal {
             _ if self.is_unconfirmed => Err(UNCONFIRMED),
             _ if self.permissions().is_some() => deny(Denial::RoleRequired(role)),
+            Principal::Person(person) => person.may(project, role),
             Principal::Token { role: given, .. } | Principal::Listener { role: given, .. }
                 if *given < role =>
             {
@@ -243,7 +247,15 @@ impl Caller {
         }
     }
 
-    /// Whether the caller can itself do everything that `permission` allows.
+    /// Whether the caller can itself do everything that `permission` allows in `project`.
+    pub(crate) fn holds_in(&self, project: &ProjectId, permission: &Permission) -> bool {
+        match &self.principal {
+            Principal::Person(person) => person.may(project, role_for(permission.action)).is_ok(),
+            _ => self.holds(permission),
+        }
+    }
+
+    /// Whether the caller is certain to hold `permission` in each of its projects.
     pub(crate) fn holds(&self, permission: &Permission) -> bool {
         match (self.permissions(), &self.principal) {
             (Some(own), _) => own.iter().any(|own| own.covers(permission)),
@@ -251,6 +263,9 @@ impl Caller {
                 *role >= role_for(permission.action)
             }
             (None, Principal::Runner { .. }) => false,
+            (None, Principal::Person(person)) => {
+                person.is_operator || permission.action == ScopedAction::Read
+            }
             (None, _) => true,
         }
     }
@@ -287,8 +302,9 @@ impl Caller {
 
     /// As `may_operate`, but also without a leader: the cluster's status is needed most then.
     pub(crate) fn may_inspect_cluster(&self) -> Result<(), ServiceError> {
-        match self.principal {
+        match &self.principal {
             Principal::Admin | Principal::Operator { .. } => Ok(()),
+            Principal::Person(person) if person.is_operator => Ok(()),
             _ => deny(Denial::AdminRequired),
         }
     }

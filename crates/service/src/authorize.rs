@@ -21,6 +21,7 @@ use crate::groups::Group;
 use crate::operators;
 use crate::runner_tokens::Pools;
 use crate::service::Service;
+use crate::sign_ins;
 use crate::signing::SigningSecret;
 
 /// How long a record is believed without another look, in log time: a project that was deleted
@@ -109,6 +110,9 @@ impl Service {
         if let Some(secret) = operators::parse(token) {
             return Box::pin(self.authenticate_operator(secret)).await;
         }
+        if let Some(secret) = sign_ins::parse(token) {
+            return Box::pin(self.authenticate_person(secret)).await;
+        }
         if let Some(token) = TaskToken::parse(token) {
             return Box::pin(self.authenticate_task(token)).await;
         }
@@ -125,6 +129,7 @@ impl Service {
         let (project, record) = known;
         self.verify(group, &secret, &record)?;
         let TokenRecord { id, role, name, allow, .. } = record;
+        group.activity.used(&project, &id, self.runtime.elapsed());
         let principal = Principal::Token { project, id, name: name.into(), role, allow };
         let credential = Credential(Some(secret.bytes));
         Ok(Caller { is_unconfirmed: !in_touch, credential, ..Caller::new(principal) })
@@ -160,6 +165,7 @@ impl Service {
                 let record = group.consensus.find(|rows| read_security::operator(rows, id))?;
                 record.is_some_and(|record| self.is_alive(group, &record))
             }
+            Principal::Person(person) => self.live_sign_in(&person.id)?.is_some(),
             // The log checks a task's attempt.
             Principal::Admin
             | Principal::Task { .. }

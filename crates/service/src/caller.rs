@@ -9,6 +9,7 @@ use bessemer_engine::read_security::RunningAttempt;
 use bessemer_model::{AttemptId, Permission, Permissions, ProjectId, Role, TokenId, TraceContext};
 
 use crate::runner_tokens::Pools;
+use crate::sign_ins::Person;
 
 /// Someone whose token was checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,6 +20,8 @@ pub struct Caller {
     pub is_unconfirmed: bool,
     /// The client's IP address, for the audit log; empty if unknown.
     pub address: Arc<str>,
+    /// The API that it uses, as metrics name it; empty if unknown.
+    pub protocol: &'static str,
     pub credential: Credential,
     /// The trace context in the request's headers.
     pub trace: Option<TraceContext>,
@@ -43,6 +46,8 @@ pub enum Principal {
     /// A project's token or access key. With any permissions in `allow`, it has those instead of
     /// `role`.
     Token { project: ProjectId, id: TokenId, name: Arc<str>, role: Role, allow: Permissions },
+    /// Someone who signed in through the identity provider, with roles in any number of projects.
+    Person(Arc<Person>),
     /// A client of a beanstalkd listener that the configuration binds to a project and a role.
     Listener { project: ProjectId, role: Role },
     /// The current attempt of a task.
@@ -54,7 +59,7 @@ pub enum Principal {
 impl Caller {
     pub fn new(principal: Principal) -> Caller {
         let (address, credential) = Default::default();
-        Caller { principal, is_unconfirmed: false, address, credential, trace: None }
+        Caller { principal, is_unconfirmed: false, address, protocol: "", credential, trace: None }
     }
 
     /// The bearer of the admin token, at an unknown address.
@@ -63,10 +68,14 @@ impl Caller {
         &ADMIN
     }
 
-    /// The one project of a token or a task; `None` for operators and runners.
+    /// The one project of a token or a task; `None` for operators, runners and people, so it
+    /// does not imply access to every project: see `is_in`.
     pub fn project(&self) -> Option<&ProjectId> {
         match &self.principal {
-            Principal::Admin | Principal::Operator { .. } | Principal::Runner { .. } => None,
+            Principal::Admin
+            | Principal::Operator { .. }
+            | Principal::Runner { .. }
+            | Principal::Person(_) => None,
             Principal::Token { project, .. }
             | Principal::Listener { project, .. }
             | Principal::Task { project, .. } => Some(project),
@@ -99,6 +108,7 @@ impl Caller {
         match &self.principal {
             Principal::Admin => ("admin".to_owned(), ""),
             Principal::Operator { id, name } => (format!("operator:{id}"), name),
+            Principal::Person(person) => (format!("user:{}", person.subject), &person.name),
             Principal::Listener { .. } => ("beanstalkd".to_owned(), ""),
             Principal::Token { id, name, .. } if id.is_access_key() => {
                 (format!("access_key:{id}"), name)
@@ -128,6 +138,13 @@ pub enum Denial {
     RoleRequired(Role),
     /// A revision would give its tasks a permission that the uploader does not have.
     Delegation(Permission),
+    /// `given` is `None` if the person has no role in the project.
+    PersonRole {
+        required: Role,
+        given: Option<Role>,
+    },
+    /// A sign-in through the identity provider failed. The text says why.
+    SignInRefused(Box<str>),
     OtherProject,
     AdminRequired,
     RunnerRequired,
@@ -205,6 +222,13 @@ impl fmt::Display for Denial {
                 "The code would give its tasks the permission {permission}, which this token does \
                  not have. Use a token that has it, or a narrower permission"
             ),
+            Denial::PersonRole { required, given } => write!(
+                f,
+                "This operation requires the {} role; your role in this project is {}",
+                role_name(*required),
+                given.map_or("none", role_name)
+            ),
+            Denial::SignInRefused(why) => f.write_str(why),
             Denial::OtherProject => f.write_str("This token belongs to another project"),
             Denial::AdminRequired => {
                 f.write_str("This operation requires the admin token or an operator token")

@@ -173,7 +173,7 @@ impl Service {
         settings: &CodeSettings,
     ) -> Result<(), ServiceError> {
         caller.may_do(Deploy, project, name.as_str())?;
-        if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds(one)) {
+        if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds_in(project, one)) {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
         let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
@@ -231,7 +231,7 @@ fn authorize_plain(
                 | QueueCommand::ReserveById { .. }
                 | QueueCommand::Change { .. }
                 | QueueCommand::Kick { .. } => Consume,
-                QueueCommand::Pause { .. } => Manage,
+                QueueCommand::Pause { .. } | QueueCommand::Unblock { .. } => Manage,
                 QueueCommand::DeleteEmpty { queue } => {
                     return caller.may_delete_queue(project, queue.as_str());
                 }
@@ -249,9 +249,9 @@ fn authorize_plain(
             may(Consume, queue)?;
             moves.iter().try_for_each(|(_, target)| may(Post, target))
         }
-        Command::Routing(RoutingCommand::StartMove { queue, target, .. }) => {
+        Command::Routing(RoutingCommand::StartMove { queue, target, mode, .. }) => {
             may(Consume, queue)?;
-            match target {
+            match target.as_ref().or(mode.origin()) {
                 Some(target) => may(Post, target),
                 // Any queue may be a message's origin, and the steps run without a caller.
                 None => may_do_all(caller, project, Post),
@@ -279,8 +279,11 @@ fn authorize_plain(
         Command::Security(
             SecurityCommand::ActivateKey { .. }
             | SecurityCommand::Reencrypt { .. }
+            | SecurityCommand::RecordActivity { .. }
             | SecurityCommand::CreateOperator { .. }
             | SecurityCommand::RevokeOperator { .. }
+            | SecurityCommand::SignIn { .. }
+            | SecurityCommand::SignOut { .. }
             | SecurityCommand::Record,
         )
         | Command::Routing(RoutingCommand::Dispatch(_) | RoutingCommand::StepMove { .. })

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::backups::BackupOptions;
 use crate::monitoring::SeriesLimits;
+use crate::sign_ins::SignInPolicy;
 
 /// Options of a `Service`.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,6 +21,7 @@ pub struct Options {
     /// Whether this node exports the spans of tasks.
     pub exports_spans: bool,
     pub series_limits: SeriesLimits,
+    pub sign_in: SignInPolicy,
 }
 
 impl Default for Options {
@@ -32,6 +34,7 @@ impl Default for Options {
             backups: BackupOptions::default(),
             exports_spans: false,
             series_limits: SeriesLimits::DEFAULT,
+            sign_in: SignInPolicy::default(),
         }
     }
 }
@@ -47,6 +50,7 @@ impl std::fmt::Debug for Options {
             .field("backups", &self.backups)
             .field("exports_spans", &self.exports_spans)
             .field("series_limits", &self.series_limits)
+            .field("sign_in", &self.sign_in)
             .finish()
     }
 }

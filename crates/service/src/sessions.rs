@@ -1,4 +1,4 @@
-//! Console sessions: a token sealed with an expiry, so that no node stores anything.
+//! Console sessions: a token sealed with an expiry, which every node can open.
 //!
 //! Not here: cookies (crate `gateway`).
 //! Invariant: a session grants nothing but its token, which each request authenticates again.
@@ -36,7 +36,7 @@ pub struct SealedSession {
 /// Who is signed in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionView {
-    /// `admin`, `operator` or `project`.
+    /// `admin`, `operator`, `project` or `person`.
     pub kind: &'static str,
     /// The token's public id; `None` for the admin token.
     pub token_id: Option<TokenId>,
@@ -47,6 +47,9 @@ pub struct SessionView {
     pub project: Option<ProjectListing>,
     /// Those of a scoped token, as `ACTION:PATTERN`.
     pub permissions: Vec<String>,
+    pub is_operator: bool,
+    /// A person's projects, each with the role there.
+    pub projects: Vec<(ProjectListing, &'static str)>,
 }
 
 fn random<const N: usize>(service: &Service) -> [u8; N] {
@@ -79,9 +82,16 @@ impl Sessions {
         self.keys().iter().filter_map(held).collect()
     }
 
-    pub fn seal(&self, token: &str) -> SealedSession {
+    /// Random bytes for an attempt to sign in through the identity provider.
+    pub fn new_seed(&self) -> [u8; 32] {
+        random(&self.service)
+    }
+
+    /// The session lasts `SESSION_LIFE`, or `until` then if that is earlier.
+    pub fn seal(&self, token: &str, until: Option<Millis>) -> SealedSession {
         let key = self.keys().swap_remove(0);
         let expires_at = self.now().after(Millis::from_secs(SESSION_LIFE.as_secs()));
+        let expires_at = until.map_or(expires_at, |until| until.min(expires_at));
         let bytes = key.seal(random(&self.service), token, expires_at);
         SealedSession { key_id: key.id(), bytes, expires_at }
     }
@@ -99,7 +109,12 @@ impl Sessions {
     /// Reads only this node's state, so that the console can show a quorum loss.
     /// Refuses: `Forbidden` for tasks and runners; `Unauthorized` if the project was deleted.
     pub fn describe(&self, caller: &Caller) -> Result<SessionView, ServiceError> {
+        let mut projects = Vec::new();
         let (kind, token_id, role) = match &caller.principal {
+            Principal::Person(person) => {
+                projects = self.service.projects_of(person)?;
+                ("person", None, person.is_operator.then_some("owner"))
+            }
             Principal::Admin => ("admin", None, Some("owner")),
             Principal::Operator { id, .. } => ("operator", Some(id.clone()), Some("owner")),
             Principal::Token { id, role, allow, .. } => {
@@ -120,6 +135,7 @@ impl Sessions {
         let name = if caller.principal == Principal::Admin { "admin" } else { caller.actor().1 };
         let permissions = caller.permissions().unwrap_or_default();
         let permissions = permissions.iter().map(ToString::to_string).collect();
-        Ok(SessionView { kind, token_id, name: name.to_owned(), role, project, permissions })
+        let (name, is_operator) = (name.to_owned(), caller.may_inspect_cluster().is_ok());
+        Ok(SessionView { kind, token_id, name, role, project, permissions, is_operator, projects })
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use bessemer_model::{ProjectId, Quota};
-use bessemer_service::{Options, Service};
+use bessemer_model::{ProjectId, Quota, Role};
+use bessemer_service::{GroupRole, Options, Service, SignInPolicy};
 
 use crate::node::TestNode;
 use crate::runtime::TestRuntime;
@@ -26,7 +26,19 @@ impl World {
     pub fn with(quota: Quota) -> World {
         let node = TestNode::new();
         let project = node.create_project("p", quota);
-        let options = Options { admin_token: Some(ADMIN.into()), ..Options::default() };
+        let roles = [("readers", "p", Role::Reader), ("others", "other", Role::Owner)];
+        let roles = roles.map(|(group, project, role)| GroupRole {
+            group: group.into(),
+            project: ProjectId::new(project),
+            role,
+        });
+        let sign_in = SignInPolicy {
+            issuer: "test".into(),
+            operator_groups: vec!["operators".into()],
+            roles: roles.into(),
+            life_ms: 3_600_000,
+        };
+        let options = Options { admin_token: Some(ADMIN.into()), sign_in, ..Options::default() };
         let (service, duty) = Service::new(vec![node.clone()], TestRuntime::shared(), options);
         tokio::spawn(duty);
         tokio::spawn(bessemer_duties::advance_moves(node.clone(), TestRuntime::shared()));

@@ -149,6 +149,7 @@ impl Process {
             replica: self.replica_options(),
             service: ServiceOptions {
                 admin_token: Some(ADMIN_TOKEN.into()),
+                sign_in: crate::security::sign_ins::policy(),
                 patience: PATIENCE,
                 ..ServiceOptions::default()
             },

@@ -53,6 +53,30 @@ keys! {
     public_url: String = String::new(),
     /// Serve the web console at `/ui/` on `http_listen`.
     console: bool = true,
+    /// Issuer URL of an OpenID Connect provider, exactly as in its ID tokens. Turns on single
+    /// sign-on to the console. Empty turns it off.
+    oidc_issuer: String = String::new(),
+    /// Client id at `oidc_issuer`.
+    oidc_client_id: String = String::new(),
+    /// File with the client secret, read at each sign-in. Empty for a public client.
+    oidc_client_secret_file: PathBuf = PathBuf::new(),
+    /// Redirect URL that is registered at the provider: the console's URL in browsers, ending in
+    /// `/ui/callback`.
+    oidc_redirect_url: String = String::new(),
+    /// PEM file with CAs to trust for the provider, besides the system's.
+    oidc_ca_file: PathBuf = PathBuf::new(),
+    /// Scopes to request besides `openid`. Some providers report groups only with `groups`.
+    oidc_scopes: Names = Names(vec!["profile".to_owned(), "email".to_owned()]),
+    /// Claim with a person's groups: a name, or a path such as `realm_access.roles`.
+    oidc_groups_claim: String = "groups".to_owned(),
+    /// List of `GROUP=PROJECT_ID:ROLE`, with the role reader, member or owner. A person has the
+    /// highest role of their groups in each project.
+    oidc_roles: Vec<String> = Vec::new(),
+    /// List of groups whose members have the rights of the admin token.
+    oidc_operator_groups: Vec<String> = Vec::new(),
+    /// Lifetime of a single sign-on in milliseconds, at most 12 hours. A change of groups at the
+    /// provider takes effect within this time.
+    oidc_session_ms: u64 = 43_200_000,
     /// Listen address for the beanstalkd protocol, such as `127.0.0.1:11300`. Empty disables it. Any
     /// address other than loopback requires `beanstalkd_tls` and the login job, or
     /// `insecure_beanstalkd`.

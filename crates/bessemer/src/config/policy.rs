@@ -1,4 +1,4 @@
-//! The settings that nodes compare with each other: isolation, egress, push and backup policy.
+//! The settings that nodes compare with each other: isolation, egress, push, backup and sign-on.
 //!
 //! Invariants: none of these keys is reloadable, because peers read them once per connection; a
 //! value that is secret, or may differ between machines, is reduced to `set` or `unset`.
@@ -26,6 +26,13 @@ impl NodeConfig {
                 ("push_proxy_resolves_names", self.push_proxy_resolves_names.to_string()),
             ]);
         }
+        if !self.oidc_issuer.is_empty() {
+            of_node.extend([
+                ("oidc_issuer", self.oidc_issuer.clone()),
+                ("oidc_operator_groups", digest(&self.oidc_operator_groups)),
+                ("oidc_roles", digest(&self.oidc_roles)),
+            ]);
+        }
         let mut of_tasks = vec![
             ("container_engine", presence(&self.container_engine)),
             ("egress_subnet", presence(&self.egress_subnet)),
@@ -50,6 +57,12 @@ impl NodeConfig {
 
 fn presence(value: &str) -> String {
     if value.is_empty() { "unset" } else { "set" }.to_owned()
+}
+
+/// For a list that may be long, and in which case matters.
+fn digest(entries: &[String]) -> String {
+    let hash = blake3::hash(format!("{:?}", BTreeSet::from_iter(entries)).as_bytes());
+    format!("a list with the digest {}", &hash.to_hex()[..8])
 }
 
 fn sorted(names: &[String]) -> String {

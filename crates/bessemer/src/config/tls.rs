@@ -28,13 +28,14 @@ fn read(key: &str, path: &Path) -> Option<Pem> {
 
 impl NodeConfig {
     /// The keys that name a file with a secret, and their values.
-    pub fn private_files(&self) -> [(&'static str, &Path); 5] {
+    pub fn private_files(&self) -> [(&'static str, &Path); 6] {
         [
             ("tls_key_file", &self.tls_key_file),
             ("peer_tls_key_file", &self.peer_tls_key_file),
             ("admin_token_file", &self.admin_token_file),
             ("runner_tokens_file", &self.runner_tokens_file),
             ("encryption_key_file", &self.encryption_key_file),
+            ("oidc_client_secret_file", &self.oidc_client_secret_file),
         ]
     }
 
@@ -238,6 +239,7 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
     let expiring = client.expiries.iter().chain(&peer.expiries).filter_map(Expiry::warning);
     let found = found.chain(client.warnings).chain(peer.warnings).chain(expiring);
     let found = found.chain(skipped_cas("push_ca_file", &config.push_ca_file));
+    let found = found.chain(skipped_cas("oidc_ca_file", &config.oidc_ca_file));
     Ok(found.chain(skipped_cas("otlp_ca_file", &config.otlp_ca_file)).chain(exposed).collect())
 }
 

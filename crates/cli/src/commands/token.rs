@@ -54,10 +54,21 @@ pub enum TokenCommand {
         #[arg(long)]
         operator: bool,
     },
+    /// List the people who are signed in to the console through single sign-on. For operators.
+    SignIns,
+    /// End all of a person's console sign-ins, on every node. For operators.
+    #[command(after_help = examples(&["token sign-out 248289761001"]))]
+    SignOut {
+        /// The person's subject, from `token sign-ins`.
+        subject: String,
+    },
     /// List the project's tokens, without their secrets.
     List {
         #[command(flatten)]
         paging: Paging,
+        /// Also show when each was created and last used.
+        #[arg(long)]
+        long: bool,
         /// List all operator tokens instead.
         #[arg(long)]
         operator: bool,
@@ -104,20 +115,24 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
             }
             show(json, &revoked?, "revoked");
         }
-        TokenCommand::List { operator: true, .. } => {
+        TokenCommand::SignIns => super::sign_ins::list(access).await?,
+        TokenCommand::SignOut { subject } => super::sign_ins::end(subject, access).await?,
+        TokenCommand::List { operator: true, long, .. } => {
             let all = target.admin_session()?.call(ListOperatorTokensRequest {}).await?;
             let rows =
                 all.tokens.iter().map(|one| row![one.id, one.name, moment(one.expires_at_ms)]);
-            show(json, &all, table(["id", "name", "expires"], rows));
+            let text =
+                if long { with_times(&all.tokens) } else { table(["id", "name", "expires"], rows) };
+            show(json, &all, text);
         }
-        TokenCommand::List { paging, .. } => {
+        TokenCommand::List { paging, long, .. } => {
             let mut session = target.session()?;
             let page = paging.fetch(async |previous, per_page| {
                 let request = ListTokensRequest { previous, per_page, ..Default::default() };
                 Ok(Page::new(session.call(request).await?.tokens, per_page, |one| one.id.clone()))
             });
             let Page { entries: tokens, next } = page.await?;
-            let text = project_tokens(&tokens);
+            let text = if long { with_times(&tokens) } else { project_tokens(&tokens) };
             show(json, &ListTokensResponse { tokens }, text);
             hint_more("tokens", next.as_deref());
         }
@@ -151,6 +166,32 @@ pub fn texts(allow: &[Permission]) -> Vec<String> {
     allow.iter().map(ToString::to_string).collect()
 }
 
+/// The cells `created` and `last_used`. Only a token that was observed from its creation on was
+/// `never` used.
+pub fn times(created: Option<u64>, used: Option<u64>, unused_since: Option<u64>) -> [String; 2] {
+    let last_used = match (used, created, unused_since) {
+        (Some(_), ..) => moment(used),
+        (None, Some(_), _) => "never".to_owned(),
+        (None, None, Some(_)) => format!("not since {}", moment(unused_since)),
+        (None, None, None) => "unknown".to_owned(),
+    };
+    [if created.is_some() { moment(created) } else { "unknown".to_owned() }, last_used]
+}
+
+fn with_times(tokens: &[Token]) -> String {
+    let rows = tokens.iter().map(|one| {
+        let role = match one.role() {
+            _ if !one.allow.is_empty() => "scoped",
+            Role::Unspecified => "operator",
+            role => role.word(),
+        };
+        let [created, used] = times(one.created_at_ms, one.last_used_at_ms, one.unused_since_ms);
+        let (name, allow) = (dash_if_empty(&one.name), one.allow.join(" "));
+        row![one.id, role, name, created, used, moment(one.expires_at_ms), dash_if_empty(&allow)]
+    });
+    table(["id", "role", "name", "created", "last_used", "expires", "allow"], rows)
+}
+
 /// The last column appears only with a scoped token, so that scripts find the columns they know.
 fn project_tokens(tokens: &[Token]) -> String {
     if tokens.iter().all(|one| one.allow.is_empty()) {
@@ -178,6 +219,13 @@ mod tests {
         for good in ["post:a,b", "post:my queue", "invoke:pool:gpu", r"post:\ a"] {
             assert_eq!(permission(good).unwrap().to_string(), good);
         }
+    }
+
+    #[test]
+    fn a_token_from_before_the_upgrade_does_not_read_as_never_used() {
+        assert_eq!(times(None, None, None), ["unknown", "unknown"]);
+        assert_eq!(times(None, None, Some(0)), ["unknown", "not since 1970-01-01T00:00:00Z"]);
+        assert_eq!(times(Some(0), None, Some(0)), ["1970-01-01T00:00:00Z", "never"]);
     }
 
     #[test]

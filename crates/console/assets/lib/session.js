@@ -4,16 +4,20 @@
 import { useMemo } from "../vendor/react.js";
 import { reportFailure } from "./connection.js";
 import { ApiError, exchange, readJson } from "./http.js";
+import { ROOT, useRoute } from "./router.js";
 import { createStore } from "./store.js";
 
-const SESSION_URL = "/ui/session";
+const SESSION_URL = `${ROOT}/session`;
+export const SSO_URL = `${ROOT}/sso`;
 const ROLES = ["reader", "member", "owner"];
 
 /**
  * @typedef {"reader" | "member" | "owner" | "operator"} Need
  *
  * @typedef {object} Session
- * @property {"admin" | "operator" | "project"} kind
+ * @property {"admin" | "operator" | "project" | "person"} kind
+ * @property {boolean} [operator] Of a person.
+ * @property {{id: string, name: string, role: string}[]} [projects] Of a person.
  * @property {string} [name]
  * @property {string} [role]
  * @property {string | null} [token_id]
@@ -52,15 +56,20 @@ export async function checkSession() {
 export function endSession() {
   const { session } = signInState.get();
   if (session === null) return;
-  const notice = session && "Your session has ended. It expired, or its token was revoked.";
+  const cause = session?.kind === "person" ? "you were signed out" : "its token was revoked";
+  const notice = session && `Your session has ended. It expired, or ${cause}.`;
   signInState.set({ session: null, notice });
 }
 
 /** @param {string} token */
 export async function signIn(token) {
   await exchange("POST", SESSION_URL, { body: { token } }, readJson);
+  await confirmSession();
+}
+
+/** After a sign-in, finds out whether the browser accepted the cookie. */
+export async function confirmSession() {
   try {
-    // This shows whether the browser accepted the cookie.
     signInState.set({ session: await readSession() });
   } catch (error) {
     if (!(error instanceof ApiError) || error.status !== 401) throw error;
@@ -69,8 +78,11 @@ export async function signIn(token) {
 }
 
 export async function signOut() {
-  await exchange("DELETE", SESSION_URL, {}, readJson);
-  signInState.set({ session: null });
+  const { unconfirmed } = await exchange("DELETE", SESSION_URL, {}, readJson);
+  const notice =
+    unconfirmed &&
+    "This browser is signed out, but the cluster did not confirm it. A copy of its cookie may work until it expires or an operator ends your sign-ins.";
+  signInState.set({ session: null, notice });
 }
 
 /**
@@ -98,7 +110,7 @@ function matches(pattern, name) {
 
 /** @param {Session} session @param {Need} need @param {string} [action] @param {string} [name] */
 function allows(session, need, action, name) {
-  if (session.kind !== "project") return true;
+  if (session.operator ?? session.kind !== "project") return true;
   if (need === "operator") return false;
   if (!session.scoped) return ROLES.indexOf(session.role ?? "") >= ROLES.indexOf(need);
   if (!action) return need === "reader";
@@ -111,13 +123,16 @@ function allows(session, need, action, name) {
 
 /**
  * The session, for components that are shown only while signed in. For a scoped token, `can`
- * checks `action` on `name`, or on any name if there is none.
+ * checks `action` on `name`, or on any name if there is none. A person's `role` is that in the
+ * current project.
  * @returns {Session & {can: (need: Need, action?: string, name?: string) => boolean}}
  */
 export function useSession() {
   const session = /** @type {Session} */ (signInState.use().session);
-  return useMemo(
-    () => ({ ...session, can: (need, action, name) => allows(session, need, action, name) }),
-    [session],
-  );
+  const { project } = useRoute();
+  return useMemo(() => {
+    const role = session?.role ?? session?.projects?.find(({ id }) => id === project)?.role;
+    const here = { ...session, role };
+    return { ...here, can: (need, action, name) => allows(here, need, action, name) };
+  }, [session, project]);
 }

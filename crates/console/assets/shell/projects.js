@@ -1,4 +1,4 @@
-// Choosing and creating projects, for operators.
+// Choosing a project, for operators and people, and creating one.
 
 import {
   api,
@@ -16,11 +16,13 @@ import {
   PageHeader,
   Panel,
   path,
+  ROOT,
   Text,
   toast,
   useEffect,
   useGet,
   usePoll,
+  useSession,
   useState,
 } from "../kit.js";
 import { preference } from "../lib/store.js";
@@ -64,12 +66,19 @@ async function listProjects(signal) {
     projects.push(...page.projects);
     if (page.projects.length < PAGE_SIZE) break;
   }
-  return projects.sort((a, b) => (a.name || a.id).localeCompare(b.name || b.id));
+  return projects;
+}
+
+/** The projects of a person who is not an operator. */
+function useOwnProjects() {
+  const { operator, projects } = useSession();
+  return operator ? undefined : projects;
 }
 
 /** @param {{current: string, page: string, onClose: () => void}} props */
 export function ProjectPicker({ current, page, onClose }) {
-  const list = usePoll(listProjects, [], { everyMs: 0 });
+  const own = useOwnProjects();
+  const list = usePoll(async (signal) => own ?? listProjects(signal), [], { everyMs: 0 });
   const [search, setSearch] = useState("");
 
   /** @param {Project[]} projects */
@@ -77,6 +86,7 @@ export function ProjectPicker({ current, page, onClose }) {
     const found = projects.filter(({ id, name }) =>
       `${name} ${id}`.toLowerCase().includes(search.toLowerCase()),
     );
+    found.sort((a, b) => (a.name || a.id).localeCompare(b.name || b.id));
     const links = found.slice(0, SHOWN_MAX).map(({ id, name }) =>
       h(
         "a",
@@ -111,7 +121,7 @@ export function ProjectPicker({ current, page, onClose }) {
         h(
           "p",
           { className: "muted" },
-          `Only the first ${LISTED_MAX} projects are searched. Open others at /ui/p/ID.`,
+          `Only the first ${LISTED_MAX} projects are searched. Open others at ${ROOT}/p/ID.`,
         ),
     );
   }
@@ -125,7 +135,7 @@ export function ProjectPicker({ current, page, onClose }) {
     {
       title: "Switch project",
       onClose,
-      actions: h(Button, { icon: "plus", onClick: create }, "Create project"),
+      actions: !own && h(Button, { icon: "plus", onClick: create }, "Create project"),
     },
     h(Field, { name: "search", label: "Name or id", type: "search", onChange: setSearch }),
     h(Panel, { of: list, render }),
@@ -146,12 +156,19 @@ async function defaultProject(signal) {
   );
 }
 
-/** `/ui/` for an operator: continues to a project, or offers to create the first. */
+/** `/ui/` without a project token: continues to a project, or offers to create the first. */
 export function Home() {
-  const found = usePoll(defaultProject, []);
+  const own = useOwnProjects();
+  const kept = own?.find(({ id }) => id === preference("project")) ?? own?.[0];
+  const found = usePoll(
+    async (signal) => (own ? (kept?.id ?? null) : defaultProject(signal)),
+    [kept?.id],
+  );
   useEffect(() => {
     if (found.data) navigate(href(found.data), { replace: true });
   }, [found.data]);
+  if (own?.length === 0)
+    return h(Card, null, h(Empty, { icon: "project", title: "Your projects no longer exist" }));
   const firstRun = h(
     "div",
     { className: "stack" },

@@ -11,9 +11,12 @@ import {
   h,
   Notice,
   signIn,
+  useEffect,
   useState,
   useTitle,
 } from "../kit.js";
+import { exchange, readJson } from "../lib/http.js";
+import { SSO_URL } from "../lib/session.js";
 import { Brand, ThemeSwitch } from "./sidebar.js";
 
 /** @param {unknown} error */
@@ -38,11 +41,41 @@ export function ReplaceSession({ token, target, onClose }) {
   );
 }
 
+/** @param {{redirectUrl: string, onError: (message: string) => void}} props */
+function SingleSignOn({ redirectUrl, onError }) {
+  const [busy, setBusy] = useState(false);
+  const home = new URL(".", redirectUrl);
+  async function onClick() {
+    setBusy(true);
+    await import("./sso.js")
+      .then(({ leave }) => leave())
+      .catch((error) => onError(errorMessage(error)));
+    setBusy(false);
+  }
+  // The attempt's cookie must be set where the provider returns to.
+  const button = location.href.startsWith(home.href)
+    ? h(Button, { kind: "primary", disabled: busy, onClick }, "Continue with single sign-on")
+    : h(Button, { kind: "primary", href: home.href }, "Go to the single sign-on address");
+  return h(
+    "div",
+    { className: "sign-in-help" },
+    button,
+    h("p", { className: "muted small" }, "or use a token"),
+  );
+}
+
 /** @param {{notice?: string}} props */
 export function SignIn({ notice }) {
   const [error, setError] = useState("");
   const [busy, setBusy] = useState(false);
+  const [redirectUrl, setRedirectUrl] = useState("");
   useTitle("Sign in");
+  useEffect(() => {
+    exchange("GET", SSO_URL, {}, readJson).then(
+      (sso) => setRedirectUrl(sso.redirect_url),
+      () => setRedirectUrl(""),
+    );
+  }, []);
 
   /** @param {SubmitEvent} event */
   async function submit(event) {
@@ -73,6 +106,7 @@ export function SignIn({ notice }) {
       ),
       (error || notice) &&
         h(Notice, { tone: error ? "bad" : "warn", role: "alert" }, error || notice),
+      redirectUrl && h(SingleSignOn, { redirectUrl, onError: setError }),
       h(Field, {
         name: "token",
         label: "Token",
@@ -83,7 +117,7 @@ export function SignIn({ notice }) {
         autoComplete: "current-password",
         hint: "A project token, an operator token or the admin token. The console can do what the token can.",
       }),
-      h(Button, { type: "submit", kind: "primary" }, "Sign in"),
+      h(Button, { type: "submit", kind: redirectUrl ? undefined : "primary" }, "Sign in"),
     ),
     h(
       "div",

@@ -46,7 +46,8 @@ export function Forbidden({ needs, children }) {
     Empty,
     { icon: "lock", title: needs ? `This needs ${needed}` : "Your token does not allow this" },
     children && h("p", null, children),
-    kind === "project" && h("p", null, `You are signed in with ${held}.`),
+    (kind === "project" || (kind === "person" && role)) &&
+      h("p", null, `You are signed in with ${held}.`),
   );
 }
 

@@ -2,11 +2,13 @@
 //!
 //! Numbers are part of the format, as in `request.rs`.
 
+use bessemer_model::sign_in::SignInRecord;
 use bessemer_model::{
-    AccessKeyRecord, AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Origin, Permission,
-    Permissions, ScopedAction, SecurityCommand, TaskId, TokenId,
+    AccessKeyRecord, AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Millis, Origin,
+    Permission, Permissions, ScopedAction, SecurityCommand, TaskId, TokenId,
 };
 
+use crate::codec::activity::{put_sighting, take_sighting};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::request::{put_token, take_token};
 use crate::fault::DecodeError;
@@ -21,6 +23,9 @@ const REVOKE_OPERATOR: u8 = 7;
 const RECORD: u8 = 8;
 const CREATE_ACCESS_KEY: u8 = 9;
 const REENCRYPT_ACCESS_KEY: u8 = 10;
+const SIGN_IN: u8 = 20;
+const SIGN_OUT: u8 = 21;
+const RECORD_ACTIVITY: u8 = 14;
 
 /// Tag of a token's permissions, in a command's prefix and at the end of a row.
 pub(crate) const TOKEN_ALLOW: u8 = 1;
@@ -30,8 +35,10 @@ const ACTIONS: [ScopedAction; 6] = {
     use ScopedAction::*;
     [Post, Consume, Invoke, Read, Deploy, Manage]
 };
-pub(crate) const CLASSES: [AuditClass; 4] =
-    [AuditClass::Cluster, AuditClass::Credentials, AuditClass::Resources, AuditClass::Failures];
+pub(crate) const CLASSES: [AuditClass; 6] = {
+    use AuditClass::*;
+    [Cluster, Credentials, Resources, Failures, Bulk, SignIns]
+};
 
 pub(crate) fn index_of<T: PartialEq>(all: &[T], one: &T) -> u8 {
     all.iter().position(|known| known == one).expect("the table lists every variant") as u8
@@ -129,7 +136,20 @@ pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
             writer.list(&key.token.allow, put_permission);
             writer.slice(&key.ciphertext);
         }
+        SecurityCommand::SignIn { record } => {
+            writer.u8(SIGN_IN);
+            put_sign_in(writer, record);
+        }
+        SecurityCommand::SignOut { subject, id } => {
+            writer.u8(SIGN_OUT);
+            writer.text(subject);
+            writer.option_text(id.as_ref().map(TokenId::as_str));
+        }
         SecurityCommand::Record => writer.u8(RECORD),
+        SecurityCommand::RecordActivity { sightings } => {
+            writer.u8(RECORD_ACTIVITY);
+            writer.list(sightings, put_sighting);
+        }
     }
 }
 
@@ -162,8 +182,40 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<SecurityCommand, D
             let key = AccessKeyRecord { token, ciphertext: reader.slice()?.to_vec() };
             SecurityCommand::CreateAccessKey { key }
         }
+        SIGN_IN => SecurityCommand::SignIn { record: Box::new(take_sign_in(reader)?) },
+        SIGN_OUT => SecurityCommand::SignOut {
+            subject: reader.text()?.into(),
+            id: reader.option_text()?.map(TokenId::new),
+        },
         RECORD => SecurityCommand::Record,
+        RECORD_ACTIVITY => {
+            SecurityCommand::RecordActivity { sightings: reader.list(take_sighting)? }
+        }
         other => return Err(reader.unknown(other)),
+    })
+}
+
+pub(crate) fn put_sign_in(writer: &mut Writer, record: &SignInRecord) {
+    writer.text(record.id.as_str());
+    writer.raw(&record.secret_hash);
+    for text in [&record.issuer, &record.subject, &record.name] {
+        writer.text(text);
+    }
+    writer.list(&record.groups, |writer, group| writer.text(group));
+    writer.var(record.created_at.0);
+    writer.var(record.expires_at.0);
+}
+
+pub(crate) fn take_sign_in(reader: &mut Reader<'_>) -> Result<SignInRecord, DecodeError> {
+    Ok(SignInRecord {
+        id: TokenId::new(reader.text()?),
+        secret_hash: reader.array()?,
+        issuer: reader.text()?.into(),
+        subject: reader.text()?.into(),
+        name: reader.text()?.into(),
+        groups: reader.list(|reader| Ok(reader.text()?.into()))?,
+        created_at: Millis(reader.var()?),
+        expires_at: Millis(reader.var()?),
     })
 }
 

@@ -5,6 +5,7 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::OPERATOR_TOKENS_MAX;
+use bessemer_model::sign_in::{SIGN_INS_MAX, SignInRecord};
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::{
     AccessKeyRecord, AttemptId, AuditRecord, CodeName, KeyId, MessageId, Permissions, ProjectId,
@@ -19,6 +20,7 @@ use crate::tables::audit::{self, AuditRow};
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, StoreOwner};
 pub use crate::tables::secret::SecretRow;
+use crate::tables::sign_in as sign_in_table;
 use crate::tables::{end_of, login, operator as operator_table, read, secret as secret_table};
 
 /// The key that new ciphertexts must have; `None` until the group has stored one.
@@ -111,6 +113,20 @@ pub fn operators(view: &dyn KvRead) -> Result<Vec<TokenRecord>, Fault> {
     let all = Page::first(OPERATOR_TOKENS_MAX);
     each(view, Table::Row, operator_table::ALL, &all, &mut |_, value| {
         rows.push(project::decode_token(value));
+    })?;
+    Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// Expired sign-ins are returned too.
+pub fn sign_in(view: &dyn KvRead, id: &TokenId) -> Result<Option<SignInRecord>, Fault> {
+    read(view, Table::Row, &sign_in_table::key(id), sign_in_table::decode)
+}
+
+/// All sign-ins, by ascending id.
+pub fn sign_ins(view: &dyn KvRead) -> Result<Vec<SignInRecord>, Fault> {
+    let mut rows = Vec::new();
+    each(view, Table::Row, sign_in_table::ALL, &Page::first(SIGN_INS_MAX), &mut |_, value| {
+        rows.push(sign_in_table::decode(value));
     })?;
     Ok(rows.into_iter().collect::<Result<_, _>>()?)
 }

@@ -8,6 +8,7 @@ pub(crate) mod fence;
 pub(crate) mod keys;
 mod operators;
 pub(crate) mod secrets;
+mod sign_ins;
 
 use bessemer_model::limits::{PATTERN_BYTES_MAX, PERMISSIONS_MAX};
 use bessemer_model::rejection::{Counted, Named};
@@ -16,6 +17,7 @@ use bessemer_model::{Outcome, Permission, ProjectId, Rejection, SecurityCommand}
 use crate::fault::Refusal;
 use crate::queue::check_length;
 use crate::state::State;
+use crate::stats::activity;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -40,7 +42,12 @@ pub(crate) fn apply(
             access_keys::create(state, project, &key)?;
             return Ok(Outcome::TokenCreated { id: key.token.id });
         }
+        SecurityCommand::SignIn { record } => sign_ins::create(state, &record)?,
+        SecurityCommand::SignOut { subject, id } => sign_ins::end(state, &subject, id.as_ref())?,
         SecurityCommand::Record => {}
+        SecurityCommand::RecordActivity { sightings } => {
+            activity::record(state, project, sightings)?;
+        }
     }
     Ok(Outcome::Done)
 }

@@ -12,7 +12,8 @@
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
 //! `i` deduplication id · `j` move tasks · `K` task key · `R` its place by size · `=` unique value of a task ·
-//! `A` application, or a resource that it owns · `F` schedule's name · `>` departed runner ·
+//! `A` application, or a resource that it owns · `F` schedule's name · `>` departed runner · `@` sign-in ·
+//! `~` a queue's history · `&` times of an operator token ·
 //! `q` a store's range of push statuses · `Y` size of a project's push statuses.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
@@ -22,8 +23,10 @@
 //! `l` priority, delay or burial order · `i` receive attempt.
 //! Table `Body`: message id · the same, 1 for its extras or 2 for the body of a failed push · task id ·
 //! the same, 1 for its result · task id, row of its log · package id, part.
+//! `task/by_message.rs` has `@` in `Index`, and `n@` in `Row`.
 //! `task_group.rs` has `O` in `Row`, `g` in `Index`, and the ids of groups in `Body`.
 
+pub mod activity;
 pub mod annotations;
 pub mod application;
 pub mod attempt;
@@ -54,6 +57,7 @@ pub mod route;
 pub mod runner;
 pub mod schedule;
 pub mod secret;
+pub mod sign_in;
 pub mod source;
 pub mod stats;
 pub mod task;

@@ -5,6 +5,7 @@
 //! reencrypt DB key1:a key2:a   reencrypt-login r.io xxxx key2:a
 //! access-key ID key1:a [post:a*,read:b]   reencrypt-access-key ID key1:a key2:a   access-keys
 //! operator o [name]   revoke-operator o   record
+//! sign-in ID SUBJECT EXPIRY   sign-out SUBJECT [ID]   sign-ins
 //! token t allow=post:a*,read:b   code hello secrets=A,B allow=post:q
 //! as t1.2 post q a                  sent by attempt 2 of a task
 //! audit resources/x,cluster/y*3 …   the request carries events: class/target
@@ -12,20 +13,23 @@
 //! ```
 
 use bessemer_engine::{read, read_security};
+use bessemer_model::sign_in::SignInRecord;
 use bessemer_model::{
     AccessKeyRecord, AttemptId, AuditClass, AuditEvent, AuditRecord, Encrypted, KeyId, Permission,
     Permissions, Role, ScopedAction, SecurityCommand, TaskId, TokenId, TokenRecord,
 };
 use bessemer_seam::kv::Kv;
 
-use crate::words::{after_word, long, many, number};
+use crate::words::{after_word, long, many, millis, number};
 use crate::world::World;
 
-pub const CLASSES: [(&str, AuditClass); 4] = [
+pub const CLASSES: [(&str, AuditClass); 6] = [
     ("cluster", AuditClass::Cluster),
     ("credentials", AuditClass::Credentials),
     ("resources", AuditClass::Resources),
     ("failures", AuditClass::Failures),
+    ("sign-ins", AuditClass::SignIns),
+    ("bulk", AuditClass::Bulk),
 ];
 
 pub fn command(words: &[&str]) -> Option<SecurityCommand> {
@@ -75,6 +79,23 @@ pub fn command(words: &[&str]) -> Option<SecurityCommand> {
             },
         },
         ["revoke-operator", id] => SecurityCommand::RevokeOperator { id: TokenId::new(*id) },
+        ["sign-in", id, subject, expires_at] => SecurityCommand::SignIn {
+            record: Box::new(SignInRecord {
+                id: TokenId::new(*id),
+                secret_hash: [5; 32],
+                issuer: "https://id.example".into(),
+                subject: long(subject).into(),
+                name: "A Name".into(),
+                groups: vec!["dev".into(), "ops".into()],
+                created_at: millis("0"),
+                expires_at: millis(expires_at),
+            }),
+        },
+        ["sign-out", subject, id @ ..] => SecurityCommand::SignOut {
+            subject: (*subject).into(),
+            id: id.first().map(|id| TokenId::new(*id)),
+        },
+        ["seen", sightings @ ..] => crate::activity::command(sightings),
         ["record"] => SecurityCommand::Record,
         _ => return None,
     })
@@ -170,6 +191,9 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 .collect()
         }
         ["operators"] => read_security::operators(&view).unwrap().iter().map(token_words).collect(),
+        ["sign-ins"] => {
+            read_security::sign_ins(&view).unwrap().iter().map(|one| one.id.to_string()).collect()
+        }
         ["tokens"] => {
             let tokens = read::list_tokens(&view, &project, "", 100).unwrap();
             tokens.unwrap_or_default().iter().map(token_words).collect()

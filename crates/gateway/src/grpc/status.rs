@@ -92,9 +92,11 @@ fn code_of(refusal: &Refusal) -> Code {
         Refusal::Bad(_) | Refusal::Missing(_) => Code::InvalidArgument,
         Refusal::NoResult => Code::NotFound,
         Refusal::TaskFailed(_) => Code::Aborted,
+        Refusal::ProviderUnavailable => Code::Unavailable,
         Refusal::Signature(_) => Code::Unauthenticated,
         Refusal::RouteRateLimited { .. } => Code::ResourceExhausted,
         Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => Code::NotFound,
+        Refusal::NotMessageId(_) => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
         Refusal::TooLarge { .. }
         | Refusal::WebhookTooLarge { .. }
@@ -239,9 +241,11 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
         Refusal::DeadlineOver { unknown: true } => Outcome::Unknown,
         Refusal::DeadlineOver { unknown: false }
         | Refusal::TooSlow
+        | Refusal::ProviderUnavailable
         | Refusal::RouteRateLimited { .. } => Outcome::NotDone,
         Refusal::Bad(_)
         | Refusal::Missing(_)
+        | Refusal::NotMessageId(_)
         | Refusal::NoLog
         | Refusal::NoResult
         | Refusal::TaskFailed(_)

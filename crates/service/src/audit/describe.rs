@@ -3,6 +3,7 @@
 //! Invariant: no description contains a secret, a payload, a command line, or the value of an
 //! environment variable.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use bessemer_model::alert::AlertsPatch;
@@ -79,18 +80,22 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::Routing(command) => match command {
             RoutingCommand::PutRoute(new) => route(new),
             RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),
-            RoutingCommand::StartMove { queue, target, per_second } => {
+            RoutingCommand::StartMove { queue, target, per_second, mode } => {
                 Change::new(Resources, "start_move", queue)
+                    .with("source", mode.origin())
                     .with("to", target.as_ref())
                     .with("per_second", *per_second)
             }
             RoutingCommand::CancelMove { queue, id } => {
                 Change::new(Resources, "cancel_move", queue).with("id", Some(id))
             }
-            // A redrive consumes and posts, a hundred messages at a time.
-            RoutingCommand::Dispatch(_)
-            | RoutingCommand::Redrive { .. }
-            | RoutingCommand::StepMove { .. } => return Vec::new(),
+            RoutingCommand::Redrive { queue, moves } => {
+                Change::new(AuditClass::Bulk, "redrive", queue)
+                    .with("count", Some(moves.len()))
+                    .with("first", moves.first().map(|(id, _)| id))
+                    .with_list("to", moves.iter().map(|(_, to)| to).collect::<BTreeSet<_>>())
+            }
+            RoutingCommand::Dispatch(_) | RoutingCommand::StepMove { .. } => return Vec::new(),
         },
         Command::Security(command) => match command {
             SecurityCommand::PutSecret { name, .. } => Change::new(Resources, "put_secret", name),
@@ -102,8 +107,14 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
             SecurityCommand::RevokeOperator { id } => {
                 Change::new(Cluster, "revoke_operator_token", token_id(id))
             }
+            // `sign_ins.rs` describes a person's own sign-in and sign-out.
+            SecurityCommand::SignOut { subject, .. } => {
+                Change::new(Cluster, "end_sign_ins", subject)
+            }
             SecurityCommand::ActivateKey { .. }
+            | SecurityCommand::SignIn { .. }
             | SecurityCommand::Reencrypt { .. }
+            | SecurityCommand::RecordActivity { .. }
             | SecurityCommand::Record => return Vec::new(),
         },
         Command::InitGroup { .. }

@@ -21,7 +21,6 @@ use bessemer_seam::outbound::{OutboundRequest, Signing};
 use super::egress::{self, Exit};
 use super::url::{self, Target};
 use super::{Pusher, QueueKey, headers};
-use crate::caller::Denial;
 use crate::failure::ServiceError;
 use crate::race::{First, race};
 use crate::service::{Service, project_missing};
@@ -200,9 +199,7 @@ async fn hand_over(
         }
         Destination::Code { code, pool } => {
             // A token of another project must not learn whether this one exists.
-            if caller.project().is_some_and(|own| own != project) {
-                return Err(ServiceError::Forbidden(Denial::OtherProject));
-            }
+            caller.is_in(project)?;
             let found = service.look(project, |rows| read::project(rows, project))?;
             let task = NewTask {
                 code: code.clone(),

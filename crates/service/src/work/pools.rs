@@ -95,12 +95,13 @@ impl Service {
             self.catch_up(group, freshness).await?;
         }
         let mut pools = self.pools_here()?;
-        if let Some(own) = caller.project() {
+        if caller.may_inspect_cluster().is_err() {
+            let is_own = |project: &ProjectId| caller.is_in(project).is_ok();
             pools.retain(|_, pool| {
-                pool.is_declared && pool.settings.project_only.as_ref().is_none_or(|id| id == own)
+                pool.is_declared && pool.settings.project_only.as_ref().is_none_or(is_own)
             });
             for pool in pools.values_mut() {
-                pool.settings.reserved.retain(|one| one.project == *own);
+                pool.settings.reserved.retain(|one| is_own(&one.project));
             }
         }
         Ok(pools)

@@ -166,7 +166,9 @@ impl Model {
                 project.access_keys.insert(id.clone(), key.ciphertext.clone());
                 return Ok(Outcome::TokenCreated { id: id.clone() });
             }
-            SecurityCommand::Record => {}
+            // The workload stays within the limits, and checks each sign-in by using it.
+            SecurityCommand::SignIn { .. } | SecurityCommand::SignOut { .. } => {}
+            SecurityCommand::Record | SecurityCommand::RecordActivity { .. } => {}
         }
         Ok(Outcome::Done)
     }

@@ -5,6 +5,7 @@
 
 pub mod checks;
 pub mod operator;
+pub mod sign_ins;
 pub mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,7 +9,7 @@ use bessemer_model::{KeyId, Permission, Role, ScopedAction};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{Caller, KeyMissing, NewToken, Service, ServiceError};
 
-use super::worker;
+use super::{sign_ins, worker};
 use crate::node::PATIENCE;
 use crate::queues::{TENANTS, project_of};
 use crate::runtime::Life;
@@ -65,10 +65,11 @@ async fn set_up(workload: &Workload, until: Duration, rng: &mut Rng) {
 async fn administer(workload: &Workload, until: Duration, rng: &mut Rng) {
     while workload.sim.now() < until {
         let tenant = rng.below(TENANTS);
-        match rng.below(4) {
+        match rng.below(5) {
             0 => _ = set_secret(workload, tenant, SHARED.into(), rng).await,
             1 => _ = set_secret(workload, tenant, format!("S{}", workload.uid()).into(), rng).await,
             2 => _ = cycle_token(workload, Some(tenant), rng).await,
+            3 => _ = sign_ins::cycle(workload, rng).await,
             _ => _ = cycle_token(workload, None, rng).await,
         }
         workload.sim.sleep(Duration::from_millis(rng.below(1_000))).await;

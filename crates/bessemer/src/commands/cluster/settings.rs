@@ -63,5 +63,8 @@ pub fn apply(base: &NodeConfig, shared: &Table, own: &Table) -> anyhow::Result<N
         let offline = NodeConfig { push_ca_file: PathBuf::new(), ..config.clone() };
         offline.outbound(0).map_err(invalid)?;
     }
+    let (oidc_ca_file, oidc_client_secret_file) = Default::default();
+    let offline = NodeConfig { oidc_ca_file, oidc_client_secret_file, ..config.clone() };
+    offline.identity_provider().map_err(invalid)?;
     Ok(config)
 }

@@ -235,7 +235,7 @@ impl Running {
         let examiner = Some(examiner.with_machine(&machine));
         let (http_stop, http_stopped) = watch::channel(false);
         let (ops_stop, ops_stopped) = watch::channel(false);
-        let options = http_options(config, files);
+        let options = http_options(config, files)?;
         let drain_limit = options.drain_limit.clone();
         let beanstalkd = beanstalkd.map(|listener| {
             let options = beanstalkd::options(config, files, &tls.api, drain_limit.clone());
@@ -318,14 +318,16 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
         },
         exports_spans: config.exports_spans(),
         series_limits: config.series_limits(),
+        sign_in: config.sign_in_policy(),
         ..ServiceOptions::default()
     };
     let members: Vec<Member> = config.members.iter().map(config::MemberConfig::voter).collect();
     NodeOptions { replica, service, members: (!members.is_empty()).then_some(members) }
 }
 
-fn http_options(config: &NodeConfig, files: Budget) -> HttpOptions {
-    HttpOptions {
+fn http_options(config: &NodeConfig, files: Budget) -> anyhow::Result<HttpOptions> {
+    let provider = config.identity_provider().map_err(|why| ended(Exit::Usage, why))?;
+    Ok(HttpOptions {
         request_bytes_max: config.request_bytes_max,
         bodies_bytes_max: config.bodies_bytes_max,
         connections_max: files.connections_max,
@@ -334,9 +336,10 @@ fn http_options(config: &NodeConfig, files: Budget) -> HttpOptions {
         console: config.console.then(|| ConsoleOptions {
             assets: bessemer_console::ASSETS,
             cluster_id: config.cluster_id.clone(),
+            provider,
         }),
         ..HttpOptions::default()
-    }
+    })
 }
 
 pub fn listen(address: std::net::SocketAddr, key: &str) -> anyhow::Result<TcpListener> {

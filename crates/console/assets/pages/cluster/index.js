@@ -21,6 +21,7 @@ import { Pools, Runners } from "./fleet.js";
 import { health } from "./model.js";
 import { Nodes } from "./nodes.js";
 import { PauseButton, PauseNotice } from "./pause.js";
+import { SignIns } from "./sign-ins.js";
 
 /** @typedef {import("./model.js").Status} Status */
 
@@ -30,6 +31,7 @@ const TABS = [
   { id: "runners", label: "Runners", view: Runners },
   { id: "pools", label: "Pools", view: Pools },
   { id: "backups", label: "Backups", view: Backups },
+  { id: "sign-ins", label: "Sign-ins", view: SignIns },
 ];
 
 /** @param {{status: Status}} props */

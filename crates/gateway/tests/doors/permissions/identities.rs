@@ -4,6 +4,7 @@
 
 use bessemer_harness::ADMIN;
 use bessemer_model::{Millis, Quota, Role};
+use bessemer_seam::identity::VerifiedIdentity;
 use bessemer_service::{Caller, MintedToken, NewToken};
 
 use super::fixture::{Fixture, NOW_MS, RUNNER_TOKEN};
@@ -91,6 +92,15 @@ fn of_token(label: &str, minted: MintedToken, kind: Kind) -> Identity {
     Identity { label: label.into(), token: Some(minted.token), actor, kind }
 }
 
+/// Signs in a member of `groups`, which `World` maps to roles.
+async fn person(fixture: &Fixture, groups: &str, kind: Kind) -> Identity {
+    let (subject, actor) = (groups.to_owned(), format!("user:{groups}"));
+    let groups = groups.split('+').map(Into::into).collect();
+    let identity = VerifiedIdentity { subject, name: String::new(), groups };
+    let (token, _) = fixture.service().sign_in(identity, "".into()).await.unwrap();
+    Identity { label: actor.clone(), token: Some(token), actor, kind }
+}
+
 /// Creates them all.
 pub async fn all(fixture: &Fixture) -> Vec<Identity> {
     let mut all = invalid(fixture).await;
@@ -101,6 +111,9 @@ pub async fn all(fixture: &Fixture) -> Vec<Identity> {
     let new = NewToken::new("other", Role::Owner);
     let owner = fixture.service().create_token(Caller::admin(), &other, new, None).await.unwrap();
     all.push(of_token("owner of another project", owner, Kind::OtherOwner));
+    all.push(person(fixture, "others", Kind::OtherOwner).await);
+    all.push(person(fixture, "others+readers", Kind::Role(Role::Reader)).await);
+    all.push(person(fixture, "operators", Kind::Operator).await);
 
     let each = |pattern: &str| ACTIONS.map(|action| format!("{action}:{pattern}"));
     let single = each(MATCHING).into_iter().chain(each("theirs-*"));
@@ -162,7 +175,12 @@ async fn invalid(fixture: &Fixture) -> Vec<Identity> {
         let (start, last) = token.split_at(token.len() - 1);
         format!("{start}{}", if last == "0" { "1" } else { "0" })
     };
+    let sign_in = async || person(fixture, "operators", Kind::Invalid).await.token.unwrap();
+    let signed_out = sign_in().await;
+    service.sign_out(&signed_out, "".into()).await.unwrap();
     let tokens = [
+        ("signed out", signed_out),
+        ("person with a wrong secret", wrong(sign_in().await)),
         ("malformed", "bsm_no_token".to_owned()),
         ("wrong secret", wrong(fixture.role(Role::Owner).await.token)),
         ("expired", expired.token),
