@@ -69,24 +69,45 @@ class Lists(WorkTest):
 
 
 class Busy(WorkTest):
-    def test_tasks_beyond_one_request_are_found(self) -> None:
+    def test_last_nights_failures_are_found_and_retried_behind_a_backlog(self) -> None:
         self.put_code("nightly", "exit 1")
         self.put_code("filler", "true")
-        (oldest,) = self.submit("nightly", label="old")
-        self.ended(oldest)
-        for _ in range(2):
-            self.submit("filler", 1000, delay_ms=86_400_000)
-        self.ended(self.submit("nightly")[0])
-        self.open("tasks/failures")
-        counts = self.rows("Failures by cause").locator("strong")
-        expect(counts).to_have_text(["1"])
-        self.button("Include older tasks").click()
-        expect(counts).to_have_text(["2"])
+        nightly = {"task": {"code": "nightly", "payload": "<b>order 4711</b>"}, "cron": "0 0 1 1 *"}
+        (schedule,) = self.api("POST", "schedules", {"schedules": [nightly]})["ids"]
+        self.api("POST", f"schedules/{schedule}/run", {})
+        oldest = self.ended(self.api("GET", "tasks")["tasks"][0]["id"])["id"]
+        for _ in range(3):
+            self.submit("filler", 700, delay_ms=86_400_000)
+
+        page = self.open("schedules")
+        expect(self.rows("Schedules")).to_contain_text(["Error"])
+        held: list[Route] = []
+        page.route(re.compile("task-failures.*previous="), lambda route: held.append(route))
+        page.goto(self.url("tasks/failures"))
+        expect(page.get_by_text("The search is not finished")).to_be_visible()
+        expect(page.get_by_text("No failures")).to_have_count(0)
+        self.until(lambda: held)
+        held[0].continue_()
+        expect(self.rows("Failures by cause").locator("strong")).to_have_text(["1"])
         self.link("nightly").click()
-        expect(self.rows("Recent tasks")).to_have_count(2)
-        self.page.goto(self.url("tasks?label=old"))
-        self.button("Search older tasks").click()
-        expect(self.rows("Tasks")).to_have_text([re.compile(oldest)])
+        expect(self.link("<b>order 4711</b>")).to_be_visible()
+        page.goto(self.url("tasks"))
+        page.get_by_label("Search tasks").fill("4711</B>")
+        expect(self.rows("Tasks")).to_have_text([re.compile(f"<b>order 4711</b>{oldest}")])
+        self.check_page()
+
+        newest = self.ended(self.submit("nightly")[0])["id"]
+        self.put_code("nightly", "true")
+        with self.clicks_at_most(5) as page:
+            page.get_by_role("link", name="Failed tasks").first.click()
+            with page.expect_request(re.compile("task-failures.*ended_from_ms=")):
+                page.get_by_label("Ended", exact=True).select_option("12h")
+            expect(self.rows("Failures by cause").locator("strong")).to_have_text(["2"])
+            self.button("Retry all that match").click()
+            self.confirm("Retry 2 tasks")
+            expect(self.dialog().get_by_role("status")).to_have_text("Retried 2 of 2 tasks.")
+        for task in oldest, newest:
+            self.assertEqual(self.ended(self.ended(task)["again"])["state"], "complete")
 
 
 class BulkRetry(WorkTest):
@@ -142,35 +163,40 @@ class BulkRetry(WorkTest):
         expect(self.button("Edit and retry")).to_be_visible()
         expect(self.button("Retry")).to_have_count(0)
 
-    def test_stop_and_continue_with_a_lost_response(self) -> None:
+    def test_cancel_then_retry_stop_and_continue_with_a_lost_response(self) -> None:
         self.put_code("bulk", "true")
-        self.submit("bulk", 110, pool="elsewhere")
-        self.api("POST", "codes/bulk/cancel")
-        page = self.open("tasks?code=bulk&state=cancelled")
+        self.submit("bulk", 510, pool="elsewhere")
+        page = self.open("tasks?code=bulk", role="member")
+        self.button("Cancel all…").click()
+        expect(self.dialog()).to_contain_text("Running tasks continue")
+        self.submit("bulk", pool="elsewhere", label="after the count")
+        self.confirm("Cancel 510 tasks")
+        summary = self.dialog().get_by_role("status")
+        expect(summary).to_have_text("Cancelled 510 of 510 tasks.")
+        self.confirm("Close")
+
+        page.get_by_label("State").select_option("cancelled")
+        expect(self.button("Cancel all…")).to_be_disabled()
         held: list[Route] = []
-        released = False
-        page.route("**/retry", lambda route: route.continue_() if released else held.append(route))
+        page.route(
+            "**/task-retries", lambda route: route.continue_() if held else held.append(route)
+        )
         self.button("Retry all that match").click()
-        self.confirm("Retry 110 tasks")
-        self.until(lambda: len(held) >= 4)
+        self.confirm("Retry 510 tasks")
+        self.until(lambda: held)
         self.confirm("Stop")
-        released = True
-        # The first retry is applied, and its response never arrives.
+        # The first request is applied, and its response never arrives.
         held[0].fetch()
         held[0].abort()
-        for route in held[1:]:
-            route.continue_()
-        summary = self.dialog().get_by_role("status")
-        expect(summary).to_have_text("Stopped. Retried 4 of 110 tasks.")
-        self.assertEqual(self.count("code=bulk&state=waiting"), 4)
+        expect(summary).to_contain_text("Stopped.")
+        expect(self.dialog()).to_contain_text("500: already retried")
         self.check_accessibility()
-        page.unroute("**/retry")
         self.confirm("Close")
 
         self.button("Retry all that match").click()
-        self.confirm("Retry 106 tasks")
-        expect(summary).to_have_text("Retried 106 of 106 tasks.")
-        self.assertEqual(self.api("GET", "codes/bulk")["waiting"], 110)
+        self.confirm("Retry 10 tasks")
+        expect(summary).to_have_text("Retried 10 of 10 tasks.")
+        self.assertEqual(self.api("GET", "codes/bulk")["waiting"], 511)
 
 
 class OneTask(WorkTest):

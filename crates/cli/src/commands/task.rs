@@ -1,5 +1,6 @@
 //! `bessemer task`: submits tasks, and shows their state and logs.
 
+mod actions;
 mod group;
 mod search;
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 use bessemer_model::work::End;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    CancelTaskRequest, ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse,
+    ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse,
     Task, TaskState,
 };
 
@@ -42,19 +43,25 @@ pub enum TaskCommand {
     ]))]
     Submit(SubmitArgs),
     /// List tasks, newest first.
-    #[command(after_help = examples(&["task list --code resize --state error,timed_out"]))]
+    #[command(after_help = examples(&[
+        "task list --code resize --state error,timed_out",
+        "task list --search 4711",
+    ]))]
     List(search::ListArgs),
     /// Group failed tasks by cause, most frequent first.
     ///
     /// A cause is a code package, a state, and a message without its numbers and ids. Exit statuses
     /// are kept apart.
-    #[command(after_help = examples(&["task failures --since 24h --not-retried"]))]
+    #[command(after_help = examples(&["task failures --ended-since 24h --not-retried"]))]
     Failures(search::FailuresArgs),
     /// Show a task and its attempts.
     Info(Named),
     /// Show the time a task spent in each phase, and why it is waiting.
     #[command(after_help = examples(&["task explain 7461736b0000000000000001"]))]
     Explain(Named),
+    /// Show what led to a task and what followed it: messages, retries, chain and group.
+    #[command(after_help = examples(&["task lineage 7461736b0000000000000001"]))]
+    Lineage(Named),
     /// Print a task's log.
     #[command(after_help = examples(&["task logs --follow TASK"]))]
     Logs {
@@ -67,17 +74,20 @@ pub enum TaskCommand {
     /// Print what a task wrote to $RESULT_FILE.
     #[command(after_help = examples(&["task result 7461736b0000000000000001"]))]
     Result(Named),
-    /// Cancel a task, and stop it if it is running.
-    #[command(after_help = examples(&["task cancel 7461736b0000000000000001"]))]
-    Cancel(Named),
+    /// Cancel a task, and stop it if it is running; or cancel all tasks that match.
+    #[command(after_help = examples(&[
+        "task cancel 7461736b0000000000000001",
+        "task cancel --all --code resize --label import-7 --dry-run",
+    ]))]
+    Cancel(actions::CancelArgs),
     /// Run a task again as a new task, and print the new id; or retry all failed tasks that match.
     #[command(after_help = examples(&[
         "task retry 7461736b0000000000000001",
-        "task retry --all --code resize --since 2h --dry-run",
+        "task retry --all --code resize --ended-since 2h --dry-run",
         "task retry --all --cause 3f1c59b02a6de847",
         "task retry --all --code resize --to-pool large",
     ]))]
-    Retry(search::RetryArgs),
+    Retry(actions::RetryArgs),
     /// Run a callback once, when all tasks of a group have ended.
     #[command(subcommand)]
     Group(group::GroupCommand),
@@ -188,18 +198,18 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             let found = session.call(ExplainTaskRequest { task, ..Default::default() }).await?;
             show(json, &found, explained(&found));
         }
+        TaskCommand::Lineage(Named { task }) => {
+            super::lineage::of_task(&mut session, task, json).await?;
+        }
         TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
         TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
         TaskCommand::Result(Named { task }) => match session.result(task).await? {
             result if json => show(json, &result, ""),
             result => super::results::write(&result.body)?,
         },
-        TaskCommand::Cancel(Named { task }) => {
-            let request = CancelTaskRequest { task, ..Default::default() };
-            show(json, &session.call(request).await?, "cancelled");
-        }
+        TaskCommand::Cancel(args) => actions::cancel(&target, args, json).await?,
         TaskCommand::Group(command) => group::run(command, &mut session, json).await?,
-        TaskCommand::Retry(args) => search::retry(&target, args, json).await?,
+        TaskCommand::Retry(args) => actions::retry(&target, args, json).await?,
     }
     Ok(())
 }

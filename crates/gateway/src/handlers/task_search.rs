@@ -1,24 +1,36 @@
 //! Lists of tasks, and their failures grouped by cause.
 
+use std::ops::RangeInclusive;
+
+use bessemer_model::work::failure;
 use bessemer_model::{CodeName, Millis, PoolName};
-use bessemer_service::{Cause, FailureGroup, ListTasks, StateSet, TaskSearch};
+use bessemer_service::{Cause, FailureGroup, FoundTask, ListTasks, StateSet, TaskSearch};
 use bessemer_wire::v1::{
-    ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest, ListTasksResponse,
+    ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest, ListTasksResponse, Task,
     TaskFailureGroup,
 };
 
 use super::schedules::resolve_given;
+use super::search::{matcher, shown_excerpt};
 use super::tasks::{asked_state, shown_state, task};
 use super::{Handled, Handler, listed, page};
 use crate::names::{moment, number, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
-/// Tasks that one request for failures examines.
-const FAILURES_EXAMINE_MAX: u32 = 2_000;
+fn end_times(request: &ListTasksRequest) -> Result<Option<RangeInclusive<Millis>>, Refusal> {
+    let from = moment("ended_from_ms", request.ended_from_ms)?;
+    let to = moment("ended_to_ms", request.ended_to_ms)?;
+    let times = from.unwrap_or(Millis::ZERO)..=to.unwrap_or(Millis(u64::MAX));
+    if times.is_empty() {
+        return Err(Refusal::Bad("The range of end times starts after it ends".into()));
+    }
+    Ok(from.or(to).map(|_| times))
+}
 
 async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, Refusal> {
     let schedule = resolve_given(cx, &request.schedule).await?;
+    let (ended, text) = (end_times(&request)?, matcher(&request.search)?);
     let mut states = StateSet::default();
     for given in request.states {
         states = listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
@@ -29,6 +41,7 @@ async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, R
         Cause::parse(&text).ok_or_else(|| Refusal::Bad(why.into()))
     });
     let most = TaskSearch::EXAMINE_MAX as u32;
+    let asked = number("examine_max", request.examine_max, most, most)? as usize;
     Ok(TaskSearch {
         list: ListTasks {
             code: given(request.code).map(CodeName::new),
@@ -43,17 +56,28 @@ async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, R
         schedule,
         key: given(request.key),
         not_retried: request.not_retried,
-        examine_max: number("examine_max", request.examine_max, most, most)? as usize,
+        examine_max: if text.is_some() { asked.min(TaskSearch::SLICE_MAX) } else { asked },
+        ended,
+        text,
+        preview: request.preview,
     })
+}
+
+fn found_task(found: FoundTask) -> Task {
+    let excerpt = found.excerpt.map(shown_excerpt);
+    Task { payload_preview: found.preview, excerpt, ..task(found.task) }
 }
 
 impl Handler for ListTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let search = search(cx, self).await?;
-        let (tasks, next) =
-            cx.service.search_tasks(&cx.caller, &cx.project, &search, cx.freshness).await?;
-        let next = next.map(|id| id.to_string());
-        Ok(ListTasksResponse { tasks: tasks.into_iter().map(task).collect(), next })
+        let found = cx.service.search_tasks(&cx.caller, &cx.project, &search, cx.freshness).await?;
+        let is_counted = search.preview || search.text.is_some() || search.ended.is_some();
+        Ok(ListTasksResponse {
+            tasks: found.tasks.into_iter().map(found_task).collect(),
+            next: found.next.map(|id| id.to_string()),
+            examined: is_counted.then_some(found.examined),
+        })
     }
 }
 
@@ -62,6 +86,7 @@ fn group(group: FailureGroup) -> TaskFailureGroup {
         cause: group.cause.to_string(),
         code: group.example.code_name.to_string(),
         state: shown_state(group.example.state).into(),
+        summary: failure::summary(&group.example.message),
         message: group.example.message.into(),
         count: group.count,
         first_at_ms: group.first_at.0,
@@ -82,7 +107,9 @@ impl Handler for ListTaskFailuresRequest {
             from_ms: self.from_ms,
             to_ms: self.to_ms,
             not_retried: self.not_retried,
-            examine_max: FAILURES_EXAMINE_MAX,
+            ended_from_ms: self.ended_from_ms,
+            ended_to_ms: self.ended_to_ms,
+            examine_max: TaskSearch::SLICE_MAX as u32,
             ..Default::default()
         };
         let search = search(cx, request).await?;

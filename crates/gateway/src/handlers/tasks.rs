@@ -103,11 +103,21 @@ pub(crate) fn warning(task: &TaskView) -> Option<String> {
     ))
 }
 
+/// The message of a failed task as one line, if that differs from it.
+fn summary(task: &TaskView) -> Option<String> {
+    let has_failed = matches!(task.state, TaskState::Ended(End::Error | End::TimedOut));
+    let line = has_failed.then(|| bessemer_model::work::failure::summary(&task.message));
+    line.filter(|line| **line != *task.message)
+}
+
 /// A task as a list has it.
 pub(super) fn task(view: TaskView) -> Task {
     let (traceparent, tracestate) = trace_context::shown(view.trace.as_ref());
     Task {
         warning: warning(&view),
+        summary: summary(&view).unwrap_or_default(),
+        payload_preview: None,
+        excerpt: None,
         id: view.id.to_string(),
         code: view.code_name.to_string(),
         revision: view.revision,
@@ -130,6 +140,7 @@ pub(super) fn task(view: TaskView) -> Task {
         payload: None,
         attempts: Vec::new(),
         batch: view.batch.map(|it| v1::TaskBatch { messages: it.messages, failed: it.failed }),
+        message_id: view.message_id.map(|id| id.to_string()),
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),
         handed_to: view.handed_to.map(handed_to),

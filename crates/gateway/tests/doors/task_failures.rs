@@ -127,3 +127,29 @@ async fn a_response_ends_at_a_hundred_causes() {
     let rest = format!("/task-failures?previous={}", page["next"].as_str().unwrap());
     assert_eq!(each(&get(&server, &rest).await["groups"], "message"), json!(["exit code 1"]));
 }
+
+#[tokio::test]
+async fn end_times_are_inclusive_and_read_only_the_tasks_that_ended_then() {
+    let server = start().await;
+    let slow = submit(&server, "a", 1).await;
+    let early = ended(&server, "a", End::Error, "exit code 1", "").await;
+    server.world.node.pass(5_000);
+    let quick = ended(&server, "a", End::Error, "exit code 1", "").await;
+    server.begin(&slow);
+    server.end(&slow, End::Error, "exit code 1");
+    submit(&server, "a", 50).await;
+    let at = get(&server, &format!("/tasks/{early}")).await["ended_at_ms"].as_u64().unwrap();
+
+    let page = get(&server, &format!("/tasks?ended_from_ms={at}&ended_to_ms={at}")).await;
+    assert_eq!(json!([each(&page["tasks"], "id"), page["next"]]), json!([[early], null]));
+    let later = format!("ended_from_ms={}", at + 1);
+    let page = get(&server, &format!("/task-failures?{later}")).await;
+    assert_eq!(json!([each(&page["groups"], "count"), page["examined"]]), json!([[2], 2]));
+    let page = get(&server, &format!("/tasks?{later}&examine_max=1")).await;
+    assert_eq!(json!([each(&page["tasks"], "id"), page["next"]]), json!([[quick], quick]));
+    let page = get(&server, &format!("/tasks?{later}&previous={quick}")).await;
+    assert_eq!(json!([each(&page["tasks"], "id"), page["next"]]), json!([[slow], null]));
+    for wrong in [format!("{later}&ended_to_ms={at}"), "ended_from_ms=1800000000".into()] {
+        assert_eq!(server.v1("GET", &format!("/tasks?{wrong}"), "").await.status, 400);
+    }
+}

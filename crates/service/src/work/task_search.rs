@@ -2,13 +2,13 @@
 //!
 //! Invariant: the work of a request does not grow with the number of the project's tasks.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 
 use bessemer_engine::read_work::{self, Page, TaskView};
-use bessemer_engine::{Fault, read_log, read_running};
+use bessemer_engine::{Fault, read_log, read_running, read_task_search};
 use bessemer_model::{CodeName, Millis, ProjectId, ScheduleId, ScopedAction, TaskId};
 use bessemer_seam::kv::KvRead;
 
@@ -16,6 +16,7 @@ use super::cause::Cause;
 use super::tasks::{LOOKED_MAX, LOOKED_REST, ListTasks};
 use crate::caller::Caller;
 use crate::failure::ServiceError;
+use crate::scan::{Excerpt, TextMatcher};
 use crate::service::{Freshness, Service};
 
 /// A request ends early when it has found this many causes, so that its counts are exact.
@@ -23,6 +24,11 @@ const GROUPS_MAX: usize = 100;
 /// How much of a log's end is searched for its last line, and how much of that line is returned.
 const TAIL_BYTES: usize = 4_096;
 const LINE_BYTES_MAX: usize = 300;
+/// A request ends early when it has read this much of payloads.
+const READ_BYTES_MAX: usize = 4 << 20;
+const PREVIEW_BYTES_MAX: usize = 200;
+/// A range of end times with at most this many tasks is read from the history's index.
+const ENDED_KEYS_MAX: usize = 20_000;
 
 /// The filters of the native API. `list.page.skip` must be 0.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,10 +37,34 @@ pub struct TaskSearch {
     pub cause: Option<Cause>,
     pub schedule: Option<ScheduleId>,
     pub key: Option<String>,
+    /// Only tasks that have ended, within these times.
+    pub ended: Option<RangeInclusive<Millis>>,
+    /// For lists: text in the payload, label, key or unique value.
+    pub text: Option<TextMatcher>,
+    /// For lists: return the start of each payload. `text` implies it.
+    pub preview: bool,
     /// Omits tasks that another task retries, and those of a queue's worker, which its queue does.
     pub not_retried: bool,
     /// Tasks that one request examines, 1 to `TaskSearch::EXAMINE_MAX`.
     pub examine_max: usize,
+}
+
+#[derive(Clone, Debug)]
+pub struct FoundTask {
+    pub task: TaskView,
+    pub preview: Option<String>,
+    /// Where `TaskSearch::text` matched.
+    pub excerpt: Option<Excerpt>,
+}
+
+#[derive(Clone, Debug)]
+pub struct FoundTasks {
+    /// Newest first.
+    pub tasks: Vec<FoundTask>,
+    /// Tasks that were examined and that the caller may read.
+    pub examined: u32,
+    /// The task after which to continue, if older ones may match.
+    pub next: Option<TaskId>,
 }
 
 /// Failed tasks with one cause.
@@ -62,32 +92,118 @@ pub struct Failures {
 
 impl TaskSearch {
     pub const EXAMINE_MAX: usize = LOOKED_MAX;
+    /// Tasks that one paced request examines at most.
+    pub const SLICE_MAX: usize = 2_000;
 
     fn find(
         &self,
         view: &dyn KvRead,
         caller: &Caller,
         project: &ProjectId,
-    ) -> Result<(Vec<TaskView>, Option<TaskId>), Fault> {
-        let (page, is_past) = (&self.list.page, Cell::new(false));
-        let wanted = |task: &TaskView| {
-            is_past.set(self.is_past(task));
-            caller.sees(task.code_name.as_str()) && self.matches(task)
-        };
+    ) -> Result<FoundTasks, Fault> {
+        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let (examined, next) = self.each_match(view, caller, project, |task| {
+            let (mut preview, mut excerpt) = (None, None);
+            if self.preview || self.text.is_some() {
+                let input = read_task_search::payloads(view, task.id)?;
+                bytes += input.bytes_read;
+                excerpt = self.text.as_ref().and_then(|text| excerpt_of(text, task, &input.bodies));
+                preview = Some(input.bodies.first().map(|body| start_of(body)).unwrap_or_default());
+            }
+            if self.text.is_none() || excerpt.is_some() {
+                tasks.push(FoundTask { task: task.clone(), preview, excerpt });
+            }
+            Ok(tasks.len() >= self.list.page.count || bytes >= READ_BYTES_MAX)
+        })?;
+        Ok(FoundTasks { tasks, examined, next })
+    }
+
+    fn failures(
+        &self,
+        view: &dyn KvRead,
+        caller: &Caller,
+        project: &ProjectId,
+    ) -> Result<Failures, Fault> {
+        let mut groups = BTreeMap::new();
+        let (examined, next) = self.each_match(view, caller, project, |task| {
+            count(&mut groups, task);
+            Ok(groups.len() >= GROUPS_MAX)
+        })?;
+        let mut groups: Vec<FailureGroup> = groups.into_values().collect();
+        groups.sort_by_key(|group| Reverse((group.count, group.example.id.0)));
+        for group in &mut groups {
+            group.last_line = last_line(view, project, &group.example)?;
+        }
+        Ok(Failures { groups, examined, next })
+    }
+
+    /// Visits the matching tasks that the caller may read, until `visit` returns true. Returns the
+    /// number of readable tasks examined, and the task after which to continue.
+    fn each_match(
+        &self,
+        view: &dyn KvRead,
+        caller: &Caller,
+        project: &ProjectId,
+        mut visit: impl FnMut(&TaskView) -> Result<bool, Fault>,
+    ) -> Result<(u32, Option<TaskId>), Fault> {
+        let (mut examined, mut is_past, mut visited) = (0, false, Ok(false));
+        let is_last = RefCell::new(|task: &TaskView| {
+            is_past = self.is_past(task);
+            if !is_past && caller.sees(task.code_name.as_str()) {
+                examined += 1;
+                if self.matches(task) {
+                    visited = visit(task);
+                }
+            }
+            is_past || !matches!(visited, Ok(false))
+        });
+        let next = self.walk(view, project, &|task| (*is_last.borrow_mut())(task))?;
+        visited?;
+        Ok((examined, next.filter(|_| !is_past)))
+    }
+
+    /// Reads tasks from the narrowest index, newest first, up to `is_last` or the request's bound.
+    /// Every index has the same order, so a cursor is valid for each.
+    fn walk(
+        &self,
+        view: &dyn KvRead,
+        project: &ProjectId,
+        is_last: &dyn Fn(&TaskView) -> bool,
+    ) -> Result<Option<TaskId>, Fault> {
+        let after = self.list.page.after;
         // Running tasks are the oldest of a backlog, where a search from the newest arrives last.
-        let (found, next) = if self.list.states.is_only_held() {
-            let found =
-                read_running::list_held_tasks(view, project, &wanted, page.after, page.count)?;
-            let next = found.last().filter(|_| found.len() == page.count).map(|last| last.id);
-            (found, next)
-        } else {
-            read_work::list_tasks(view, project, &wanted, page, self.examine_max)?
-        };
-        Ok((found, next.filter(|_| !is_past.get())))
+        if self.list.states.is_only_held() {
+            let last = read_running::list_held_tasks(view, project, is_last, after, 1)?;
+            return Ok(last.first().map(|task| task.id));
+        }
+        if let Some(times) = &self.ended
+            && let Some(ids) = read_task_search::ended_within(view, project, times, ENDED_KEYS_MAX)?
+        {
+            let older = ids.into_iter().filter(|id| after.is_none_or(|after| *id < after));
+            for (index, id) in older.enumerate() {
+                let task = read_work::task(view, project, id)?;
+                if task.as_ref().is_some_and(is_last) || index + 1 >= self.examine_max {
+                    return Ok(Some(id));
+                }
+            }
+            return Ok(None);
+        }
+        let page = Page { after, skip: 0, count: 1 };
+        Ok(read_work::list_tasks(view, project, is_last, &page, self.examine_max)?.1)
+    }
+
+    /// Text searches, and the later slices of any search, yield to writes. A first page does not
+    /// wait behind them.
+    fn is_paced(&self) -> bool {
+        self.text.is_some()
+            || (self.list.page.after.is_some() && self.examine_max <= TaskSearch::SLICE_MAX)
     }
 
     fn matches(&self, task: &TaskView) -> bool {
+        let ended_in =
+            |times: &RangeInclusive<Millis>| task.ended_at.is_some_and(|at| times.contains(&at));
         self.list.takes(task)
+            && self.ended.as_ref().is_none_or(ended_in)
             && self.key.as_ref().is_none_or(|key| **key == *task.key)
             && self.schedule.is_none_or(|schedule| task.schedule == Some(schedule))
             && !(self.not_retried && (task.again.is_some() || task.message_id.is_some()))
@@ -101,21 +217,20 @@ impl TaskSearch {
 }
 
 impl Service {
-    /// Matching tasks, newest first, and the task after which to continue if more may match.
+    /// One page of matching tasks. It may be short or empty although more follow.
     pub async fn search_tasks(
         &self,
         caller: &Caller,
         project: &ProjectId,
         search: &TaskSearch,
         freshness: Freshness,
-    ) -> Result<(Vec<TaskView>, Option<TaskId>), ServiceError> {
-        let view = self.view_for_search(caller, project, search, freshness).await?;
-        let (found, next) = search.find(view.as_ref(), caller, project)?;
-        let is_short = next.is_some() && found.len() < search.list.page.count;
+    ) -> Result<FoundTasks, ServiceError> {
+        let found = self.read_tasks(caller, project, search, freshness, TaskSearch::find).await?;
+        let is_short = found.next.is_some() && found.tasks.len() < search.list.page.count;
         if is_short && search.examine_max == LOOKED_MAX {
             self.runtime.sleep(LOOKED_REST).await;
         }
-        Ok((found, next))
+        Ok(found)
     }
 
     /// Groups the matching tasks that failed. Of `search.list.page`, only `after` counts.
@@ -126,46 +241,42 @@ impl Service {
         search: &TaskSearch,
         freshness: Freshness,
     ) -> Result<Failures, ServiceError> {
-        let view = self.view_for_search(caller, project, search, freshness).await?;
-        let (groups, examined) = (RefCell::new(BTreeMap::new()), Cell::new(0));
-        let is_last = |task: &TaskView| {
-            if search.is_past(task) {
-                return true;
-            }
-            let mut groups = groups.borrow_mut();
-            if caller.sees(task.code_name.as_str()) {
-                examined.set(examined.get() + 1);
-                if search.matches(task) {
-                    count(&mut groups, task);
-                }
-            }
-            groups.len() >= GROUPS_MAX
-        };
-        let page = Page { after: search.list.page.after, skip: 0, count: 1 };
-        let (last, next) =
-            read_work::list_tasks(view.as_ref(), project, &is_last, &page, search.examine_max)?;
-        let next = next.filter(|_| !last.iter().any(|task| search.is_past(task)));
-        let mut groups: Vec<FailureGroup> = groups.into_inner().into_values().collect();
-        groups.sort_by_key(|group| Reverse((group.count, group.example.id.0)));
-        for group in &mut groups {
-            group.last_line = last_line(view.as_ref(), project, &group.example)?;
-        }
-        Ok(Failures { groups, examined: examined.get(), next })
+        self.read_tasks(caller, project, search, freshness, TaskSearch::failures).await
     }
 
-    async fn view_for_search(
+    async fn read_tasks<T: Send + 'static>(
         &self,
         caller: &Caller,
         project: &ProjectId,
         search: &TaskSearch,
         freshness: Freshness,
-    ) -> Result<Arc<dyn KvRead>, ServiceError> {
+        read: fn(&TaskSearch, &dyn KvRead, &Caller, &ProjectId) -> Result<T, Fault>,
+    ) -> Result<T, ServiceError> {
         let code = search.list.code.as_ref().map(CodeName::as_str);
         caller.check(ScopedAction::Read, project, code, freshness)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
-        Ok(view)
+        if !search.is_paced() {
+            return Ok(read(search, view.as_ref(), caller, project)?);
+        }
+        let (search, caller, id) = (search.clone(), caller.clone(), project.clone());
+        Ok(self.paced(project, move || read(&search, view.as_ref(), &caller, &id)).await??)
     }
+}
+
+fn excerpt_of(text: &TextMatcher, task: &TaskView, bodies: &[Vec<u8>]) -> Option<Excerpt> {
+    let names = [("label", &task.label), ("key", &task.key), ("unique", &task.unique)];
+    let in_names = || names.iter().find_map(|(field, value)| text.excerpt(field, value.as_bytes()));
+    bodies.iter().find_map(|body| text.excerpt("payload", body)).or_else(in_names)
+}
+
+fn start_of(payload: &[u8]) -> String {
+    if payload.len() <= PREVIEW_BYTES_MAX {
+        return String::from_utf8_lossy(payload).into_owned();
+    }
+    let start = String::from_utf8_lossy(&payload[..PREVIEW_BYTES_MAX]);
+    // The cut may split a character.
+    format!("{}…", start.strip_suffix(char::REPLACEMENT_CHARACTER).unwrap_or(&start))
 }
 
 /// Adds `task` to its group, if it failed. Tasks must come newest first.

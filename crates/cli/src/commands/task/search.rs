@@ -1,4 +1,4 @@
-//! `bessemer task list`, `failures` and `retry --all`: the tasks that match filters.
+//! `bessemer task list` and `failures`, and the filters that they share with bulk actions.
 //!
 //! A node examines a bounded number of tasks per request, so each of these follows `next`.
 
@@ -7,23 +7,20 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::SystemTime;
 
-use anyhow::Context;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
     GetTaskRequest, ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest,
-    ListTasksResponse, RetryTaskRequest, Task, TaskFailureGroup, TaskState,
+    ListTasksResponse, Task, TaskFailureGroup, TaskState,
 };
+use clap::builder::NonEmptyStringValueParser;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
-use crate::client::access::Target;
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
-use crate::commands::output::{dash_if_empty, hint_more, moment, print, row, show, table};
+use crate::commands::output::{dash_if_empty, hint_more, moment, row, show, table};
 use crate::exit::{Exit, code_of, ended};
 
-/// Requests spent on filling one page of `task list`.
-const REQUESTS_MAX: usize = 10;
 /// Characters of a message or a log line in the table of failures.
 const CELL_BYTES_MAX: usize = 80;
 
@@ -48,6 +45,26 @@ pub struct Filters {
 }
 
 #[derive(Debug, clap::Args)]
+pub struct EndTimes {
+    /// Only tasks that ended since then, whenever they were created. Takes the values of --since.
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    ended_since: Option<u64>,
+    /// Only tasks that had ended by then. Takes the values of --since.
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    ended_until: Option<u64>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Content {
+    /// Only tasks with this key.
+    #[arg(long)]
+    key: Option<String>,
+    /// Only tasks whose payload, label, key or unique value contains this text, ignoring ASCII case.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
 pub struct ListArgs {
     /// Only tasks in these states, separated by commas: delayed, waiting, preparing, running,
     /// complete, error, timed_out, cancelled.
@@ -55,9 +72,13 @@ pub struct ListArgs {
     state: Vec<TaskState>,
     #[command(flatten)]
     filters: Filters,
-    /// Only tasks with this key.
+    #[command(flatten)]
+    end_times: EndTimes,
+    #[command(flatten)]
+    content: Content,
+    /// Show the start of each payload.
     #[arg(long)]
-    key: Option<String>,
+    preview: bool,
     /// Only failed tasks with this cause; see `bessemer task failures`.
     #[arg(long)]
     cause: Option<String>,
@@ -72,37 +93,11 @@ pub struct ListArgs {
 pub struct FailuresArgs {
     #[command(flatten)]
     filters: Filters,
+    #[command(flatten)]
+    end_times: EndTimes,
     /// Omit tasks that have been retried, and those of queue workers.
     #[arg(long)]
     not_retried: bool,
-}
-
-#[derive(Debug, clap::Args)]
-pub struct RetryArgs {
-    /// Task id.
-    #[arg(required_unless_present = "all")]
-    #[arg(conflicts_with_all = [
-        "all", "state", "cause", "dry_run", "code", "label", "pool", "schedule", "since",
-    ])]
-    task: Option<String>,
-    /// Retry every failed task that matches the filters and has not been retried yet. Tasks of
-    /// queue workers are left out; redrive their dead letters instead.
-    #[arg(long)]
-    all: bool,
-    /// Retry tasks in these final states, separated by commas. Default: error,timed_out.
-    #[arg(long, value_delimiter = ',', value_parser = final_state)]
-    state: Vec<TaskState>,
-    #[command(flatten)]
-    filters: Filters,
-    /// Only failed tasks with this cause; see `bessemer task failures`.
-    #[arg(long)]
-    cause: Option<String>,
-    /// Count the matching tasks, and retry none.
-    #[arg(long)]
-    dry_run: bool,
-    /// Run the retries in this runner pool. Default: each task's own pool.
-    #[arg(long, value_name = "POOL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    to_pool: Option<String>,
 }
 
 fn since(text: &str) -> Result<u64, &'static str> {
@@ -115,16 +110,38 @@ fn since(text: &str) -> Result<u64, &'static str> {
     Ok(u64::try_from(at.as_millisecond()).unwrap_or(0))
 }
 
-fn final_state(word: &str) -> Result<TaskState, String> {
-    use TaskState::{Cancelled, Complete, Error, TimedOut};
-    match TaskState::from_word(word) {
-        Ok(state @ (Complete | Error | TimedOut | Cancelled)) => Ok(state),
-        Ok(_) | Err(_) => Err("expected complete, error, timed_out or cancelled".to_owned()),
+impl EndTimes {
+    pub(super) fn narrow(self, request: ListTasksRequest) -> ListTasksRequest {
+        ListTasksRequest {
+            ended_from_ms: self.ended_since,
+            ended_to_ms: self.ended_until,
+            ..request
+        }
+    }
+}
+
+impl Content {
+    pub(super) fn narrow(self, request: ListTasksRequest) -> ListTasksRequest {
+        let (key, search) = (self.key.unwrap_or_default(), self.search.unwrap_or_default());
+        ListTasksRequest { key, search, ..request }
     }
 }
 
 impl Filters {
-    fn request(self, states: Vec<TaskState>, cause: Option<String>) -> ListTasksRequest {
+    /// An unset shell variable must not widen a bulk action to every task.
+    pub(super) fn refuse_empty(
+        &self,
+        content: &Content,
+        cause: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let given = [&self.code, &self.label, &self.pool, &self.schedule, &content.key];
+        if cause == Some("") || given.iter().any(|one| one.as_deref() == Some("")) {
+            return Err(ended(Exit::Usage, "a filter is empty; give it a value, or omit it"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn request(self, states: Vec<TaskState>, cause: Option<String>) -> ListTasksRequest {
         ListTasksRequest {
             code: self.code.unwrap_or_default(),
             label: self.label.unwrap_or_default(),
@@ -140,7 +157,10 @@ impl Filters {
 
 /// A node of an older release ignores the filters that it does not know, and would return tasks
 /// that do not match. It also lacks ListTaskFailures.
-async fn require_filters(session: &mut Session, request: &ListTasksRequest) -> anyhow::Result<()> {
+pub(super) async fn require_filters(
+    session: &mut Session,
+    request: &ListTasksRequest,
+) -> anyhow::Result<()> {
     if request.not_retried || !request.cause.is_empty() || !request.schedule.is_empty() {
         let code = request.code.clone();
         let nothing = ListTaskFailuresRequest { code, previous: "0".into(), ..Default::default() };
@@ -149,50 +169,91 @@ async fn require_filters(session: &mut Session, request: &ListTasksRequest) -> a
     Ok(())
 }
 
-/// The next `per_page` matches after `previous`, or those that `REQUESTS_MAX` requests find.
+fn has_end_times(request: &ListTasksRequest) -> bool {
+    request.ended_from_ms.or(request.ended_to_ms).is_some()
+}
+
+/// One response. Each is checked for ignored filters: during an upgrade any node may send it.
+pub(super) async fn matching(
+    session: &mut Session,
+    request: ListTasksRequest,
+) -> anyhow::Result<ListTasksResponse> {
+    let is_counted = request.preview || !request.search.is_empty() || has_end_times(&request);
+    let key = request.key.clone();
+    let mut found = session.call(request).await?;
+    if is_counted && found.examined.is_none() {
+        let flags = "--search, --preview, --ended-since and --ended-until";
+        return Err(ended(Exit::Failure, format!("the node is too old for {flags}; upgrade it")));
+    }
+    found.tasks.retain(|task| key.is_empty() || task.key == key);
+    Ok(found)
+}
+
+/// The next `per_page` matches after `previous`, however many tasks lie between them.
 async fn fill(session: &mut Session, mut request: ListTasksRequest) -> anyhow::Result<Page<Task>> {
-    let mut page = Page { entries: Vec::new(), next: None };
-    for _ in 0..REQUESTS_MAX {
-        let found = session.call(request.clone()).await?;
+    let mut entries = Vec::new();
+    loop {
+        let found = matching(session, request.clone()).await?;
         request.per_page = request.per_page.saturating_sub(found.tasks.len() as u32);
-        page.entries.extend(found.tasks);
-        page.next = found.next;
-        match &page.next {
-            Some(next) if request.per_page > 0 => request.previous.clone_from(next),
-            Some(_) | None => break,
+        entries.extend(found.tasks);
+        match found.next {
+            Some(next) if request.per_page > 0 => request.previous = next,
+            next => return Ok(Page { entries, next }),
         }
     }
-    Ok(page)
 }
 
 pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::Result<()> {
     let request = args.filters.request(args.state, args.cause);
-    let key = args.key.unwrap_or_default();
-    let request = ListTasksRequest { not_retried: args.not_retried, key, ..request };
+    let mut request = args.content.narrow(args.end_times.narrow(request));
+    (request.not_retried, request.preview) = (args.not_retried, args.preview);
     require_filters(session, &request).await?;
     let page = args.paging.fetch(async |previous, per_page| {
         fill(session, ListTasksRequest { previous, per_page, ..request.clone() }).await
     });
     let Page { entries: tasks, next } = page.await?;
     let rows = tasks.iter().map(|task| {
-        let created = moment(Some(task.created_at_ms));
-        row![task.id, task.code, task.state().word(), created, task.message]
+        let (created, message) =
+            (moment(Some(task.created_at_ms)), headline(&task.summary, &task.message));
+        row![task.id, task.code, task.state().word(), created, message]
     });
-    let text = table(["id", "code", "state", "created", "message"], rows);
-    show(json, &ListTasksResponse { tasks, next: next.clone() }, text);
+    let text = if request.preview || !request.search.is_empty() {
+        let column = if request.search.is_empty() { "payload" } else { "match" };
+        let rows = rows.zip(&tasks).map(|([id, code, state, created, message], task)| {
+            [id, code, state, created, content_of(task), message]
+        });
+        table(["id", "code", "state", "created", column, "message"], rows)
+    } else {
+        table(["id", "code", "state", "created", "message"], rows)
+    };
+    show(json, &ListTasksResponse { tasks, next: next.clone(), examined: None }, text);
     hint_more("tasks", next.as_deref());
     Ok(())
 }
 
+/// The text around the match, or else the start of the payload.
+fn content_of(task: &Task) -> String {
+    match &task.excerpt {
+        Some(found) => format!("{}: {}{}{}", found.field, found.before, found.text, found.after),
+        None => cut(task.payload_preview.as_deref().unwrap_or_default()),
+    }
+}
+
 pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> anyhow::Result<()> {
-    let ListTasksRequest { code, label, pool, schedule, from_ms, .. } =
-        args.filters.request(Vec::new(), None);
+    let filters = args.end_times.narrow(args.filters.request(Vec::new(), None));
+    if has_end_times(&filters) {
+        // Only a list shows whether the node knows these filters.
+        matching(session, ListTasksRequest { examine_max: 1, ..filters.clone() }).await?;
+    }
+    let ListTasksRequest { code, label, pool, schedule, from_ms, .. } = filters;
     let mut request = ListTaskFailuresRequest {
         code,
         label,
         pool,
         schedule,
         from_ms,
+        ended_from_ms: filters.ended_from_ms,
+        ended_to_ms: filters.ended_to_ms,
         not_retried: args.not_retried,
         ..Default::default()
     };
@@ -211,8 +272,11 @@ pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> 
     let rows = groups.iter().map(|group| {
         // The message of a task that exited already ends with its last output.
         let line = if group.message.ends_with(&group.last_line) { "" } else { &group.last_line };
-        let (last, message, line) =
-            (moment(Some(group.last_at_ms)), cut(&group.message), cut(line));
+        let (last, message, line) = (
+            moment(Some(group.last_at_ms)),
+            cut(headline(&group.summary, &group.message)),
+            cut(line),
+        );
         row![group.cause, group.count, group.code, last, group.example_task, message, line]
     });
     let text = table(["cause", "count", "code", "last", "example", "message", "last_line"], rows);
@@ -239,6 +303,10 @@ fn merge(groups: &mut BTreeMap<String, TaskFailureGroup>, older: TaskFailureGrou
     }
 }
 
+fn headline<'a>(summary: &'a str, message: &'a str) -> &'a str {
+    if summary.is_empty() { message } else { summary }
+}
+
 fn cut(text: &str) -> String {
     bessemer_model::text::abridged(dash_if_empty(text), CELL_BYTES_MAX).into()
 }
@@ -258,73 +326,4 @@ pub(super) async fn last_try(
             Err(error) => return Err(error),
         }
     }
-}
-
-pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Result<()> {
-    let mut session = target.session()?;
-    let to_pool = args.to_pool.unwrap_or_default();
-    let retry_of = |task| RetryTaskRequest { task, pool: to_pool.clone(), ..Default::default() };
-    if let Some(task) = args.task {
-        let last = last_try(&mut session, task.clone()).await?;
-        let new = session.call(retry_of(task)).await?;
-        match last.filter(|last| last.ended_at_ms.is_none()).map(|last| last.id) {
-            Some(id) if id != new.id && !new.existed => eprintln!(
-                "warning: task {id} is an unfinished try of the same task, so both will run. \
-                 Stop it with `bessemer task cancel {id}`"
-            ),
-            _ if json => {}
-            _ if new.existed => eprintln!(
-                "no task was created: task {} is an unfinished try, or has the same unique value",
-                new.id
-            ),
-            Some(id) => eprintln!("this retry takes the place of the waiting retry, task {id}"),
-            None => {}
-        }
-        show(json, &new, &new.id);
-        return Ok(());
-    }
-    // An unset shell variable must not widen the selection to every task.
-    let Filters { code, label, pool, schedule, .. } = &args.filters;
-    if [code, label, pool, schedule, &args.cause].iter().any(|one| one.as_deref() == Some("")) {
-        return Err(ended(Exit::Usage, "a filter is empty; give it a value, or omit it"));
-    }
-    let failed = vec![TaskState::Error, TaskState::TimedOut];
-    let states = if args.state.is_empty() { failed } else { args.state };
-    let request =
-        ListTasksRequest { not_retried: true, ..args.filters.request(states, args.cause) };
-    require_filters(&mut session, &request).await?;
-    // All are listed first, so that a retry that fails at once is not retried again.
-    let paging = Paging::ALL;
-    let found = paging.fetch(async |previous, per_page| {
-        let page = session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
-        Ok(Page { entries: page.tasks.into_iter().map(|task| task.id).collect(), next: page.next })
-    });
-    let ids: Vec<String> = found.await?.entries;
-    let (matched, mut retried) = (ids.len(), 0);
-    let tasks = if matched == 1 { "task" } else { "tasks" };
-    if !args.dry_run && matched > 0 {
-        target.confirm(&format!("Retry {matched} {tasks} of project {}", session.project()))?;
-        for task in ids.into_iter().rev() {
-            match session.call(retry_of(task)).await {
-                Ok(_) => retried += 1,
-                // It has left the history since, or its code package was deleted.
-                Err(error) if code_of(&error) == Exit::NotFound => {}
-                Err(error) => {
-                    let rest = "run the command again for the rest";
-                    return Err(error).context(format!("retried {retried} of {matched}; {rest}"));
-                }
-            }
-        }
-    }
-    if json {
-        print(serde_json::json!({"matched": matched, "retried": retried}));
-    } else if args.dry_run {
-        print(format!("would retry {matched} {tasks}"));
-    } else if retried < matched {
-        let why = "the others, or their code packages, no longer exist";
-        print(format!("retried {retried} of {matched} {tasks}; {why}"));
-    } else {
-        print(format!("retried {retried} {tasks}"));
-    }
-    Ok(())
 }

@@ -1,6 +1,19 @@
 // Tasks as the Tasks, Code and Schedules pages show them. Nothing here needs tasks.css.
 
-import { Badge, formatBytes, formatDuration, h, href, Table, Text, Time } from "../../kit.js";
+import {
+  api,
+  Badge,
+  Empty,
+  formatBytes,
+  formatDuration,
+  h,
+  href,
+  path,
+  Table,
+  Text,
+  Time,
+} from "../../kit.js";
+import { Match } from "../../lib/scan.js";
 import { stripEscapes } from "./escapes.js";
 
 /**
@@ -34,6 +47,9 @@ import { stripEscapes } from "./escapes.js";
  * @property {number} revision
  * @property {string} state
  * @property {string} message
+ * @property {string} [summary] A failure's message as one line, if that differs.
+ * @property {string} [payload_preview]
+ * @property {{field: string, before: string, text: string, after: string}} [excerpt]
  * @property {number} percent
  * @property {number} created_at_ms
  * @property {number} [started_at_ms]
@@ -43,6 +59,7 @@ import { stripEscapes } from "./escapes.js";
  * @property {string} [original]
  * @property {string} [again]
  * @property {string} [parent]
+ * @property {string} [message_id]
  * @property {{task?: string, queue?: string, message?: string}} [handed_to]
  * @property {Attempt[]} [attempts]
  * @property {string} [warning]
@@ -78,8 +95,37 @@ export const ENDED = ["complete", ...FAILED, "cancelled"];
 /** Stands for a setting that a trigger leaves to its code package. */
 export const INHERITED = "Code's default";
 
-/** How many tasks a request that is polled lets the node examine. */
+/** How many tasks one request lets the node examine. */
 export const EXAMINE_MAX = 2000;
+
+export const RETENTION =
+  "Ended tasks are kept for up to a week, within the project's history quotas.";
+
+/**
+ * One request of a search, as `useScan` takes it.
+ * @param {string} project
+ * @param {Record<string, string | number | boolean | undefined>} query
+ * @param {AbortSignal} signal
+ * @returns {Promise<{rows: Task[], next?: string, examined: number}>}
+ */
+export async function listTasks(project, query, signal) {
+  const url = path`/v1/projects/${project}/tasks`;
+  const page = await api.get(url, { ...query, examine_max: EXAMINE_MAX }, { signal });
+  // During an upgrade, a load balancer may pick a node that ignores these filters.
+  if ((query.search || query.ended_from_ms || query.ended_to_ms) && page.examined === undefined) {
+    throw new Error("The node is too old to filter by text or end time. Upgrade it.");
+  }
+  return { rows: page.tasks, next: page.next, examined: page.examined ?? 0 };
+}
+
+/** Takes the place of "none" while a search has not reached the oldest task. */
+export function Unfinished() {
+  return h(
+    Empty,
+    { icon: "search", title: "The search is not finished" },
+    "Older tasks may match.",
+  );
+}
 
 /**
  * Retrying a task, and changing or running a schedule, need both permissions of a scoped token.
@@ -88,26 +134,6 @@ export const EXAMINE_MAX = 2000;
  */
 export const managesAndStarts = ({ can }, code) =>
   can("member", "manage", code) && can("member", "invoke", code);
-
-/**
- * Splits the message of a task. That of a failed one is `REASON: END OF THE LOG`, in several lines.
- * @param {string} message
- */
-export function splitMessage(message) {
-  const [, reason = message, tail = ""] = /^([^\r\n]*?): (.*)$/s.exec(message) ?? [];
-  return {
-    reason,
-    lines: stripEscapes(tail)
-      .split(/[\r\n]+/)
-      .filter((line) => line.trim()),
-  };
-}
-
-/** A message with only the last line of its log. @param {string} message */
-export function briefMessage(message) {
-  const { reason, lines } = splitMessage(message);
-  return [reason, ...lines.slice(-1)].join(": ");
-}
 
 /** @param {{state: string}} props */
 export function StateBadge({ state }) {
@@ -159,10 +185,10 @@ export function runTime({ started_at_ms, ended_at_ms }) {
 }
 
 /** @param {Task} task */
-function summary({ label, message, state, percent, again, original }) {
+function details({ label, message, summary, state, percent, again, original }) {
   const notes = [
     state === "running" && percent > 0 && `${percent}%`,
-    briefMessage(message),
+    stripEscapes(summary ?? message),
     again ? "retried" : original && "retry",
   ].filter(Boolean);
   return [
@@ -173,6 +199,27 @@ function summary({ label, message, state, percent, again, original }) {
         { key: "notes", className: "muted small" },
         h(Text, { value: notes.join(" · "), max: 120 }),
       ),
+  ];
+}
+
+/** The match or the payload, above the id. @param {{project: string, task: Task}} props */
+function TaskTitle({ project, task: { id, payload_preview = "", excerpt } }) {
+  const preview = payload_preview.replace(/\s+/g, " ").trim();
+  if (!excerpt && !preview) return h(TaskLink, { project, id });
+  const title = excerpt ? h(Match, { excerpt }) : h(Text, { value: preview, max: 64, mono: true });
+  const where = excerpt && excerpt.field !== "payload" && ` · in ${excerpt.field}`;
+  return [
+    h(
+      "a",
+      { key: "title", style: { wordBreak: "break-all" }, href: href(project, "tasks", [id]) },
+      title,
+    ),
+    h(
+      "div",
+      { key: "id", className: "muted small" },
+      h("span", { className: "mono nowrap" }, id),
+      where,
+    ),
   ];
 }
 
@@ -187,12 +234,12 @@ export function TaskTable({ project, tasks, label, withCode, empty }) {
     rowKey: (task) => task.id,
     empty,
     columns: [
-      { label: "Task", cell: ({ id }) => h(TaskLink, { project, id }) },
+      { label: "Task", wide: true, cell: (task) => h(TaskTitle, { project, task }) },
       { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
       withCode && { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
       { label: "Created", cell: (task) => h(Time, { ms: task.created_at_ms }) },
       { label: "Run time", numeric: true, cell: runTime },
-      { label: "Details", wide: true, cell: summary },
+      { label: "Details", wide: true, cell: details },
     ],
   });
 }

@@ -8,103 +8,92 @@ import {
   formatCount,
   h,
   href,
-  openDialog,
   Panel,
   path,
   plural,
   queryString,
-  setQuery,
   Table,
   Text,
   Time,
-  usePoll,
+  useMemo,
   useSession,
 } from "../../kit.js";
-import { briefMessage, CodeLink, managesAndStarts, StateBadge } from "./common.js";
+import { ScanStatus, useScan } from "../../lib/scan.js";
+import { openBulk, RETRY } from "./bulk.js";
+import { CodeLink, managesAndStarts, RETENTION, StateBadge, Unfinished } from "./common.js";
 import { stripEscapes } from "./escapes.js";
 import { apiFilters, Filters, isFiltered, ListHeader, sharedFilters } from "./filters.js";
-import { RetryAll } from "./retry-all.js";
 
-/** "Include older tasks" multiplies the number of requests by this, up to the maximum. */
-const DEPTH_FACTOR = 4;
-const DEPTH_MAX = 64;
-const GROUPS_MAX = 200;
+const GROUPS_SHOWN = 200;
+/** Groups of all responses that the page keeps. The search ends there, and says so. */
+const GROUPS_KEPT = 50_000;
 
 /**
- * @typedef {{cause: string, code: string, state: string, message: string, count: number,
- *   first_at_ms: number, last_at_ms: number, example_task: string, last_line: string}} Group
+ * @typedef {{cause: string, code: string, state: string, message: string, summary?: string,
+ *   count: number, first_at_ms: number, last_at_ms: number, example_task: string,
+ *   last_line: string}} Group
  * @typedef {{project: string, query: Record<string, string>}} Props
  */
 
-/**
- * Adds up the groups of at most `depth` responses.
- * @param {string} project
- * @param {Record<string, string>} filters
- * @param {number} depth
- * @param {AbortSignal} signal
- */
-async function loadGroups(project, filters, depth, signal) {
+/** Adds up the groups of several responses, largest first. @param {Group[]} parts Newest first. */
+function merge(parts) {
   /** @type {Map<string, Group>} */
   const groups = new Map();
-  let [previous, examined, requests] = ["", 0, 0];
-  do {
-    const url = path`/v1/projects/${project}/task-failures`;
-    const page = await api.get(url, { ...filters, previous }, { signal });
-    for (const group of /** @type {Group[]} */ (page.groups)) {
-      const known = groups.get(group.cause);
-      groups.set(group.cause, {
-        ...(known ?? group),
-        count: group.count + (known?.count ?? 0),
-        first_at_ms: Math.min(group.first_at_ms, known?.first_at_ms ?? Infinity),
-        last_at_ms: Math.max(group.last_at_ms, known?.last_at_ms ?? 0),
-      });
-    }
-    examined += page.examined;
-    previous = page.next ?? "";
-  } while (previous && ++requests < depth);
-  const largest = [...groups.values()].sort((a, b) => b.count - a.count).slice(0, GROUPS_MAX);
-  return { groups: largest, examined, partial: previous !== "" };
+  for (const group of parts) {
+    const known = groups.get(group.cause);
+    groups.set(group.cause, {
+      ...(known ?? group),
+      count: group.count + (known?.count ?? 0),
+      first_at_ms: Math.min(group.first_at_ms, known?.first_at_ms ?? Infinity),
+      last_at_ms: Math.max(group.last_at_ms, known?.last_at_ms ?? 0),
+    });
+  }
+  return [...groups.values()].sort((a, b) => b.count - a.count);
 }
 
-/** @param {Props & {groups: Group[]}} props */
-function GroupTable({ project, query, groups }) {
+/** @param {Props & {groups: Group[], complete: boolean}} props */
+function GroupTable({ project, query, groups, complete }) {
   const session = useSession();
   const shared = sharedFilters(query);
   /** @param {Group} group */
-  const cause = ({ cause, code, message, last_line, example_task }) => [
+  const cause = ({ cause, code, message, summary = message, last_line, example_task }) => [
     h(
       "a",
       { key: "link", href: href(project, "tasks", [], { ...shared, code, cause }) },
-      h(Text, { value: briefMessage(message) || "No message" }),
+      h(Text, { value: stripEscapes(summary) || "No message" }),
     ),
     h(
       "div",
       { key: "line", className: "tasks-last-line" },
-      !briefMessage(message).endsWith(stripEscapes(last_line).trim()) &&
+      !stripEscapes(message).trim().endsWith(stripEscapes(last_line).trim()) &&
         h(Text, { value: stripEscapes(last_line), mono: true, max: 160 }),
       h("a", { href: href(project, "tasks", [example_task]) }, "Latest log"),
     ),
   ];
   /** @param {Group} group */
   const retry = ({ cause, code }) => {
-    const onClick = () => {
-      const filters = apiFilters({ ...shared, code, cause });
-      openDialog((onClose) => h(RetryAll, { project, filters, onClose }));
-    };
+    const onClick = () => openBulk(project, RETRY, { ...shared, code, cause });
     return h(Button, { small: true, icon: "retry", onClick }, "Retry all");
   };
   return h(Table, {
     label: "Failures by cause",
-    rows: groups,
+    rows: groups.slice(0, GROUPS_SHOWN),
     rowKey: (group) => group.cause,
-    empty: h(
-      Empty,
-      { icon: "ok", title: isFiltered(shared) ? "No failures match" : "No failures" },
-      "Tasks that fail or time out are grouped here by their code package and message.",
-    ),
+    empty: !complete
+      ? h(Unfinished)
+      : h(
+          Empty,
+          { icon: "ok", title: isFiltered(shared) ? "No failures match" : "No failures" },
+          "Tasks that fail or time out are grouped here by their code package and message. ",
+          RETENTION,
+        ),
     columns: [
       { label: "Cause", wide: true, cell: cause },
-      { label: "Tasks", numeric: true, cell: ({ count }) => h("strong", null, formatCount(count)) },
+      {
+        label: "Tasks",
+        numeric: true,
+        cell: ({ count }) => h("strong", null, formatCount(count), !complete && "+"),
+      },
       { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
       { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
       { label: "First", cell: (group) => h(Time, { ms: group.first_at_ms }) },
@@ -121,32 +110,41 @@ function GroupTable({ project, query, groups }) {
 /** @param {Props} props */
 export function Failures({ project, query }) {
   const shared = sharedFilters(query);
-  const depth = Math.min(Number(query.depth) || 1, DEPTH_MAX);
-  const failures = usePoll(
-    (signal) => loadGroups(project, apiFilters(shared), depth, signal),
-    [project, queryString(shared), depth],
-    { everyMs: 10_000 * Math.max(depth, 1) },
+  const session = useSession();
+  const scan = useScan(
+    async (previous, signal) => {
+      const url = path`/v1/projects/${project}/task-failures`;
+      const page = await api.get(url, { ...apiFilters(shared), previous }, { signal });
+      return { rows: page.groups, next: page.next, examined: page.examined };
+    },
+    [project, queryString(shared)],
+    { want: GROUPS_KEPT, everyMs: 10_000 },
   );
-  const onClick = () => setQuery({ depth: depth * DEPTH_FACTOR });
+  const { complete, data } = scan;
+  const groups = useMemo(() => merge(data?.rows ?? []), [data]);
+  const failed = groups.reduce((sum, { count }) => sum + count, 0);
+  const total = [
+    `${plural(failed, "failed task")} with ${plural(groups.length, "cause")}`,
+    complete ? "." : ` among the newest ${plural(data?.examined ?? 0, "task")}.`,
+    groups.length > GROUPS_SHOWN ? ` The ${GROUPS_SHOWN} most frequent causes are shown.` : "",
+  ].join("");
+  const onClick = () => openBulk(project, RETRY, shared);
+  const actions =
+    managesAndStarts(session) && h(Button, { icon: "retry", onClick }, "Retry all that match");
   return h(
     "div",
     { className: "stack" },
-    h(ListHeader, { project, query, view: "failures" }),
+    h(ListHeader, { project, query, view: "failures", actions }),
     h(
       Card,
       { flush: true },
-      h(Filters, { project, query: shared }),
+      h(Filters, { project, query: shared, failures: true }),
+      h(ScanStatus, { scan, noun: "task" }),
       h(Panel, {
-        of: failures,
-        render: ({ groups, examined, partial }) => [
-          h(GroupTable, { key: "table", project, query, groups }),
-          partial &&
-            h(
-              "div",
-              { key: "partial", className: "spread tasks-footer" },
-              h("span", { className: "muted" }, `Based on the newest ${plural(examined, "task")}.`),
-              depth < DEPTH_MAX && h(Button, { small: true, onClick }, "Include older tasks"),
-            ),
+        of: scan,
+        render: () => [
+          h(GroupTable, { key: "table", project, query, groups, complete }),
+          failed > 0 && h("p", { key: "total", className: "muted tasks-footer" }, total),
         ],
       }),
     ),

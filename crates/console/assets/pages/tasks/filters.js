@@ -23,8 +23,10 @@ import { FAILED, STATES } from "./common.js";
 
 /** @typedef {Record<string, string>} Query */
 
-const SHARED = ["code", "pool", "label", "schedule", "not_retried", "since", "from_ms", "to_ms"];
-const FILTERS = [...SHARED, "state", "cause", "key"];
+const CREATED = ["since", "from_ms", "to_ms"];
+const ENDED = CREATED.map((name) => `ended_${name}`);
+const SHARED = ["code", "pool", "label", "schedule", "not_retried", ...CREATED, ...ENDED];
+const FILTERS = [...SHARED, "state", "cause", "key", "search"];
 const STATE_OPTIONS = [
   { value: "", label: "Any state" },
   { value: "delayed,waiting,preparing,running", label: "Not ended" },
@@ -35,6 +37,7 @@ const SINCE_OPTIONS = [
   { value: "", label: "Any time" },
   { value: "15m", label: "Last 15 minutes" },
   { value: "1h", label: "Last hour" },
+  { value: "12h", label: "Last 12 hours" },
   { value: "24h", label: "Last 24 hours" },
 ];
 
@@ -50,15 +53,22 @@ export const sharedFilters = (query) => pick(query, SHARED);
 /** @param {Query} query */
 export const isFiltered = (query) => FILTERS.some((name) => query[name]);
 
+/** Whether a filter other than the state excludes unfinished tasks. @param {Query} query */
+export const onlyEnded = (query) => [...ENDED, "cause"].some((name) => query[name]);
+
 export const clearFilters = () => setQuery(Object.fromEntries(FILTERS.map((name) => [name, ""])));
 
 /** The API's parameters for the filters of a URL, as of now. @param {Query} query @returns {Query} */
 export function apiFilters(query) {
-  const { since, ...filters } = pick(query, FILTERS);
-  if (!since) return filters;
-  // The API rejects what is not a number, so a mistyped filter never matches more than was meant.
-  const fromMs = Math.max(Date.now() - parseDuration(since), Number(filters.from_ms ?? 0));
-  return { ...filters, from_ms: String(fromMs) };
+  const filters = pick(query, FILTERS);
+  for (const [since, from] of [CREATED, ENDED]) {
+    if (!filters[since]) continue;
+    // The API rejects what is not a number, so a mistyped filter never matches more than was meant.
+    const fromMs = Date.now() - parseDuration(filters[since]);
+    filters[from] = String(Math.max(fromMs, Number(filters[from] ?? 0)));
+    delete filters[since];
+  }
+  return filters;
 }
 
 /** @param {{project: string, query: Query, view?: "failures" | "groups", actions?: import("../../kit.js").Node}} props */
@@ -82,44 +92,63 @@ export function ListHeader({ project, query, view, actions }) {
   ];
 }
 
-/** @param {{query: Query, onClose: () => void}} props */
-function RangeDialog({ query, onClose }) {
+/** @param {{query: Query, byEnd: boolean, onClose: () => void}} props */
+function RangeDialog({ query, byEnd, onClose }) {
+  const [since, from, to] = byEnd ? ENDED : CREATED;
   /** @param {string} name @param {string} label */
   const field = (name, label) =>
     h(Field, { name, label, type: "datetime", defaultValue: timeOf(query[name]) });
   return h(
     FormDialog,
     {
-      title: "Filter by creation time",
+      title: byEnd ? "Filter by end time" : "Filter by creation time",
       description: `Times are in ${timeZone()}.`,
       submit: "Apply",
       onClose,
-      onSubmit({ from_ms, to_ms }) {
-        if (from_ms > to_ms) throw new Error("The start must not be after the end.");
-        setQuery({ since: "", from_ms, to_ms });
+      onSubmit(values) {
+        if (values[from] > values[to]) throw new Error("The start must not be after the end.");
+        setQuery({ [since]: "", [from]: values[from], [to]: values[to] });
       },
     },
-    field("from_ms", "From"),
-    field("to_ms", "Until"),
+    field(from, "From"),
+    field(to, "Until"),
   );
 }
 
 /** @param {string | undefined} text */
 const timeOf = (text) => (/^\d{1,14}$/.test(text ?? "") ? Number(text) : undefined);
 
-/** The filters without a control of their own, each with its text. @param {Query} query */
-function chips({ schedule, cause, key, from_ms, to_ms }) {
-  return Object.entries({
-    schedule: schedule && `Schedule ${schedule}`,
-    cause: cause && `Cause ${cause}`,
-    key: key && `Key ${key}`,
-    from_ms: from_ms && `From ${formatTime(timeOf(from_ms))}`,
-    to_ms: to_ms && `Until ${formatTime(timeOf(to_ms))}`,
-  }).filter(([, text]) => text);
+/**
+ * The filters without a control of their own: parameter, label and value.
+ * @param {Query} query
+ * @param {boolean} byEnd
+ */
+function chips(query, byEnd) {
+  return [
+    ["schedule", "Schedule"],
+    ["cause", "Cause"],
+    ["key", "Key"],
+    byEnd ? ["since", "Created in the last"] : ["ended_since", "Ended in the last"],
+    ["from_ms", "From"],
+    ["to_ms", "Until"],
+    ["ended_from_ms", "Ended from"],
+    ["ended_to_ms", "Ended until"],
+  ]
+    .filter(([name]) => query[name])
+    .map(([name, label]) => [
+      name,
+      label,
+      name.endsWith("_ms") ? formatTime(timeOf(query[name])) : query[name],
+    ]);
 }
 
-/** @param {{project: string, query: Query, withState?: boolean}} props */
-export function Filters({ project, query, withState }) {
+/** @param {{project: string, query: Query, failures?: boolean}} props */
+export function Filters({ project, query, failures }) {
+  // What matters of a failure is when it happened, however long its task had waited or run.
+  const byEnd =
+    failures ||
+    Boolean(query.cause) ||
+    (query.state ?? "").split(",").every((state) => FAILED.includes(state));
   const codes = useGet(path`/v1/projects/${project}/codes`, { per_page: 100 }, { everyMs: 0 });
   /** @type {{name: string}[]} */
   const known = codes.data?.codes ?? [];
@@ -127,7 +156,13 @@ export function Filters({ project, query, withState }) {
   return h(
     "div",
     { className: "toolbar tasks-filters", role: "search", "aria-label": "Filters" },
-    withState && h(FilterSelect, { label: "State", param: "state", options: STATE_OPTIONS }),
+    !failures &&
+      h(SearchBox, {
+        label: "Search tasks",
+        param: "search",
+        placeholder: "Search payloads and labels",
+      }),
+    !failures && h(FilterSelect, { label: "State", param: "state", options: STATE_OPTIONS }),
     codes.data?.next
       ? h(SearchBox, { label: "Code package", param: "code" })
       : h(FilterSelect, {
@@ -135,11 +170,15 @@ export function Filters({ project, query, withState }) {
           param: "code",
           options: [{ value: "", label: "Any code" }, ...codeOptions],
         }),
-    h(FilterSelect, { label: "Created", param: "since", options: SINCE_OPTIONS }),
+    h(FilterSelect, {
+      label: byEnd ? "Ended" : "Created",
+      param: byEnd ? "ended_since" : "since",
+      options: SINCE_OPTIONS,
+    }),
     h(Button, {
       icon: "schedules",
       label: "Choose a time range",
-      onClick: () => openDialog((onClose) => h(RangeDialog, { query, onClose })),
+      onClick: () => openDialog((onClose) => h(RangeDialog, { query, byEnd, onClose })),
     }),
     h(SearchBox, { label: "Label", param: "label" }),
     h(SearchBox, { label: "Pool", param: "pool" }),
@@ -153,16 +192,16 @@ export function Filters({ project, query, withState }) {
       }),
       "Not retried",
     ),
-    chips(query).map(([name, text]) =>
+    chips(query, byEnd).map(([name, label, value]) =>
       h(
         "span",
         { key: name, className: "tasks-chip" },
-        h(Text, { value: text, max: 40 }),
+        h(Text, { value: `${label} ${value}`, max: 48 }),
         h(Button, {
           kind: "ghost",
           small: true,
           icon: "close",
-          label: `Remove the filter ${text.split(" ")[0]}`,
+          label: `Remove the filter ${label}`,
           onClick: () => setQuery({ [name]: "" }),
         }),
       ),

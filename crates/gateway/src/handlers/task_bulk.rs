@@ -1,0 +1,45 @@
+//! Retrying and cancelling several tasks in one request.
+
+use bessemer_model::{PoolName, TaskId};
+use bessemer_service::BulkAction;
+use bessemer_wire::v1::{BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse};
+
+use super::{Handled, Handler};
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+fn task_ids(tasks: &[String]) -> Result<Vec<TaskId>, Refusal> {
+    let (count, max) = (tasks.len(), BulkAction::TASKS_MAX);
+    if !(1..=max).contains(&count) {
+        return Err(Refusal::Bad(format!("tasks has {count} ids; it must have 1 to {max}")));
+    }
+    let wrong = |index: usize| Refusal::Bad(format!("tasks[{index}] is not a task id"));
+    tasks.iter().enumerate().map(|(index, id)| id.parse().map_err(|_| wrong(index))).collect()
+}
+
+async fn change(
+    cx: &Context,
+    tasks: &[String],
+    action: BulkAction,
+) -> Result<BulkTasksResponse, Refusal> {
+    let ids = task_ids(tasks)?;
+    let outcome = cx.service.change_tasks(&cx.caller, &cx.project, ids, &action).await?;
+    Ok(BulkTasksResponse {
+        changed: outcome.changed.len() as u32,
+        skipped: outcome.skipped,
+        remaining: outcome.remaining.iter().map(TaskId::to_string).collect(),
+    })
+}
+
+impl Handler for BulkRetryTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
+        change(cx, &self.tasks, BulkAction::Retry { pool }).await
+    }
+}
+
+impl Handler for BulkCancelTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        change(cx, &self.tasks, BulkAction::Cancel { keep_running: self.keep_running }).await
+    }
+}
