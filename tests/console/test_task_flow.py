@@ -33,7 +33,7 @@ class Groups(WorkTest):
         self.link(bad).click()
         hint = self.api("GET", f"tasks/{bad}/explain")["group_hint"]
         expect(page.get_by_text(hint)).to_be_visible()
-        page.get_by_role("link", name="<img src=x>").click()
+        page.get_by_role("link", name="Group <img src=x>").click()
         self.link(callback).click()
         expect(page.get_by_text("Callback of", exact=True)).to_be_visible()
 

@@ -149,7 +149,7 @@ pub(crate) fn redact_settings(
     }
 }
 
-fn redact<'a>(
+pub(crate) fn redact<'a>(
     caller: &Caller,
     project: &ProjectId,
     queue: &QueueName,

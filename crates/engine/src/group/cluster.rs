@@ -15,6 +15,7 @@ use crate::package::share;
 use crate::push::retention;
 use crate::queue::check_time;
 use crate::state::State;
+use crate::task::by_message;
 
 /// How far log time may run ahead of real time while an old lease runs out: it covers the step
 /// that one wrong clock can cause at an election, and clock drift.
@@ -25,6 +26,8 @@ pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcom
     let was_older = !state.is_at_least(ClusterVersion::V3);
     change(state, command);
     if was_older && state.is_at_least(ClusterVersion::V3) {
+        by_message::start(state)?;
+        state.core.v3_at = state.now();
         retention::adopt_from(state, StoreId(0))?;
         share::index_from(state, PackageId(0), TIMERS_PER_BATCH_MAX)?;
     }
@@ -65,6 +68,7 @@ fn change(state: &mut State, command: ClusterCommand) {
             // From the target, so that a mass expiry that holds log time back ends here too.
             cluster.rewound = cluster.rewound.after(Millis(state.target.0 - to.0));
             (state.core.log_time, state.target) = (now.min(to), to);
+            state.core.v3_at = state.core.v3_at.min(to);
             // The cached timers start at the old log time.
             state.clear_caches();
         }

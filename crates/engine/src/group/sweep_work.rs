@@ -2,9 +2,11 @@
 //!
 //! Not here: its queues (`sweep.rs`). A runner that has a task of it finds the task gone, and stops it.
 
-use bessemer_model::limits::{LOG_BYTES_MAX, LOG_ROW_BYTES, LOGINS_MAX, POOLS_MAX, REVISIONS_MAX};
+use bessemer_model::limits::{
+    LOG_BYTES_MAX, LOG_ROW_BYTES, LOGINS_MAX, POOLS_MAX, REVISIONS_MAX, WORKER_BATCH_MAX,
+};
 use bessemer_model::work::TaskState;
-use bessemer_model::{CodeId, Effect, ScheduleId, TaskId};
+use bessemer_model::{ClusterVersion, CodeId, Effect, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::{forget, forget_revision};
@@ -20,7 +22,7 @@ use crate::tables::{
     code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
 use crate::task::life::{delete_payload, take_out};
-use crate::task::{history, log, unique};
+use crate::task::{by_message, history, log, unique};
 
 /// Rows of a task beside those of its log: itself, payload, list, line or holder, runner, timer, code, who
 /// needs its revision. And with those of a log that neither begins nor ends with a row.
@@ -75,9 +77,11 @@ fn sweep_tasks(state: &mut State, project: u64, left: &mut usize) -> Result<bool
     let from = state.rows.get(Table::Row, &cursor)?.unwrap_or_else(|| prefix.clone());
     let max = *left / TASK_ROWS;
     let listed = state.rows.list(Table::Index, &from, &end_of(&prefix), max)?;
+    let indexed_max =
+        if state.is_at_least(ClusterVersion::V3) { WORKER_BATCH_MAX as usize } else { 0 };
     let all = listed.len() < max;
     for (key, _) in listed {
-        if *left <= TASK_ROWS_MAX + REVISIONS_MAX as usize {
+        if *left <= TASK_ROWS_MAX + indexed_max + REVISIONS_MAX as usize {
             state.rows.put(Table::Row, cursor, key);
             *left -= 1;
             return Ok(false);
@@ -95,7 +99,7 @@ fn sweep_tasks(state: &mut State, project: u64, left: &mut usize) -> Result<bool
 fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     let missing = || Fault::corrupt("a listed task is missing", task::key(id));
     let mut row: TaskRow = state.find_task(id)?.ok_or_else(missing)?;
-    let mut rows = TASK_ROWS + row.log.rows().count();
+    let mut rows = TASK_ROWS + row.log.rows().count() + row.messages.len();
     if let TaskState::Ended(_) = row.state {
         history::unlist(state, id, &row)?;
     } else {
@@ -120,6 +124,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     }
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
+    by_message::remove(state, id, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
         rows += 1;

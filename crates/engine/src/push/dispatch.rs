@@ -24,6 +24,8 @@ use crate::stats::messages::{self, Event};
 use crate::tables::flow::Entry;
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::push::{ChannelRow, DeliveryState};
+use crate::tables::task::HandedTo;
+use crate::task::by_message;
 
 /// Deliveries that one command creates, give or take those of one message.
 const FAN_OUT_MAX: usize = 512;
@@ -294,7 +296,11 @@ fn deliver(
     let queue = place.queue.name.as_str();
     let env = vec![("MESSAGE_ID".into(), row.id.to_string().into())];
     let for_task = ForTask { label: queue.into(), env, ..ForTask::default() };
-    Ok(match forward(state, &mut place.project, to, message, for_task)? {
+    let handed = forward(state, &mut place.project, to, message, for_task)?;
+    if let Ok(HandedTo::Task(task)) = handed {
+        by_message::add_pushed(state, task, row.id)?;
+    }
+    Ok(match handed {
         Ok(_) => AttemptResult::Response { status: 200, retry_after: None, detail: "".into() },
         Err(rejection) => AttemptResult::NoResponse { detail: explain(&rejection).into() },
     })

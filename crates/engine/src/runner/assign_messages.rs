@@ -29,7 +29,7 @@ use crate::tables::source::{BatchCounts, BatchRow, Source};
 use crate::tables::task::Holder;
 use crate::task::input::Addendum;
 use crate::task::life::{Fresh, begin, hand_out};
-use crate::task::{source, spans, submit};
+use crate::task::{by_message, source, spans, submit};
 
 pub(crate) fn apply(state: &mut State, slots: &[MessageSlot]) -> Result<WorkOutcome, Refusal> {
     check(slots)?;
@@ -202,6 +202,8 @@ fn take(
     let missing = || Fault::corrupt("a task that has just begun is missing", task.0.to_be_bytes());
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
     row.batch = batch;
+    let messages = row.sources().iter().map(|source| source.message).collect();
+    by_message::add(state, task, &mut row, messages);
     if mutants::on(Mutant::AckedWhenItBegins) {
         source::settle(state, &row, source::Failed::Only(&[]), None)?;
     }

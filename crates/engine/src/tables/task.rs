@@ -16,6 +16,7 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress::{put_address, take_address};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_priority, put_took, take_priority, take_took};
 use crate::fault::DecodeError;
@@ -40,6 +41,7 @@ const QUEUED_AT: u8 = 10;
 const BATCH: u8 = 20;
 const COLD_STARTS: u8 = 21;
 const MEMORY_MIB: u8 = 22;
+const MESSAGES: u8 = 23;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TaskRow {
@@ -105,6 +107,8 @@ pub(crate) struct TaskRow {
     pub queued_at: Option<Millis>,
     /// With `source`, which is its first message.
     pub batch: Option<BatchRow>,
+    /// The messages under which `task/by_message.rs` lists it. At most `WORKER_BATCH_MAX`.
+    pub messages: Vec<MessageId>,
     pub flow: TaskFlow,
 }
 
@@ -313,6 +317,7 @@ impl TaskRow {
         writer.field(BATCH, self.batch.as_ref(), BatchRow::put);
         put_cold_starts(&mut writer, &self.attempts);
         writer.number_field(MEMORY_MIB, self.memory_mib.into(), 0);
+        put_list_field(&mut writer, MESSAGES, &self.messages, |writer, id| writer.fixed(id.0));
         self.flow.put_fields(&mut writer);
         writer.finish()
     }
@@ -363,6 +368,7 @@ impl TaskRow {
             queued_at: None,
             batch: None,
             memory_mib: 0,
+            messages: Vec::new(),
             flow: TaskFlow::default(),
         };
         reader.field(EGRESS_ADDRESSES, |reader| take_addresses(reader, &mut row.attempts))?;
@@ -372,6 +378,7 @@ impl TaskRow {
         reader.field(COLD_STARTS, |reader| take_cold_starts(reader, &mut row.attempts))?;
         row.memory_mib =
             u32::try_from(reader.number_field(MEMORY_MIB, 0)?).map_err(|_| reader.malformed())?;
+        row.messages = take_list_field(&mut reader, MESSAGES, |it| it.fixed().map(MessageId))?;
         row.flow = TaskFlow::take_fields(&mut reader)?;
         reader.end()?;
         Ok(row)

@@ -26,7 +26,7 @@ use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::task_flow::TaskFlow;
 use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
-use crate::task::{backoff, chain, history, log, source, spans, unique};
+use crate::task::{backoff, by_message, chain, history, log, source, spans, unique};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -112,6 +112,7 @@ pub(super) fn begin_as(
         trace: new.trace,
         queued_at: None,
         batch: None,
+        messages: Vec::new(),
         flow: new.flow,
     };
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
@@ -505,6 +506,7 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     state.rows.delete(Table::Index, task::listed_key(row.project, id));
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
+    by_message::remove(state, id, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }

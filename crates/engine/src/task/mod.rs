@@ -1,6 +1,7 @@
 //! Verbs of tasks, one a file, and the life of a task that they share.
 
 pub(crate) mod backoff;
+pub(crate) mod by_message;
 pub(crate) mod cancel;
 pub(crate) mod chain;
 pub(crate) mod history;

@@ -84,7 +84,8 @@ fn deleting_each_object_or_its_project_leaves_no_row() {
         say_all(&mut world, "project | source host | drop-project");
         pass(&mut world, LONG);
         // The node's proposal stream, the active key's id, and the counters of ids and of egress.
-        assert_eq!(world.rows(), "L 1, k 1, n 1, r 1");
+        // An upgrade also records where the index of tasks by message starts.
+        assert_eq!(world.rows(), format!("L 1, k 1, n {}, r 1", if version == 2 { 2 } else { 1 }));
     }
 }
 
@@ -92,7 +93,7 @@ fn deleting_each_object_or_its_project_leaves_no_row() {
 #[test]
 fn no_transcript_leaves_a_row_of_a_deleted_project() {
     // Those above, runners, operators, pools, egress settings, and the audit log.
-    const SHARED: [&str; 11] = ["L", "k", "n", "r", "N", "o", "p", "m", "a", "e", "f"];
+    const SHARED: [&str; 12] = ["&", "L", "k", "n", "r", "N", "o", "p", "m", "a", "e", "f"];
     let mut leaks = Vec::new();
     for path in stories() {
         for (number, story) in fs::read_to_string(&path).unwrap().split("\n\n").enumerate() {

@@ -2,6 +2,7 @@
 //!
 //! `BESSEMER_TESTS=full` runs the random and the large ones at full size (in the release profile).
 
+mod activity;
 mod applications;
 mod budget;
 mod caches;
@@ -17,6 +18,7 @@ mod interplay;
 mod leftovers;
 mod lifecycle;
 mod limit_words;
+mod lineage;
 mod maintenance;
 mod mixed_operations;
 mod model;

@@ -110,6 +110,9 @@ impl World {
 
     /// Does what the words say, in the world's project, and answers in words.
     pub fn say(&mut self, words: &str) -> String {
+        if let Some(of) = words.strip_prefix("lineage ") {
+            return crate::lineage::words(self, of);
+        }
         match crate::words::parse(self, words) {
             crate::words::Said::Request(request) => {
                 let (result, effects) = self.request(*request);

@@ -55,6 +55,10 @@ export function Properties({ project, task }) {
         task.group_index === undefined ? "Callback of" : "Group",
         h(GroupLink, { project, name: task.group }),
       ],
+      task.message_id && [
+        (task.batch?.messages ?? 1) > 1 ? "First message" : "Message",
+        h(Text, { value: task.message_id, mono: true }),
+      ],
       task.batch && ["Messages", `${task.batch.messages}, ${task.batch.failed} failed`],
       ["Pool", task.pool],
       ["Runner", task.attempts?.at(-1)?.runner],

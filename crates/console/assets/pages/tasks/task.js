@@ -22,14 +22,14 @@ import {
   useState,
 } from "../../kit.js";
 import { CancelDialog, EditDialog, RetryDialog } from "./actions.js";
-import { ENDED, FAILED, managesAndStarts, StateBadge, splitMessage } from "./common.js";
+import { ENDED, FAILED, managesAndStarts, StateBadge } from "./common.js";
 import { Attempts, Properties, Result } from "./details.js";
+import { TaskLineage } from "./lineage.js";
 import { Log } from "./log.js";
 import { Timeline } from "./timeline.js";
 
 const RUNNING_EVERY_MS = 2000;
 const ENDED_EVERY_MS = 30_000;
-const MESSAGE_LINES_MAX = 3;
 const TABS = { log: "Log", payload: "Payload", result: "Result", attempts: "Attempts" };
 
 /** @typedef {{project: string, task: import("./common.js").Task}} Props */
@@ -60,7 +60,7 @@ function Actions({ project, task }) {
 }
 
 /** Why the task ended, or the progress that it reported. @param {Props} props */
-function Status({ task: { state, message, percent } }) {
+function Status({ task: { state, message, summary, percent } }) {
   const text = h(Text, { value: message, max: 1024 });
   if (state === "running" && percent > 0) {
     return h(
@@ -71,14 +71,8 @@ function Status({ task: { state, message, percent } }) {
     );
   }
   if (!FAILED.includes(state)) return message && h(Notice, null, text);
-  const { reason, lines } = splitMessage(message);
-  return h(
-    Notice,
-    { tone: "bad", title: h(Text, { value: reason || "Failed", max: 1024 }) },
-    lines
-      .slice(-MESSAGE_LINES_MAX)
-      .map((value, key) => h("div", { key }, h(Text, { value, mono: true, max: 1024 }))),
-  );
+  const value = summary || message || "Failed";
+  return h(Notice, { tone: "bad", title: h(Text, { value, max: 1024 }) });
 }
 
 /** @param {Props & {tab: string, onLogEnd: () => unknown}} props */
@@ -136,6 +130,7 @@ export function TaskPage({ project, id, tab = "log" }) {
         h(
           "div",
           { className: "stack" },
+          h(TaskLineage, { project, task }),
           h(
             Card,
             {

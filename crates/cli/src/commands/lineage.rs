@@ -1,0 +1,64 @@
+//! `bessemer task lineage` and `bessemer queue lineage`: one piece of work as an indented table.
+
+use bessemer_wire::reflect::Word;
+use bessemer_wire::v1::{GetMessageLineageRequest, GetTaskLineageRequest, Lineage, LineageStep};
+
+use super::output::{dash_if_empty, escaped, moment, row, show, table};
+use crate::client::session::Session;
+
+#[derive(Debug, clap::Args)]
+pub struct MessageArgs {
+    /// Name of a queue that the message is or was in.
+    queue: String,
+    /// Message id, SQS message id or beanstalkd job id.
+    message: String,
+}
+
+pub async fn of_task(session: &mut Session, task: String, json: bool) -> anyhow::Result<()> {
+    print(&session.call(GetTaskLineageRequest { task, ..Default::default() }).await?, json);
+    Ok(())
+}
+
+pub async fn of_message(
+    session: &mut Session,
+    MessageArgs { queue, message }: MessageArgs,
+    json: bool,
+) -> anyhow::Result<()> {
+    let request = GetMessageLineageRequest { queue, message, ..Default::default() };
+    print(&session.call(request).await?, json);
+    Ok(())
+}
+
+fn print(found: &Lineage, json: bool) {
+    let rows = found.steps.iter().map(|step| {
+        let mark = if step.requested { '>' } else { ' ' };
+        let (indent, kind) = ("  ".repeat(step.depth as usize), step.kind().word());
+        let detail = match step.omitted {
+            0 => step.detail.clone(),
+            count => format!("{} ({count} more not listed)", step.detail),
+        };
+        let (title, id) = (format!("{mark} {indent}{kind} {}", step.name), dash_if_empty(&step.id));
+        row![title, step.link().word(), step.state, id, moment(step.at_ms), detail.trim_start()]
+    });
+    let mut text = table(["  step", "link", "state", "id", "time", "detail"], rows);
+    let failed = found.steps.iter().filter(|step| step.failed);
+    let failed = failed.filter(|step| Some(*step) != found.last_error.as_ref());
+    let last = found.last_error.iter().map(|step| note("last error", step));
+    let notes: String = failed.map(|step| note("failed", step)).chain(last).collect();
+    if !notes.is_empty() {
+        text = format!("{text}\n{notes}");
+    }
+    show(json, found, text);
+    if found.partial {
+        eprintln!("steps may be missing: not all links could be followed");
+    }
+    if found.restricted {
+        eprintln!("steps that this token may not read are left out");
+    }
+}
+
+fn note(label: &str, step: &LineageStep) -> String {
+    let what = format!("{} {} {}", step.kind().word(), step.name, step.id);
+    let why = if step.detail.is_empty() { &step.state } else { &step.detail };
+    format!("\n{label}: {}: {}", escaped(what.trim_end()), escaped(why))
+}

@@ -1,0 +1,87 @@
+//! The transcript word `lineage`, and the limits of a lineage.
+
+use bessemer_engine::read_lineage::{Presence, Start, Subject, lineage};
+use bessemer_model::{Millis, QueueName, TaskId};
+
+use crate::leftovers::{pass, say_all};
+use crate::words::message_id;
+use crate::world::{World, rejection_words};
+
+/// `lineage TASK` or `lineage QUEUE MESSAGE`. `!` marks a failed step, and `*` the last error.
+pub fn words(world: &mut World, of: &str) -> String {
+    let start = match of.trim().split_once(' ') {
+        Some((queue, id)) => Start::Message(QueueName::new(queue), message_id(world, id)),
+        None => Start::Task(TaskId(world.number_of(of.trim()))),
+    };
+    let found = match lineage(world.engine.kv(), &world.project, &start).unwrap() {
+        Ok(found) => found,
+        Err(rejection) => return format!("rejected {}", rejection_words(&rejection)),
+    };
+    let steps = found.steps.into_iter().map(|step| {
+        let what = match step.subject {
+            Subject::Task(task) => world.name_of('t', task.id.0),
+            Subject::ExpiredTask(id) => format!("{} expired", world.name_of('t', id.0)),
+            Subject::Message(queue, id, Presence::Present(_)) => {
+                format!("{} in {queue}", world.message_name(id))
+            }
+            Subject::Message(queue, id, presence) => {
+                format!("{} {presence:?} {queue}", world.message_name(id))
+            }
+            Subject::Push(_, push) => format!("{} {:?}", push.subscriber.name, push.state),
+            Subject::Group(group) => group.name.to_string(),
+            Subject::ExpiredGroup(name) => format!("{name} expired"),
+        };
+        let mut text = format!("{:?} {what}", step.link);
+        text.extend(step.is_failed.then_some('!'));
+        text.extend(step.is_last_error.then_some('*'));
+        text.extend((step.omitted > 0).then(|| format!(" +{}", step.omitted)));
+        text
+    });
+    let all: Vec<String> = steps.chain(found.is_partial.then(|| "partial".into())).collect();
+    if all.is_empty() { "nothing".into() } else { all.join(", ") }
+}
+
+#[test]
+fn tasks_from_before_the_upgrade_are_found_or_the_lineage_is_partial() {
+    const MANY: &str = "submit job x*1000 | submit job x*1000";
+    let found = "Start m1 in q, Delivery t1!*";
+    for (before, expected) in [("tick", found), (MANY, "Start m1 in q, partial")] {
+        let mut world = World::empty();
+        say_all(&mut world, "init 2 | project | code job | put q worker=job | join a 2 | post q x");
+        say_all(&mut world, &format!("work q@a/1 | report t1.1@a/1 error | {before}"));
+        assert_eq!(world.say("lineage q m1"), expected);
+        say_all(&mut world, &format!("upgrade 3 | {MANY} | post q y"));
+        assert_eq!(world.say("lineage q m1"), expected);
+        assert!(world.say("lineage t1").starts_with("Start m1 in q, Delivery t1!"));
+        assert_eq!(world.say("lineage q m2"), "Start m2 in q");
+    }
+}
+
+#[test]
+fn many_deliveries_are_counted_and_the_requested_one_is_listed() {
+    let mut world = World::new();
+    say_all(&mut world, "code job | put q worker=job | join a 1 | post q x");
+    for task in 1..=15 {
+        say_all(&mut world, &format!("work q@a/1 | report t{task}.1@a/1 error"));
+        pass(&mut world, Millis::from_secs(61));
+    }
+    let found = world.say("lineage t2");
+    assert!(found.starts_with("Start m1 in q +4, Delivery t2, Delivery t6, "), "{found}");
+    assert!(found.ends_with("Delivery t14, Delivery t15!"), "{found}");
+}
+
+#[test]
+fn a_long_chain_is_partial_and_includes_the_requested_task() {
+    let mut world = World::new();
+    say_all(&mut world, "code s121 | join a 1");
+    for step in (1..=120).rev() {
+        say_all(&mut world, &format!("code s{step} then=>>s{}", step + 1));
+    }
+    say_all(&mut world, "submit s1 x");
+    for n in 1..=120 {
+        say_all(&mut world, &format!("place t{n}@a/1 | report t{n}.1@a/1 complete | next t{n}"));
+    }
+    assert!(world.say("lineage t1").ends_with("OnSuccess t100, partial"));
+    let found = world.say("lineage t121");
+    assert!(found.starts_with("Start t71, ") && found.ends_with("t121, partial"), "{found}");
+}
