@@ -11,6 +11,7 @@ use std::time::Duration;
 use bessemer_model::PackageId;
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::text::abridged;
+use bessemer_model::work::failure::with_log;
 use bessemer_model::work::{End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, Ran, Took};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -361,7 +362,7 @@ impl Attempt {
 fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
     let Finish { end, why } = finish;
     let needs_log = end == End::Error && !why.starts_with(HANDLER_ERROR);
-    let message = if needs_log { with_last_words(&why, log) } else { why };
+    let message = if needs_log { with_log(&why, &log.tail) } else { why };
     Ran {
         end,
         message: abridged(&message, TASK_MESSAGE_BYTES_MAX).into(),
@@ -369,15 +370,6 @@ fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
         result: None,
         retry: None,
     }
-}
-
-/// The end of what a failed worker wrote says most. Source: ironworker-v2.md 4.5.
-fn with_last_words(why: &str, log: &Log) -> String {
-    const WORDS_BYTES_MAX: usize = 800;
-    let from = log.tail.len().saturating_sub(WORDS_BYTES_MAX);
-    let words = String::from_utf8_lossy(&log.tail[from..]);
-    let words = words.trim();
-    if words.is_empty() { why.to_owned() } else { format!("{why}: {words}") }
 }
 
 #[cfg(test)]

@@ -168,6 +168,7 @@ fn shown_member(MemberView { index, row, result }: MemberView) -> v1::TaskGroupM
         task: row.task.to_string(),
         code: row.code.to_string(),
         state: shown_member_state(row.state).into(),
+        summary: bessemer_model::work::failure::summary(&row.message),
         message: row.message.into(),
         result: result.map(Into::into),
         result_dropped: row.is_result_dropped,

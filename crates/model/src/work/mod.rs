@@ -8,6 +8,7 @@ pub mod code;
 pub mod code_limits;
 pub mod command;
 pub mod defaults;
+pub mod failure;
 pub mod login;
 pub mod message;
 pub mod pool;

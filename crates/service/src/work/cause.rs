@@ -1,12 +1,12 @@
 //! The cause of a task's failure: its code package, its state, and its message without the numbers
-//! and ids that differ from task to task.
+//! and ids that differ from task to task. Of a stack trace, only the exception's line counts.
 //!
 //! A cause is computed when it is read and never stored, so a release may refine it.
 
 use std::fmt;
 
 use bessemer_engine::read_work::TaskView;
-use bessemer_model::work::{End, HANDLER_ERROR, TaskState};
+use bessemer_model::work::{End, HANDLER_ERROR, TaskState, failure};
 
 /// The number that follows one of these at the start of a message is part of the cause.
 const STATUSES: [&str; 2] = ["exit code ", "killed by signal "];
@@ -24,7 +24,7 @@ impl Cause {
         let code = task.code_name.as_str();
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(code.len() as u64).to_be_bytes()).update(code.as_bytes());
-        hasher.update(&[u8::from(end == End::Error)]).update(normalized(&task.message).as_bytes());
+        hasher.update(&[u8::from(end == End::Error)]).update(essence(&task.message).as_bytes());
         let hash = hasher.finalize();
         Some(Cause(u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("it has 32 bytes"))))
     }
@@ -43,6 +43,11 @@ impl fmt::Display for Cause {
 
 fn is_digit(char: char) -> bool {
     char.is_ascii_digit()
+}
+
+fn essence(message: &str) -> String {
+    let Some((reason, line)) = failure::exception(message) else { return normalized(message) };
+    format!("{}: {}", normalized(reason), normalized(&format!("{HANDLER_ERROR}{line}")))
 }
 
 /// A handler's error gives `Type: message`, with the digits of its type, as in `Http404`.
@@ -118,6 +123,12 @@ mod tests {
         ] {
             assert_eq!(normalized(message), expected);
         }
+    }
+
+    #[test]
+    fn output_and_frames_are_no_part_of_an_exception() {
+        let message = "exit code 1: hello Ada\n  File \"a.py\", line 3\nHttp404: no order 17";
+        assert_eq!(essence(message), "exit code 1: Http404: no order #");
     }
 
     #[test]

@@ -275,7 +275,7 @@ async fn members(
     };
     let Page { entries: members, next } = paging.fetch(page).await?;
     let rows = members.iter().map(|it| {
-        row![it.index, dash_if_empty(&it.name), it.task, it.code, it.state().word(), it.message]
+        row![it.index, dash_if_empty(&it.name), it.task, it.code, it.state().word(), it.summary]
     });
     let text = table(["index", "name", "task", "code", "state", "message"], rows);
     let found = ListTaskGroupMembersResponse { members, next };

@@ -27,14 +27,14 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
-import { briefMessage, CodeLink, DestinationLink, StateBadge, TaskLink } from "./common.js";
+import { CodeLink, DestinationLink, StateBadge, TaskLink } from "./common.js";
 import { GroupBadge, Progress, stateOptions } from "./groups.js";
 
 /**
  * @typedef {{project: string, group: import("./groups.js").Group}} Props
  * @typedef {keyof typeof MEMBER_STATES} MemberState
  * @typedef {{index: number, name?: string, task: string, code: string, state: MemberState,
- *   message?: string}} Member
+ *   summary?: string}} Member
  */
 
 const PER_PAGE = 50;
@@ -152,7 +152,7 @@ function Members({ project, name, query: { state, previous } }) {
         {
           label: "Details",
           wide: true,
-          cell: ({ message }) => message && h(Text, { value: briefMessage(message) }),
+          cell: ({ summary }) => summary && h(Text, { value: summary }),
         },
       ],
     }),
