@@ -54,6 +54,84 @@ class RedriveTest(ProjectTest):
         self.assertEqual((back[0]["reserved_count"], back[0]["attributes"]["k"]["value"]), (1, "v"))
         self.assertNotIn("dead_letter", back[0])
 
+    def move(self, verb, *options, status=0):
+        return self.output("queue", "move", verb, "dead", *options, status=status)
+
+    def audited(self):
+        records = self.ok(self.call("GET", f"{self.v1}/audit"))["records"][::-1]
+        ours = [one for one in records if one.get("target") == "dead" and one["result"] == "ok"]
+        return [f"{one['action']} {one.get('detail', '')}".strip() for one in ours]
+
+    def test_one_source_is_counted_and_moved_behind_many_others(self):
+        self.dead_letters("b", 1)
+        for _ in range(6):
+            self.api("POST", "dead/messages", {"messages": [{"body": "x"}] * 1000})
+        first, _, _ = self.dead_letters("a", 3)
+        self.dead_letters("b", 1)
+        self.assertIn("next", self.api("GET", "dead/dead-letters"))
+        rows = self.output("queue", "dead-letters", "dead").splitlines()[1:]
+        self.assertEqual([row.split()[:2] for row in rows], [["a", "3"], ["b", "2"], ["-", "6000"]])
+        self.assertIn('"dead"', self.bessemer("queue", "dead-letters", "a").stderr)
+        self.redrive("--source", "a", "--dry-run")
+        done = self.redrive("--source", "a").stdout
+        self.assertEqual(done, "moved 3 messages to a\nignored 6002 messages of other sources\n")
+        self.redrive("--source", "b", "--background")
+        self.assertEqual(self.move("wait"), "completed: moved 2 messages\n")
+        self.assertEqual([self.size(queue) for queue in ("a", "b", "dead")], [3, 2, 6000])
+        self.api("POST", "dead/kick", {"count": 5})
+        self.output("queue", "clear", "dead", "--yes")
+        expected = [f"redrive count=3 first={first} to=a", "start_move source=b"]
+        self.assertEqual(self.audited(), [*expected, "kick count_max=5", "clear"])
+
+    def test_a_move_task_is_cancelled_and_another_finishes(self):
+        self.api("POST", "dead/messages", {"messages": [{"body": "stray"}]})
+        self.dead_letters("a", 200)
+        self.move("wait", status=3)
+        task = self.redrive("--background", "--rate", "1").stdout.strip()
+        self.assertEqual(self.call("POST", f"{self.v1}/queues/dead/moves", {}).status, 409)
+        wait_until("it moves a message", 60, lambda: self.size("a"))
+        self.assertRegex(self.move("list"), rf"{task} +running +- +- +1 ")
+        moved = json.loads(self.move("cancel", "--json"))["moved"]
+        self.assertEqual(self.size("a"), moved)
+        self.move("cancel", task, status=3)
+        self.redrive("--background")
+        done = self.move("wait", status=1)
+        self.assertIn(f"moved {200 - moved} messages\nskipped 1 message: no source", done)
+        self.assertIn("cancelled", self.move("wait", task, status=1))
+        expected = ["start_move per_second=1", f"cancel_move id={task}", "start_move"]
+        self.assertEqual(self.audited(), expected)
+
+    def test_bad_and_forbidden_moves_change_nothing(self):
+        [letter] = self.dead_letters("a", 1)
+        for options in (
+            ["--rate", "5"],
+            ["--background", "--rate", "0"],
+            ["--background", "--dry-run"],
+            ["--background", "--source", ""],
+            ["--source", ""],
+            ["--source", "a", "--id", letter],
+        ):
+            self.redrive(*options, status=2)
+        self.redrive("--background", "--source", "typo", status=3)
+        self.move("cancel", "typo", status=2)
+        path = f"{self.v1}/queues/dead"
+        self.assertEqual(self.call("GET", f"{path}/dead-letters?previous=typo").status, 400)
+        allow = {"allow": ["consume:dead", "post:a"]}
+        token = self.ok(self.call("POST", f"{self.v1}/tokens", allow))["token"]
+        for body in ({}, {"source": "b"}, {"source": "a", "to": "b"}):
+            self.assertEqual(self.node.call("POST", f"{path}/moves", body, token).status, 403)
+        self.assertEqual((self.size("dead"), self.api("GET", "dead/moves")["moves"]), (1, []))
+        self.ok(self.node.call("POST", f"{path}/moves", {"source": "a"}, token))
+
+    def test_attention_names_the_sources_that_the_caller_may_read(self):
+        self.dead_letters("a", 1)
+        self.dead_letters("secret", 2)
+        allow = {"allow": ["read:dead", "read:a"]}
+        scoped = self.ok(self.call("POST", f"{self.v1}/tokens", allow))["token"]
+        for token, sources in ((self.token, "secret (2), a (1)."), (scoped, "a (1) and others.")):
+            [item] = self.ok(self.node.call("GET", f"{self.v1}/attention", None, token))["items"]
+            self.assertIn(f"From {sources}", item["detail"])
+
     def test_chosen_messages_go_to_another_queue(self):
         ids = self.dead_letters("a", 120)
         self.assertIn("does not exist", self.redrive("--to", "inspect", status=2).stderr)

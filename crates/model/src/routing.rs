@@ -1,6 +1,7 @@
 //! Commands that move messages on, and that configure routes. All need cluster version 2.
 
 use crate::ids::{MessageId, MoveId, QueueName};
+use crate::move_task::MoveMode;
 use crate::push::Dispatch;
 use crate::route::{Route, RouteKey};
 
@@ -16,8 +17,13 @@ pub enum RoutingCommand {
     Redrive { queue: QueueName, moves: Vec<(MessageId, QueueName)> },
     /// Starts a `MoveTask` for a pull queue. Whether `queue` is a dead-letter queue is not checked.
     /// → `Outcome::Move`. `QueueMissing` (also for `target`), `SettingInvalid`, `CountOutOfRange`,
-    /// `MoveRunning`.
-    StartMove { queue: QueueName, target: Option<QueueName>, per_second: Option<u32> },
+    /// `MoveRunning`. Without `target`, the origin in `mode` must exist.
+    StartMove {
+        queue: QueueName,
+        target: Option<QueueName>,
+        per_second: Option<u32>,
+        mode: MoveMode,
+    },
     /// Advances a task by up to `REDRIVE_COUNT_MAX` messages, as its rate allows, and ends it after
     /// the last. Proposed by the leader; early, repeated and late steps are harmless.
     /// → `Outcome::Move`. `QueueMissing`, `MoveMissing` unless it is running.

@@ -4,26 +4,42 @@
 
 use bessemer_engine::read_queue_admin;
 use bessemer_model::{
-    Command, MoveId, MoveTask, Outcome, ProjectId, QueueName, RoutingCommand, ScopedAction,
+    ClusterVersion, Command, MoveId, MoveMode, MoveTask, Outcome, ProjectId, QueueName,
+    RoutingCommand, ScopedAction,
 };
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service, mismatched};
 
+/// The settings of a new `MoveTask`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NewMove {
+    pub target: Option<QueueName>,
+    pub per_second: Option<u32>,
+    /// Below cluster version 3, `All` becomes `Strict`.
+    pub mode: MoveMode,
+}
+
 impl Service {
     /// `RoutingCommand::StartMove`. Needs consume on `queue` and post on `target`; without a target,
-    /// post on every queue.
+    /// post on the selected origin, or else on every queue.
     pub async fn start_move(
         &self,
         caller: &Caller,
         project: &ProjectId,
         queue: QueueName,
-        target: Option<QueueName>,
-        per_second: Option<u32>,
+        NewMove { target, per_second, mut mode }: NewMove,
         key: Option<&str>,
     ) -> Result<MoveTask, ServiceError> {
-        let command = RoutingCommand::StartMove { queue, target, per_second };
+        if mode == MoveMode::All && self.version_of(project) < ClusterVersion::V3 {
+            // The upgrade may have been committed through another node.
+            self.catch_up_for(project, Freshness::Current).await?;
+            if self.version_of(project) < ClusterVersion::V3 {
+                mode = MoveMode::Strict;
+            }
+        }
+        let command = RoutingCommand::StartMove { queue, target, per_second, mode };
         self.propose_move(caller, project, command, key).await
     }
 

@@ -22,6 +22,8 @@ use crate::service::{Freshness, Service, mismatched};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Redrive {
     pub messages: RedriveMessages,
+    /// Limits `RedriveMessages::All` to the dead letters of this queue.
+    pub source: Option<QueueName>,
     /// `None` moves each message to its source queue.
     pub to: Option<QueueName>,
     pub dry_run: bool,
@@ -50,6 +52,8 @@ pub struct RedrivePage {
     pub next: Option<RedriveCursor>,
     /// Messages in the queue before this page was moved.
     pub size: u64,
+    /// Examined messages that are not of `Redrive::source`.
+    pub others: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -119,7 +123,8 @@ impl Service {
             RedriveMessages::All(cursor) => {
                 let from = cursor.map_or(Position(0), |cursor| cursor.from);
                 until = cursor.map_or(Position(u64::MAX), |cursor| cursor.until);
-                Selection::Range { from, until, count: REDRIVE_COUNT_MAX }
+                let origin = ask.source.as_ref();
+                Selection::Range { from, until, count: REDRIVE_COUNT_MAX, origin }
             }
         };
         let view = self.view(project, Freshness::Current).await?;
@@ -141,6 +146,7 @@ impl Service {
             messages: found.messages.into_iter().map(entry).collect(),
             next: found.next.map(|from| RedriveCursor { from, until }),
             size: found.size,
+            others: found.others,
         })
     }
 }

@@ -299,6 +299,8 @@ mod tests {
                 total: 5,
                 moved: 4,
                 next_step_at: Millis(6),
+                mode: bessemer_model::MoveMode::Origin(QueueName::new("a")),
+                left: bessemer_model::MoveLeft { reserved: 1, ..Default::default() },
             })),
             Outcome::Reserved { messages: vec![reserved] },
             Outcome::Deleted { count: 4 },

@@ -11,6 +11,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::queue_command::{put_move_mode, take_move_mode};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{index_of, put_list_field, take_list_field, take_listed};
 use crate::codec::work_fields::{put_pair, take_pair};
@@ -59,9 +60,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &RoutingCommand) {
                 writer.text(target.as_str());
             });
         }
-        RoutingCommand::StartMove { queue, target, per_second } => {
+        RoutingCommand::StartMove { queue, target, per_second, mode } => {
             writer.u8(START_MOVE);
             writer.text(queue.as_str());
+            put_move_mode(writer, mode);
             writer.option_text(target.as_ref().map(QueueName::as_str));
             writer.option_var(per_second.map(u64::from));
         }
@@ -97,6 +99,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<RoutingCommand, De
         },
         START_MOVE => RoutingCommand::StartMove {
             queue: QueueName::new(reader.text()?),
+            mode: take_move_mode(reader)?,
             target: reader.option_text()?.map(QueueName::new),
             per_second: reader.option_var32()?,
         },

@@ -4,15 +4,19 @@
 //! Invariants: a task considers each message at most once, and none that arrived after its start,
 //! so it ends even if moved messages come back. A step and its progress are one log entry.
 
-use bessemer_model::limits::{MOVE_PER_SECOND_MAX, MOVE_TASKS_KEPT, REDRIVE_COUNT_MAX};
-use bessemer_model::rejection::Counted;
+use bessemer_model::limits::{
+    MOVE_PER_SECOND_MAX, MOVE_TASKS_KEPT, QUEUE_NAME_BYTES_MAX, REDRIVE_COUNT_MAX,
+    REDRIVE_EXAMINED_MAX,
+};
+use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::{
-    Effect, Millis, MoveFailure, MoveId, MoveStatus, MoveTask, Outcome, Position, ProjectId,
-    QueueName, Redriven, Rejection,
+    Effect, Millis, MoveFailure, MoveId, MoveLeft, MoveMode, MoveStatus, MoveTask, Outcome,
+    Position, ProjectId, QueueName, Redriven, Rejection,
 };
 use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
+use crate::queue::check_length;
 use crate::queue::redrive::{check_source, move_one};
 use crate::read_routing::COPIED_BYTES_MAX;
 use crate::state::{Place, State};
@@ -32,10 +36,15 @@ pub(crate) fn start(
     source: QueueName,
     target: Option<QueueName>,
     per_second: Option<u32>,
+    mode: MoveMode,
 ) -> Result<Outcome, Refusal> {
     let place = state.queue(state.project(project)?, &source)?;
-    check_source(&source, &place.queue.row, target.as_ref())?;
-    if let Some(target) = &target {
+    if let Some(origin) = mode.origin() {
+        check_length(Named::QueueName, origin.as_str(), QUEUE_NAME_BYTES_MAX)?;
+    }
+    let only_target = target.as_ref().or(mode.origin());
+    check_source(&source, &place.queue.row, only_target)?;
+    if let Some(target) = only_target {
         state.queue(place.project.clone(), target)?;
     }
     if let Some(rate) = per_second.filter(|rate| !(1..=MOVE_PER_SECOND_MAX).contains(rate)) {
@@ -61,6 +70,8 @@ pub(crate) fn start(
         total: place.queue.row.size,
         moved: 0,
         next_step_at: state.now(),
+        mode,
+        left: MoveLeft::default(),
     };
     row.tasks.insert(0, task);
     row.tasks.truncate(MOVE_TASKS_KEPT);
@@ -119,7 +130,7 @@ fn open(
     Ok((place, row))
 }
 
-/// Considers the next `count` messages and sets the task's status. Returns how many were moved.
+/// Considers the next `count` selected messages and sets the task's status. Returns how many moved.
 fn advance(
     state: &mut State,
     place: &mut Place,
@@ -129,19 +140,31 @@ fn advance(
     let store = place.queue.row.store;
     let (from, to) = (message::key(store, row.cursor), message::key(store, row.end));
     let (task, mut moved, mut copied_bytes) = (&mut row.tasks[0], 0, 0);
-    // One more than `count` shows whether this step is the last.
-    let messages = state.rows.list(Table::Row, &from, &to, count + 1)?;
+    let (is_strict, mut turns) = (task.mode == MoveMode::Strict, 0);
+    let rows_max = if task.mode.origin().is_some() { REDRIVE_EXAMINED_MAX } else { count };
+    // One more row shows whether this step is the last.
+    let messages = state.rows.list(Table::Row, &from, &to, rows_max + 1)?;
     for (index, (key, value)) in messages.iter().enumerate() {
         row.cursor = Position(number_at(key, 9)?);
-        if index == count || copied_bytes > COPIED_BYTES_MAX {
+        if index == rows_max || copied_bytes > COPIED_BYTES_MAX {
             return Ok(moved);
         }
         let message = MessageRow::decode(value)?;
-        if matches!(message.state, MessageState::Reserved { .. } | MessageState::Buried { .. }) {
+        let origin = message.origin();
+        if task.mode.origin().is_some_and(|wanted| origin != Some(wanted)) {
+            task.left.other_origin += 1;
+            continue;
+        }
+        if turns == count {
+            return Ok(moved);
+        }
+        turns += 1;
+        let is_buried = matches!(message.state, MessageState::Buried { .. });
+        if matches!(message.state, MessageState::Reserved { .. }) || (is_strict && is_buried) {
+            task.left.reserved += u64::from(!is_strict);
             continue;
         }
         copied_bytes += message.details.original_bytes.unwrap_or(0);
-        let origin = message.details.dead_letter.as_ref().map(|origin| &origin.queue);
         let failure = match task.target.as_ref().or(origin).filter(|to| **to != task.source) {
             None => MoveFailure::OriginUnknown,
             Some(target) => match move_one(state, place, message.id, target)? {
@@ -149,13 +172,20 @@ fn advance(
                     moved += 1;
                     continue;
                 }
-                Redriven::Missing | Redriven::Reserved => continue,
+                Redriven::Missing => continue,
+                Redriven::Reserved => {
+                    task.left.reserved += u64::from(!is_strict);
+                    continue;
+                }
                 Redriven::TargetMissing => MoveFailure::TargetMissing,
                 Redriven::SubscribersMissing => MoveFailure::SubscribersMissing,
             },
         };
-        task.status = MoveStatus::Failed(failure);
-        return Ok(moved);
+        if is_strict {
+            task.status = MoveStatus::Failed(failure);
+            return Ok(moved);
+        }
+        task.left.add(failure);
     }
     task.status = MoveStatus::Completed;
     Ok(moved)

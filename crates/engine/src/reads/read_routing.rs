@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use bessemer_model::limits::REDRIVE_EXAMINED_MAX;
 use bessemer_model::route::Route;
 use bessemer_model::work::TaskResult;
 use bessemer_model::{
@@ -67,7 +68,8 @@ pub enum Selection<'a> {
     Ids(&'a [MessageId]),
     /// Up to `count` messages, oldest first, at positions in `from..until`. To leave out what
     /// arrives during a redrive, pass `Candidates::end` of its first page as `until` from then on.
-    Range { from: Position, until: Position, count: usize },
+    /// With `origin`, only that queue's dead letters among the next `REDRIVE_EXAMINED_MAX`.
+    Range { from: Position, until: Position, count: usize, origin: Option<&'a QueueName> },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -79,6 +81,8 @@ pub struct Candidates {
     pub end: Position,
     /// Messages in the queue now.
     pub size: u64,
+    /// Examined messages that are not of the selected origin.
+    pub others: u64,
 }
 
 /// Needs a frozen view, not `Consensus::look`.
@@ -95,26 +99,36 @@ pub fn redrive_candidates(
         Ok(row) => row,
         Err(rejection) => return Ok(Err(rejection)),
     };
-    let (mut rows, mut next) = (Vec::new(), None);
+    let (mut rows, mut next, mut others, mut wanted) = (Vec::new(), None, 0, None);
     match selection {
         Selection::Ids(ids) => {
             for id in ids {
                 rows.push((*id, find_message(view, source.store, *id)?.map(|(_, row)| row)));
             }
         }
-        Selection::Range { from, until, count } => {
+        Selection::Range { from, until, count, origin } => {
+            wanted = origin;
+            let rows_max = if origin.is_some() { REDRIVE_EXAMINED_MAX } else { count };
             let mut found = Vec::new();
             let (from, until) = (from.min(until), message::key(source.store, until));
             view.scan(Table::Row, &message::key(source.store, from), &until, &mut |key, value| {
                 found.push((number_at(key, 9), MessageRow::decode(value)));
-                if found.len() > count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if found.len() > rows_max {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             })?;
             let mut copied = 0;
-            for (position, row) in found {
+            for (index, (position, row)) in found.into_iter().enumerate() {
                 let (position, row) = (Position(position?), row?);
-                if rows.len() == count || copied > COPIED_BYTES_MAX {
+                if index == rows_max || rows.len() == count || copied > COPIED_BYTES_MAX {
                     next = Some(position);
                     break;
+                }
+                if origin.is_some() && row.origin() != origin {
+                    others += 1;
+                    continue;
                 }
                 copied += row.details.original_bytes.unwrap_or(0);
                 rows.push((row.id, Some(row)));
@@ -128,7 +142,8 @@ pub fn redrive_candidates(
         let found = target.as_ref().map(|name| find_queue(view, project, name)).transpose()?;
         let target_row = found.flatten();
         let copied_bytes = row.as_ref().and_then(|row| row.details.original_bytes).unwrap_or(0);
-        let is_held_up = row.as_ref().map_or(Ok(false), |row| is_held_up(view, &source, row))?;
+        let is_held_up =
+            row.as_ref().map_or(Ok(false), |row| is_held_up(view, &source, row, wanted))?;
         let expected = row.map_or(Some(Redriven::Missing), |row| {
             obstacle(&row, target.as_ref().zip(target_row.as_ref()))
         });
@@ -137,13 +152,21 @@ pub fn redrive_candidates(
         messages.push(Candidate { id, origin, target, expected, copied_bytes });
     }
     let end = crate::read::next_position(view)?;
-    Ok(Ok(Candidates { messages, next, end, size: source.size }))
+    Ok(Ok(Candidates { messages, next, end, size: source.size, others }))
 }
 
-/// Whether a consumer holds the oldest message of this one's key in a FIFO queue.
-fn is_held_up(view: &dyn KvRead, queue: &QueueRow, row: &MessageRow) -> Result<bool, Fault> {
+/// Whether the oldest message of this one's key in a FIFO queue stays: a consumer holds it, or it
+/// is not of the selected `origin`.
+fn is_held_up(
+    view: &dyn KvRead,
+    queue: &QueueRow,
+    row: &MessageRow,
+    origin: Option<&QueueName>,
+) -> Result<bool, Fault> {
     let key = row.ordering_key.as_ref().filter(|_| queue.settings.options.fifo);
     let head = key.map(|key| ordering::head(view, queue.store, key)).transpose()?.flatten();
     let Some(head) = head else { return Ok(false) };
-    Ok(matches!(indexed(view, queue, head)?.state, MessageState::Reserved { .. }))
+    let head = indexed(view, queue, head)?;
+    let is_other = origin.is_some() && head.origin() != origin;
+    Ok(is_other || matches!(head.state, MessageState::Reserved { .. }))
 }

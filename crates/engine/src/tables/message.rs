@@ -11,7 +11,7 @@
 
 use bessemer_model::{
     DeadLetterOrigin, Labels, MessageCounts, MessageId, Millis, OrderingKey, Position, Priority,
-    StoreId, SubscriberId,
+    QueueName, StoreId, SubscriberId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -202,6 +202,11 @@ fn place_key(tag: u8, store: StoreId, number: u64) -> Vec<u8> {
 impl MessageRow {
     pub fn is_fanned_out(&self) -> bool {
         matches!(self.state, MessageState::Pushing { .. } | MessageState::Failed)
+    }
+
+    /// The queue whose dead letter it is.
+    pub fn origin(&self) -> Option<&QueueName> {
+        self.details.dead_letter.as_ref().map(|origin| &origin.queue)
     }
 
     /// The size of what a consumer gets.

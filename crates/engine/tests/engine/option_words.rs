@@ -11,9 +11,9 @@
 
 use bessemer_engine::{read, read_queue_admin};
 use bessemer_model::{
-    Command, Labels, MessageOptions, Metadata, Millis, MoveId, MoveTask, Posted, Priority,
-    QueueAnnotations, QueueCommand, QueueName, QueueOptions, QueuePatch, Rejection, RoutingCommand,
-    Rules, TextChanges, TextMap,
+    Command, Labels, MessageOptions, Metadata, Millis, MoveId, MoveMode, MoveTask, Posted,
+    Priority, QueueAnnotations, QueueCommand, QueueName, QueueOptions, QueuePatch, Rejection,
+    RoutingCommand, Rules, TextChanges, TextMap,
 };
 use bessemer_seam::kv::Kv;
 
@@ -92,6 +92,11 @@ pub fn command(world: &World, words: &[&str]) -> Option<Command> {
                 queue,
                 target: after("to").map(QueueName::new),
                 per_second: after("rate").map(|rate| number(rate) as u32),
+                mode: match after("from") {
+                    Some(origin) => MoveMode::Origin(QueueName::new(origin)),
+                    None if rest.contains(&"all") => MoveMode::All,
+                    None => MoveMode::Strict,
+                },
             })
         }
         ["move-step", _, id] => {
@@ -175,6 +180,15 @@ pub fn posted(world: &mut World, results: &[Posted]) -> String {
 pub fn move_task(world: &mut World, task: &MoveTask) -> String {
     let MoveTask { status, moved, total, next_step_at, .. } = task;
     let mut text = format!("{} {status:?} {moved}/{total}", world.name_of('v', task.id.0));
+    for (count, reason) in [
+        (task.left.other_origin, "of others"),
+        (task.left.reserved, "reserved"),
+        (task.left.origin_unknown, "without origin"),
+        (task.left.target_missing, "without target"),
+        (task.left.subscribers_missing, "without subscribers"),
+    ] {
+        text.extend((count > 0).then(|| format!(", {count} {reason}")));
+    }
     text.extend(task.per_second.map(|_| format!(", next at {next_step_at}")));
     text
 }

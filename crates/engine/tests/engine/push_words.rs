@@ -302,7 +302,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             Ok(work.has_chores.then(|| "chores".into()).into_iter().chain(leasable).collect())
         }
         ["candidates", _, to @ ..] => {
-            let all = Selection::Range { from: Position(0), until: Position(u64::MAX), count: 100 };
+            let (from, until) = (Position(0), Position(u64::MAX));
+            let all = Selection::Range { from, until, count: 100, origin: None };
             let to = to.first().map(|to| QueueName::new(*to));
             let found = read_routing::redrive_candidates(&view, &project, &queue, all, to.as_ref());
             let words = |it: read_routing::Candidate| {

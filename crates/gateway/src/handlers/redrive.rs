@@ -1,6 +1,5 @@
 //! Redrive of a dead-letter or error queue, one page per request.
 
-use bessemer_model::message::shortened;
 use bessemer_model::{MessageId, Position, QueueName, Redriven};
 use bessemer_service::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages};
 use bessemer_wire::v1::redrive_response::Entry;
@@ -12,27 +11,36 @@ use crate::respond::Refusal;
 
 impl Handler for RedriveRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
+        if self.only.is_some() && self.source.is_some() {
+            return Err(Refusal::Bad("Set either ids or source".into()));
+        }
+        if self.source.as_deref() == Some("") {
+            return Err(Refusal::Bad("source is empty. Name a queue, or omit it".into()));
+        }
         let messages = match (self.only, self.cursor.as_str()) {
             (None, "") => RedriveMessages::All(None),
             (None, text) => RedriveMessages::All(Some(cursor(text)?)),
             (Some(only), "") => RedriveMessages::Ids(
-                only.ids.iter().map(|text| id(text)).collect::<Result<_, _>>()?,
+                only.ids.iter().map(|text| id(cx, text)).collect::<Result<_, _>>()?,
             ),
             (Some(_), _) => return Err(Refusal::Bad("Set either ids or cursor".into())),
         };
-        let ask = Redrive { messages, to: self.to.map(QueueName::new), dry_run: self.dry_run };
+        let (source, to) = (self.source.map(QueueName::new), self.to.map(QueueName::new));
+        let ask = Redrive { messages, source, to, dry_run: self.dry_run };
         let queue = QueueName::new(self.queue);
         let page = cx.service.redrive(&cx.caller, &cx.project, queue, ask).await?;
         Ok(RedriveResponse {
             messages: page.messages.into_iter().map(shown).collect(),
             next: page.next.map(|next| format!("{}-{}", next.from, next.until)),
             size: page.size,
+            other_sources: page.others,
         })
     }
 }
 
-fn id(text: &str) -> Result<MessageId, Refusal> {
-    text.parse().map_err(|()| Refusal::Bad(format!("{:?} is not a message id", shortened(text))))
+/// Any other number is reported as a missing message, and does not fail the request.
+fn id(cx: &Context, text: &str) -> Result<MessageId, Refusal> {
+    cx.message_id(text).or_else(|why| text.parse().map_err(|()| Refusal::Bad(why.to_string())))
 }
 
 fn cursor(text: &str) -> Result<RedriveCursor, Refusal> {

@@ -1,8 +1,8 @@
 //! StartMessageMoveTask, ListMessageMoveTasks and CancelMessageMoveTask.
 
 use bessemer_model::limits::{MOVE_PER_SECOND_MAX, MOVE_TASKS_KEPT};
-use bessemer_model::{MoveFailure, MoveId, MoveStatus, MoveTask, QueueName, Rejection};
-use bessemer_service::{Freshness, ServiceError};
+use bessemer_model::{MoveFailure, MoveId, MoveMode, MoveStatus, MoveTask, QueueName, Rejection};
+use bessemer_service::{Freshness, NewMove, ServiceError};
 
 use super::Call;
 use super::action::{Input, Request, Work};
@@ -127,8 +127,8 @@ impl MoveRequest {
                         "Source queue must be configured as a Dead Letter Queue.",
                     ));
                 }
-                let started =
-                    service.start_move(caller, project, source.clone(), target, per_second, None);
+                let new = NewMove { target, per_second, mode: MoveMode::Strict };
+                let started = service.start_move(caller, project, source.clone(), new, None);
                 let task = started.await.map_err(refused)?;
                 write_handle(out, site, &task);
             }

@@ -1,4 +1,4 @@
-//! Audit descriptions of pauses and of the queue options that cluster version 2 added.
+//! Audit descriptions of pauses, kicks and the queue options that cluster version 2 added.
 //!
 //! Invariant: the values of tags and stored attributes are not recorded.
 
@@ -17,13 +17,19 @@ pub(super) fn changes(command: &QueueCommand) -> Vec<Change> {
             let length_ms = (*length != Millis::NEVER).then_some(length.0);
             vec![change("pause_queue", queue).with("length_ms", length_ms)]
         }
+        QueueCommand::Unblock { queue, message, how } => {
+            let change = change("unblock", queue).with("message", Some(message));
+            vec![change.with("action", Some(how.name()))]
+        }
         QueueCommand::DeleteEmpty { queue } => vec![change("delete_empty_queue", queue)],
+        QueueCommand::Kick { queue, count, .. } => {
+            vec![Change::new(AuditClass::Bulk, "kick", queue).with("count_max", Some(count))]
+        }
         QueueCommand::Post { .. }
         | QueueCommand::Receive { .. }
         | QueueCommand::ReserveAny { .. }
         | QueueCommand::ReserveById { .. }
-        | QueueCommand::Change { .. }
-        | QueueCommand::Kick { .. } => Vec::new(),
+        | QueueCommand::Change { .. } => Vec::new(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_harness::World;
 use bessemer_model::{Failure, Millis, MoveStatus, MoveTask, NewMessage, NotDone, QueueName};
-use bessemer_service::{Caller, Freshness};
+use bessemer_service::{Caller, Freshness, NewMove};
 
 fn dead() -> QueueName {
     QueueName::new("dead")
@@ -19,10 +19,8 @@ async fn start(count: usize, per_second: Option<u32>) -> World {
         world.node.post(&world.project, "dead", &["x"; 50]);
     }
     let (service, work) = (&world.service, Some(QueueName::new("work")));
-    service
-        .start_move(Caller::admin(), &world.project, dead(), work, per_second, None)
-        .await
-        .unwrap();
+    let new = NewMove { target: work, per_second, ..NewMove::default() };
+    service.start_move(Caller::admin(), &world.project, dead(), new, None).await.unwrap();
     world
 }
 

@@ -9,7 +9,7 @@ use bessemer_model::{
     QueueName, QueuePatch, Quota, Role, Rules,
 };
 use bessemer_service::Freshness::Current;
-use bessemer_service::{Caller, ListQueues, NewToken, Peek, Receive, ServiceError};
+use bessemer_service::{Caller, ListQueues, NewMove, NewToken, Peek, Receive, ServiceError};
 
 fn name(queue: &str) -> QueueName {
     QueueName::new(queue)
@@ -122,8 +122,8 @@ async fn a_command_needs_every_queue_that_it_names() {
         (&wide, "dead", None, false),
         (&wide, "secret", Some("work"), true),
     ] {
-        let started =
-            service.start_move(caller, project, name(source), target.map(name), None, None);
+        let new = NewMove { target: target.map(name), ..NewMove::default() };
+        let started = service.start_move(caller, project, name(source), new, None);
         assert_eq!(is_forbidden(started.await.err()), is_refused, "{source} {target:?}");
     }
 }
@@ -199,9 +199,10 @@ async fn administration_is_audited_and_tag_values_stay_private() {
         assert_eq!(paused.await.is_ok(), caller == admin);
     }
     service.kick_up_to(admin, project, &name("q"), 5).await.unwrap();
-    service.start_move(admin, project, name("q"), None, Some(7), None).await.unwrap();
+    let new = NewMove { per_second: Some(7), ..NewMove::default() };
+    service.start_move(admin, project, name("q"), new, None).await.unwrap();
 
-    let (records, _) = service.audit_records(admin, Some(project), Vec::new(), 5).await.unwrap();
+    let (records, _) = service.audit_records(admin, Some(project), Vec::new(), 6).await.unwrap();
     let shown = records.iter().rev().map(|(_, record)| &record.event);
     let shown: Vec<_> =
         shown.map(|one| format!("{} {} {}", one.action, one.result, one.detail)).collect();
@@ -210,6 +211,7 @@ async fn administration_is_audited_and_tag_values_stay_private() {
         "pause_queue ok length_ms=5000",
         "resume_queue Forbidden ",
         "resume_queue ok ",
+        "kick ok count_max=5",
         "start_move ok per_second=7",
     ];
     assert_eq!(shown, expected);

@@ -2,9 +2,10 @@
 //!
 //! Task ids are taken from the log.
 
-use bessemer_model::limits::{MOVE_TASKS_KEPT, REDRIVE_COUNT_MAX};
+use bessemer_model::limits::{MOVE_TASKS_KEPT, REDRIVE_COUNT_MAX, REDRIVE_EXAMINED_MAX};
 use bessemer_model::{
-    Millis, MoveFailure, MoveId, MoveStatus, MoveTask, Outcome, QueueName, Redriven, Rejection,
+    Millis, MoveFailure, MoveId, MoveLeft, MoveMode, MoveStatus, MoveTask, Outcome, QueueName,
+    Redriven, Rejection,
 };
 
 use super::{Counters, Project, Queue, Told};
@@ -41,12 +42,13 @@ impl Counters {
         &self,
         of: &mut Project,
         name: &QueueName,
-        (target, per_second): (Option<&QueueName>, Option<u32>),
+        (target, per_second, mode): (Option<&QueueName>, Option<u32>, &MoveMode),
         told: Option<&Outcome>,
     ) -> Told {
         let newest = of.queue_mut(name)?.moves.last().map(|one| one.task.clone());
-        let mut reasons = Vec::from_iter(target.and_then(|target| of.queue_mut(target).err()));
-        if target == Some(name) {
+        let only_target = target.or(mode.origin());
+        let mut reasons = Vec::from_iter(only_target.and_then(|target| of.queue_mut(target).err()));
+        if only_target == Some(name) {
             reasons.push(Rejection::setting("A queue cannot be moved to itself"));
         }
         if let Some(running) = newest.as_ref().filter(|task| task.status == MoveStatus::Running) {
@@ -65,6 +67,8 @@ impl Counters {
             total: queue.messages.len() as u64,
             moved: 0,
             next_step_at: self.now,
+            mode: mode.clone(),
+            left: MoveLeft::default(),
         };
         let last = queue.messages.keys().next_back().copied().unwrap_or(0);
         queue.moves.push(Move { task: task.clone(), next: 0, last });
@@ -83,12 +87,24 @@ impl Counters {
             rate.map_or(usize::MAX, |rate| (rate.div_ceil(10) + late_ms * rate / 1_000) as usize);
         let positions = of.queues[name].messages.range(next..).map(|(position, _)| *position);
         let mut waiting: Vec<u64> = positions.take_while(|position| *position <= last).collect();
-        let later = waiting.split_off(waiting.len().min(turns).min(REDRIVE_COUNT_MAX));
+        let is_selected = |position: &u64| {
+            let origin = of.queues[name].messages[position].origin.as_ref();
+            task.mode.origin().is_none_or(|wanted| origin == Some(wanted))
+        };
+        let mut selected = (0..waiting.len()).filter(|index| is_selected(&waiting[*index]));
+        let end = selected.nth(turns.min(REDRIVE_COUNT_MAX)).unwrap_or(waiting.len());
+        let later = waiting.split_off(end.min(REDRIVE_EXAMINED_MAX));
+        let examined = waiting.len();
+        waiting.retain(is_selected);
+        task.left.other_origin += (examined - waiting.len()) as u64;
+        let skips = task.mode != MoveMode::Strict;
         let moved_before = task.moved;
         task.status = if later.is_empty() { MoveStatus::Completed } else { MoveStatus::Running };
         for position in waiting {
             match self.take_turn(of, &task, position) {
-                Ok(is_moved) => task.moved += u64::from(is_moved),
+                Ok(true) => task.moved += 1,
+                Ok(false) => task.left.reserved += u64::from(skips),
+                Err(failure) if skips => task.left.add(failure),
                 Err(failure) => {
                     task.status = MoveStatus::Failed(failure);
                     break;
@@ -112,7 +128,7 @@ impl Counters {
         position: u64,
     ) -> Result<bool, MoveFailure> {
         let message = &of.queues[&task.source].messages[&position];
-        if message.held.is_some() || message.buried.is_some() {
+        if message.held.is_some() || (message.buried.is_some() && task.mode == MoveMode::Strict) {
             return Ok(false);
         }
         let (id, target) = (message.id, task.target.clone().or(message.origin.clone()));

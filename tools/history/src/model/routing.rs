@@ -83,8 +83,8 @@ impl Counters {
                 let results = moves.iter().map(|(id, target)| self.redrive(of, queue, *id, target));
                 Ok(Outcome::Redriven { results: results.collect() })
             }
-            RoutingCommand::StartMove { queue, target, per_second } => {
-                self.start_move(of, queue, (target.as_ref(), *per_second), told)
+            RoutingCommand::StartMove { queue, target, per_second, mode } => {
+                self.start_move(of, queue, (target.as_ref(), *per_second, mode), told)
             }
             RoutingCommand::StepMove { queue, id } => self.step_move(of, queue, *id),
             RoutingCommand::CancelMove { queue, id } => cancel_move(of, queue, *id),

@@ -240,7 +240,7 @@ async fn redrive_once(workload: &Workload, at: &Address, rng: &mut Rng) -> Vec<R
     }
     let page = until_known(workload, rng, |service| {
         let (project, queue) = at.clone();
-        let ask = Redrive { messages: messages.clone(), to: None, dry_run: false };
+        let ask = Redrive { messages: messages.clone(), source: None, to: None, dry_run: false };
         Box::pin(async move { service.redrive(Caller::admin(), &project, queue, ask).await })
     });
     page.await.into_iter().flat_map(|page| page.messages).filter_map(|entry| entry.result).collect()

@@ -124,6 +124,8 @@ fn valid() -> History {
         total: 3,
         moved: 3,
         next_step_at: Millis(0),
+        mode: Default::default(),
+        left: Default::default(),
     };
     History {
         log: (0..).map(Millis).zip(log).collect(),

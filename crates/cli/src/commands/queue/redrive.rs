@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use bessemer_model::MessageId;
+use bessemer_model::MessageRef;
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{MessageIds, RedriveRequest, RedriveResponse, RedriveResult};
+use bessemer_wire::v1::{
+    MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
+};
 use serde::Serialize;
 
 use crate::client::session::Session;
@@ -34,15 +36,24 @@ pub struct RedriveArgs {
     to: Option<String>,
     /// Move only this message. Repeatable. Default: all that are in the queue at the start.
     #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = message_id)]
-    id: Vec<MessageId>,
+    id: Vec<MessageRef>,
     /// Report what would be moved, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Move only the dead letters of this queue.
+    #[arg(long, value_name = "QUEUE", conflicts_with = "id")]
+    source: Option<String>,
+    /// Start a move task in the cluster, print its id and return. See `queue move`.
+    #[arg(long, conflicts_with_all = ["id", "dry_run"])]
+    background: bool,
+    /// Messages per second for --background, 1 to 500. Default: no limit.
+    #[arg(long, value_name = "COUNT", requires = "background", conflicts_with_all = ["id", "dry_run"])]
+    rate: Option<u32>,
 }
 
-fn message_id(text: &str) -> Result<MessageId, &'static str> {
-    let Ok(text) = super::sqs::message_id(text.trim());
-    text.parse().map_err(|()| "a message id has only digits")
+/// The server reports any other number as a missing message.
+fn message_id(text: &str) -> Result<MessageRef, String> {
+    text.trim().parse().or_else(|why| text.trim().parse().map(MessageRef::Id).map_err(|()| why))
 }
 
 /// The output of `--json`.
@@ -57,6 +68,9 @@ struct Summary {
     reasons: BTreeMap<&'static str, Skipped>,
     /// A response was lost, so messages may have been moved without being counted as moved.
     in_doubt: bool,
+    /// Messages that `--source` left out.
+    #[serde(skip)]
+    others: u64,
 }
 
 #[derive(Serialize, Default)]
@@ -73,6 +87,11 @@ pub(super) async fn run(
     args: RedriveArgs,
     json: bool,
 ) -> anyhow::Result<()> {
+    if args.background {
+        let RedriveArgs { queue, source, to, rate: rate_per_s, .. } = args;
+        let request = StartMoveRequest { queue, source, to, rate_per_s, ..Default::default() };
+        return super::moves::start(session, request, json).await;
+    }
     let mut summary = Summary { dry_run: args.dry_run, ..Summary::default() };
     let mut progress = Progress::new();
     let result = all_pages(session, args, &mut summary, &mut progress).await;
@@ -95,11 +114,11 @@ pub(super) async fn run(
 
 async fn all_pages(
     session: &mut Session,
-    RedriveArgs { queue, to, id: mut ids, dry_run }: RedriveArgs,
+    RedriveArgs { queue, to, id: mut ids, dry_run, source, .. }: RedriveArgs,
     summary: &mut Summary,
     progress: &mut Progress,
 ) -> anyhow::Result<()> {
-    let mut request = RedriveRequest { queue, to, dry_run, ..RedriveRequest::default() };
+    let mut request = RedriveRequest { queue, source, to, dry_run, ..RedriveRequest::default() };
     if !ids.is_empty() {
         let mut seen = BTreeSet::new();
         ids.retain(|id| seen.insert(*id));
@@ -107,7 +126,7 @@ async fn all_pages(
             request.only =
                 Some(MessageIds { ids: chunk.iter().map(ToString::to_string).collect() });
             page(session, &request, summary).await?;
-            progress.report(summary, ids.len() as u64);
+            progress.report(summary.seen(), ids.len() as u64);
         }
         return Ok(());
     }
@@ -115,7 +134,7 @@ async fn all_pages(
     loop {
         let response = page(session, &request, summary).await?;
         let Some(next) = response.next else { return Ok(()) };
-        progress.report(summary, *total.get_or_insert(response.size));
+        progress.report(summary.seen() + summary.others, *total.get_or_insert(response.size));
         request.cursor = next;
     }
 }
@@ -136,6 +155,7 @@ async fn page(
             response => break response?,
         }
     };
+    summary.others += response.other_sources;
     for entry in &response.messages {
         let result = entry.result();
         if result == RedriveResult::Moved {
@@ -170,6 +190,9 @@ impl Summary {
             lines.push(format!("{skipped} {}: {}", messages(*count), explanation(*result)));
             lines.push(format!("  {}{more}", ids.join(" ")));
         }
+        if self.others > 0 {
+            lines.push(format!("ignored {} of other sources", messages(self.others)));
+        }
         if lines.is_empty() {
             lines.push("the queue has no messages to move".to_owned());
         }
@@ -180,11 +203,11 @@ impl Summary {
     }
 }
 
-fn messages(count: u64) -> String {
+pub(super) fn messages(count: u64) -> String {
     format!("{count} message{}", if count == 1 { "" } else { "s" })
 }
 
-fn explanation(result: RedriveResult) -> &'static str {
+pub(super) fn explanation(result: RedriveResult) -> &'static str {
     match result {
         RedriveResult::Missing => {
             "not in the queue; give the id that `queue peek` shows there, not a source_msg_id"
@@ -208,18 +231,17 @@ fn explanation(result: RedriveResult) -> &'static str {
 
 /// Progress on standard error: one line that is rewritten on a terminal, and otherwise a line after
 /// the first page and then one per `PROGRESS_PERIOD`.
-struct Progress {
+pub(super) struct Progress {
     is_terminal: bool,
     reported_at: Option<Instant>,
 }
 
 impl Progress {
-    fn new() -> Progress {
+    pub fn new() -> Progress {
         Progress { is_terminal: io::stderr().is_terminal(), reported_at: None }
     }
 
-    fn report(&mut self, summary: &Summary, total: u64) {
-        let seen = summary.seen();
+    pub fn report(&mut self, seen: u64, total: u64) {
         let is_due = self.reported_at.is_none_or(|at| at.elapsed() >= PROGRESS_PERIOD);
         if seen >= total || !(self.is_terminal || is_due) {
             return;
@@ -229,7 +251,7 @@ impl Progress {
         if self.is_terminal { eprint!("\r{line}") } else { eprintln!("{line}") }
     }
 
-    fn end(&self) {
+    pub fn end(&self) {
         if self.is_terminal && self.reported_at.is_some() {
             eprint!("\r\x1b[K");
         }

@@ -1,96 +1,67 @@
-// The redrive dialog: a dry run, then the moves with their progress, then a summary.
+// The redrive dialog: a dry run, then one request for selected messages or a move task for all.
 
 import {
   api,
-  Button,
   Dialog,
   errorMessage,
   Field,
   FormDialog,
   formatCount,
   h,
-  Meter,
   Notice,
   openDialog,
   Panel,
   plural,
   refresh,
   Text,
+  toast,
   useEffect,
   usePoll,
   useState,
 } from "../../kit.js";
 import { queuePath } from "./model.js";
+import { movesPath, SKIPPED } from "./moves.js";
 
 /** Each request handles 100 messages, so a dry run of a long queue stops early. */
 const DRY_RUN_REQUESTS_MAX = 20;
-const IDS_PER_REQUEST = 100;
+const RATE_MAX = 500;
 const TARGETS_SHOWN_MAX = 10;
 const TYPING_PAUSE_MS = 400;
 
-/** Why messages stay, and the remedy. @type {Record<string, string | undefined>} */
-const SKIPPED = {
-  missing: "no longer in the queue",
-  reserved: "reserved by a consumer, or behind an older FIFO message. Try again later",
-  no_source: "no recorded source. Choose a target queue",
-  target_missing: "the target queue does not exist. Create it, or choose another",
-  subscribers_missing:
-    "the failed subscribers were removed. Add one under its old name, or choose a target queue",
-  forbidden: "your token may not post to the source queue",
-};
-
 /**
- * @typedef {{ids?: string[], to?: string, dry_run?: boolean}} Request
- *
- * @typedef {object} Tally
- * @property {number} total Messages to handle: the selected ones, or the size at the start.
- * @property {number} seen
- * @property {string[]} ids Those that a dry run has seen.
- * @property {number} moved
- * @property {Map<string, number>} targets Moved messages by target queue.
- * @property {Map<string, number>} skipped The others by result.
- * @property {boolean} done
+ * @typedef {{messages: {result: string, to: string}[], size: number, other_sources?: number,
+ *   next?: string}} Page
+ * @typedef {ReturnType<typeof tallyOf>} Tally
  */
 
-/**
- * Redrives page by page, and yields the running totals after each.
- * @param {string} url @param {Request} request @param {AbortSignal} [signal]
- * @returns {AsyncGenerator<Tally>}
- */
-async function* redrive(url, request, signal) {
-  /** @type {Tally} */
-  const tally = {
-    total: 0,
-    seen: 0,
-    ids: [],
-    moved: 0,
-    targets: new Map(),
-    skipped: new Map(),
-    done: false,
-  };
-  for (let cursor, start = 0; !tally.done; start += IDS_PER_REQUEST) {
-    const ids = request.ids?.slice(start, start + IDS_PER_REQUEST);
-    const page = await api.post(url, { ...request, ids, cursor }, { signal });
-    if (start === 0) tally.total = request.ids?.length ?? page.size;
-    for (const { id, result, to } of page.messages) {
-      if (request.dry_run) tally.ids.push(id);
-      const [counts, key] = result === "moved" ? [tally.targets, to] : [tally.skipped, result];
-      counts.set(key, (counts.get(key) ?? 0) + 1);
-      tally.moved += Number(result === "moved");
-      tally.seen++;
-    }
-    cursor = page.next;
-    tally.done = request.ids ? start + IDS_PER_REQUEST >= tally.total : !cursor;
-    yield { ...tally };
+/** Moved messages by target queue, and the others by result. @param {Page[]} pages */
+function tallyOf(pages) {
+  const targets = /** @type {Map<string, number>} */ (new Map());
+  const skipped = /** @type {Map<string, number>} */ (new Map());
+  const messages = pages.flatMap((page) => page.messages);
+  for (const { result, to } of messages) {
+    const [counts, key] = result === "moved" ? [targets, to] : [skipped, result];
+    counts.set(key, (counts.get(key) ?? 0) + 1);
   }
+  return {
+    targets,
+    skipped,
+    moved: messages.filter(({ result }) => result === "moved").length,
+    examined: pages.reduce((sum, page) => sum + (page.other_sources ?? 0), messages.length),
+    total: pages[0].size,
+    done: !pages.at(-1)?.next,
+  };
 }
 
-/** @param {string} url @param {Request} request @param {AbortSignal} signal */
+/** @param {string} url @param {object} request @param {AbortSignal} signal */
 async function dryRun(url, request, signal) {
-  let requests = 0;
-  for await (const tally of redrive(url, { ...request, dry_run: true }, signal)) {
-    if (tally.done || ++requests === DRY_RUN_REQUESTS_MAX) return tally;
-  }
+  /** @type {Page[]} */
+  const pages = [];
+  do {
+    const cursor = pages.at(-1)?.next;
+    pages.push(await api.post(url, { ...request, dry_run: true, cursor }, { signal }));
+  } while (pages.at(-1)?.next && pages.length < DRY_RUN_REQUESTS_MAX);
+  return tallyOf(pages);
 }
 
 /** @param {{tally: Tally, planned?: boolean}} props */
@@ -107,7 +78,8 @@ function Summary({ tally, planned }) {
       " ",
       h("span", null, ...text),
     );
-  if (tally.seen === 0) return h("p", { className: "muted" }, "The queue has no messages.");
+  if (tally.moved === 0 && tally.skipped.size === 0)
+    return tally.done ? h("p", { className: "muted" }, "There are no messages to move.") : null;
   return h(
     "ul",
     { className: "queues-summary" },
@@ -132,30 +104,43 @@ function Summary({ tally, planned }) {
   );
 }
 
-/** @param {{url: string, title: string, ids?: string[], onStart: (request: Request) => void, onClose: () => void}} props */
-function Plan({ url, title, ids, onStart, onClose }) {
+/** @typedef {{project: string, name: string, ids?: string[], source?: string, onClose: () => void}} Props */
+
+/** @param {Props & {title: string, onMoved: (tally: Tally) => void}} props */
+function Plan({ project, name, ids, source, title, onMoved, onClose }) {
   const [typed, setTyped] = useState("");
   const [to, setTo] = useState("");
   useEffect(() => {
     const timer = setTimeout(() => setTo(typed), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [typed]);
-  const request = { ids, to: to || undefined };
+  const url = `${queuePath(project, name)}/redrive`;
+  const request = { ids, source, to: to || undefined };
   const plan = usePoll((signal) => dryRun(url, request, signal), [to], { everyMs: 0 });
   const tally = plan.data;
-  const count =
-    tally && (tally.done ? plural(tally.moved, "message") : `all, now ${formatCount(tally.total)}`);
-  function onSubmit() {
-    // Messages that arrived after the count was shown stay where they are.
-    onStart(tally?.done ? { ...request, ids: tally.ids } : request);
-    return false;
+  /** @param {Record<string, any>} values @param {string} key */
+  async function onSubmit({ rate_per_s }, key) {
+    if (ids) {
+      onMoved(tallyOf([await api.post(url, request)]));
+      refresh();
+      return false;
+    }
+    await api.post(movesPath(project, name), { ...request, rate_per_s }, { key }).catch((error) => {
+      if (source && error.code === "UpgradeRequired")
+        error.message +=
+          ". Until then, redrive selected messages, or use `bessemer queue redrive --source`";
+      throw error;
+    });
+    toast("Redrive started");
   }
+  const scope = ids ? "" : "Moves the messages that are there when it starts, in the background. ";
+  const selected = tally ? `Redrive ${plural(tally.moved, "message")}` : "Redrive";
   return h(
     FormDialog,
     {
       title,
-      description: "Each message goes to the end of its target, and its delivery count restarts.",
-      submit: count ? `Redrive ${count}` : "Redrive",
+      description: `${scope}Each message goes to the end of its target, and its delivery count restarts.`,
+      submit: ids ? selected : "Start redrive",
       disabled: !tally || typed !== to || (tally.done && tally.moved === 0),
       onSubmit,
       onClose,
@@ -163,9 +148,19 @@ function Plan({ url, title, ids, onStart, onClose }) {
     h(Field, {
       name: "to",
       label: "Target queue",
-      placeholder: "The source of each message",
+      placeholder: source ?? "The source of each message",
       onChange: setTyped,
     }),
+    !ids &&
+      h(Field, {
+        name: "rate_per_s",
+        label: "Messages per second",
+        type: "number",
+        min: 1,
+        max: RATE_MAX,
+        placeholder: "No limit",
+        hint: `1 to ${RATE_MAX}. A limit protects consumers that have just recovered.`,
+      }),
     h(
       "div",
       { className: "stack", "aria-live": "polite" },
@@ -177,83 +172,37 @@ function Plan({ url, title, ids, onStart, onClose }) {
         h(
           "p",
           { className: "muted small" },
-          `This dry run covers the oldest ${formatCount(tally.seen)} of ${formatCount(tally.total)}.`,
+          `This dry run covers the oldest ${formatCount(tally.examined)} of ${formatCount(tally.total)}.`,
         ),
     ),
   );
 }
 
-/** Closing the dialog stops the redrive after the request in flight. @param {{url: string, title: string, request: Request, onClose: () => void}} props */
-function Run({ url, title, request, onClose }) {
-  const [tally, setTally] = useState(/** @type {Tally | undefined} */ (undefined));
-  const [end, setEnd] = useState(/** @type {{error?: unknown} | undefined} */ (undefined));
-  const [control] = useState({ stopped: false });
-  const stop = () => {
-    control.stopped = true;
-  };
-  useEffect(() => {
-    async function run() {
-      for await (const progress of redrive(url, request)) {
-        setTally(progress);
-        if (control.stopped) break;
-      }
-    }
-    run()
-      .then(
-        () => setEnd({}),
-        (error) => setEnd({ error }),
-      )
-      .finally(refresh);
-    return stop;
-  }, []);
-
-  const moved = plural(tally?.moved ?? 0, "message");
-  function status() {
-    if (!end)
-      return h(
-        "p",
-        null,
-        `Moving messages: ${formatCount(tally?.seen ?? 0)} of ${formatCount(tally?.total)}. Keep this dialog open.`,
-      );
-    if (end.error) {
-      return h(
-        Notice,
-        { tone: "bad", title: `Failed after moving at least ${moved}` },
-        errorMessage(end.error),
-        " Each message is in exactly one queue, so it is safe to redrive again.",
-      );
-    }
-    if (!tally?.done)
-      return h(
-        Notice,
-        { tone: "warn", title: `Stopped after moving ${moved}` },
-        "Redrive again to move the rest.",
-      );
-    return h(Notice, { tone: tally.skipped.size > 0 ? "warn" : "ok", title: `Moved ${moved}` });
-  }
+/** @param {Props} props */
+function Redrive(props) {
+  const [tally, onMoved] = useState(/** @type {Tally | undefined} */ (undefined));
+  const { name, source, onClose } = props;
+  const title = source ? `Redrive the dead letters of ${source}` : `Redrive from ${name}`;
+  if (!tally) return h(Plan, { ...props, title, onMoved });
+  const tone = tally.skipped.size > 0 ? "warn" : "ok";
   return h(
     Dialog,
-    { title, onClose, actions: !end && h(Button, { icon: "stop", onClick: stop }, "Stop") },
-    h("div", { role: "status" }, status()),
-    !end &&
-      h(Meter, {
-        label: "Progress",
-        value: tally?.seen ?? 0,
-        max: tally?.total ?? 0,
-        tone: "info",
-      }),
-    tally && h(Summary, { tally }),
+    { title, onClose },
+    h(
+      "div",
+      { role: "status" },
+      h(Notice, { tone, title: `Moved ${plural(tally.moved, "message")}` }),
+    ),
+    h(Summary, { tally }),
   );
 }
 
-/** @param {{url: string, title: string, ids?: string[], onClose: () => void}} props */
-function Redrive({ ids, ...dialog }) {
-  const [request, onStart] = useState(/** @type {Request | undefined} */ (undefined));
-  return request ? h(Run, { ...dialog, request }) : h(Plan, { ...dialog, ids, onStart });
+/** Redrives up to 100 messages. @param {string} project @param {string} name @param {string[]} ids */
+export function openRedrive(project, name, ids) {
+  openDialog((onClose) => h(Redrive, { project, name, ids, onClose }));
 }
 
-/** Redrives the messages `ids` of a queue, or all. @param {string} project @param {string} name @param {string[]} [ids] */
-export function openRedrive(project, name, ids) {
-  const url = `${queuePath(project, name)}/redrive`;
-  openDialog((onClose) => h(Redrive, { url, title: `Redrive from ${name}`, ids, onClose }));
+/** Redrives all messages, or those of one source. @param {string} project @param {string} name @param {string} [source] */
+export function openMove(project, name, source) {
+  openDialog((onClose) => h(Redrive, { project, name, source, onClose }));
 }
