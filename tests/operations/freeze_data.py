@@ -244,6 +244,10 @@ def lasting(response):
         return {"code": response.body["code"]}
     for pool in (response.body or {}).get("pools", []):
         del pool["used"]
+    for token in (response.body or {}).get("tokens", []):
+        # The tests use these tokens.
+        token.pop("last_used_at_ms", None)
+        token.pop("unused_since_ms", None)
     if response.body and "activity" in response.body:
         response.body.pop("oldest_age_ms", None)
         for rate in ("posted_per_minute", "acked_per_minute"):

@@ -14,6 +14,7 @@ use crate::codec::work::put_command;
 use crate::codec::{egress, queue_command, routing, security};
 use crate::fault::DecodeError;
 use crate::state::core::Core;
+use crate::tables::activity::{ConsumersRow, TokenTimes};
 use crate::tables::annotations;
 use crate::tables::application::ApplicationRow;
 use crate::tables::attempt::AttemptRow;
@@ -52,7 +53,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 51;
+const ROW_KINDS: u8 = 53;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -182,6 +183,8 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         48 => same(bytes, Occurrences::decode, Occurrences::encode),
         49 => same(bytes, GroupUsage::decode, GroupUsage::encode),
         50 => same(bytes, ApplicationRow::decode, ApplicationRow::encode),
+        51 => same(bytes, TokenTimes::decode, TokenTimes::encode),
+        52 => same(bytes, ConsumersRow::decode, ConsumersRow::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -59,6 +59,12 @@ impl Identity {
         &self.caller
     }
 
+    /// With the API of its request, for the list of a queue's consumers.
+    pub fn over(mut self, protocol: &'static str) -> Identity {
+        self.caller.protocol = protocol;
+        self
+    }
+
     /// With the trace context in the headers of its request.
     pub fn traced(mut self, headers: &HeaderMap) -> Identity {
         self.caller.trace = trace_context::of_headers(headers);

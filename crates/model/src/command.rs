@@ -29,8 +29,9 @@ pub struct Request {
 impl Request {
     /// Refuses a request that a cluster at version `current` must not have in its log.
     pub fn check_version(&self, current: ClusterVersion) -> Result<(), Rejection> {
-        let required = ClusterVersion::V2;
-        if self.origin.is_some() && current < required {
+        if let Some(required) = self.origin.as_deref().map(Origin::min_version)
+            && current < required
+        {
             return Err(Rejection::UpgradeRequired { required, current });
         }
         self.command.check_version(current)
@@ -149,7 +150,16 @@ impl Command {
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
             _ if self.inherits_defaults() => V::V3,
             Command::Queue(QueueCommand::DeleteEmpty { .. }) => V::V3,
+            Command::Queue(QueueCommand::Unblock { .. }) => V::V3,
             Command::Egress(EgressCommand::SetMoves(_)) => V::V3,
+            Command::Security(SecurityCommand::SignIn { .. } | SecurityCommand::SignOut { .. }) => {
+                V::V3
+            }
+            Command::Security(SecurityCommand::RecordActivity { .. }) => V::V3,
+            Command::Routing(RoutingCommand::StartMove {
+                mode: crate::MoveMode::All | crate::MoveMode::Origin(_),
+                ..
+            }) => V::V3,
             Command::PutQueue { queue: _, patch } if patch.worker_batch().is_some() => V::V3,
             Command::Routing(RoutingCommand::PutRoute(route)) if route.reply().is_some() => V::V3,
             Command::PutQueue { queue: _, patch }
@@ -246,6 +256,7 @@ impl Command {
             }
             Command::AckMessages { handles, .. } => handles.len(),
             Command::UndoReserve { held, .. } => held.len(),
+            Command::Security(SecurityCommand::RecordActivity { sightings }) => sightings.len(),
             Command::Routing(RoutingCommand::Dispatch(dispatch)) => dispatch.reports.len(),
             Command::Routing(RoutingCommand::Redrive { moves, .. }) => moves.len(),
             Command::Routing(RoutingCommand::StepMove { .. }) => REDRIVE_COUNT_MAX,

@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod access_key;
+pub mod activity;
 pub mod alert;
 pub mod audit;
 pub mod cluster;
@@ -19,6 +20,7 @@ pub mod lane;
 pub mod limits;
 pub mod message;
 pub mod message_options;
+mod message_ref;
 pub mod move_task;
 pub mod outcome;
 pub mod permission;
@@ -34,6 +36,7 @@ pub mod routing;
 pub mod runtimes;
 pub mod secret_value;
 pub mod security;
+pub mod sign_in;
 pub mod smoke;
 pub mod stats;
 pub mod text;
@@ -59,7 +62,8 @@ pub use message::{
     Attribute, AttributeKind, DeadLetterOrigin, DeadLetterReason, Extras, MessagePlace, Metadata,
 };
 pub use message_options::{Labels, MessageCounts, MessageOptions, Priority};
-pub use move_task::{MoveFailure, MoveStatus, MoveTask};
+pub use message_ref::MessageRef;
+pub use move_task::{MoveFailure, MoveLeft, MoveMode, MoveStatus, MoveTask};
 pub use outcome::{Outcome, ReservedMessage};
 pub use permission::{Permission, Permissions, ScopedAction};
 pub use project::{Quota, QuotaPatch, Usage};
@@ -67,7 +71,7 @@ pub use queue::{
     DeadLetter, DeadLetterPatch, Handle, Held, NewMessage, QueuePatch, QueueSettings, QueueWorker,
     WorkerPatch,
 };
-pub use queue_command::{Action, Changed, KickFrom, Posted, QueueCommand, ReservedOne};
+pub use queue_command::{Action, Changed, KickFrom, Posted, QueueCommand, ReservedOne, Unblock};
 pub use queue_options::{
     OptionsPatch, Pause, QueueAnnotations, QueueOptions, Rules, TextChanges, TextMap,
 };

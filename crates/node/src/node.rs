@@ -4,6 +4,7 @@
 //! Stop: long polls → doors (by the caller) → pushes → replicas → duty → log driver (by the caller).
 //! Invariant: nothing is proposed before the replicas run, and nothing waits after they stopped.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,10 +13,12 @@ use bessemer_replica::{Replica, ReplicaOptions, StartError, World};
 use bessemer_seam::consensus::{Consensus, Member};
 use bessemer_service::{Options as ServiceOptions, Service};
 use futures_channel::oneshot;
-use futures_util::future::{join_all, select_all};
+use futures_util::future::{join_all, select, select_all};
 
 /// How long a stopping node waits for its push attempts in flight.
 const PUSH_DRAIN: Duration = Duration::from_secs(2);
+/// How long it waits for its last report of tokens and consumers.
+const ACTIVITY_DRAIN: Duration = Duration::from_millis(500);
 
 /// What a node is made with.
 #[derive(Clone, Debug)]
@@ -61,8 +64,9 @@ impl<W: World> Node<W> {
                 .spawn(Box::pin(bessemer_duties::advance_moves(replica.clone(), runtime.clone())));
         }
         let (ended, duty_ended) = oneshot::channel::<()>();
+        let reporter = service.clone();
         runtime.spawn(Box::pin(async move {
-            duty.await;
+            select(duty, pin!(reporter.report_activity())).await;
             drop(ended);
         }));
         Ok(Node { replicas, service, duty_ended: Mutex::new(Some(duty_ended)) })
@@ -99,6 +103,7 @@ impl<W: World> Node<W> {
     /// doors are closed by now. A second call does nothing more.
     pub async fn stop(&self) {
         self.finish_pushes().await;
+        self.service.flush_activity(ACTIVITY_DRAIN).await;
         // The first group's replica answers peers for all of them.
         join_all(self.replicas[1..].iter().map(|replica| replica.shutdown())).await;
         self.replicas[0].shutdown().await;

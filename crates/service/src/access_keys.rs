@@ -7,6 +7,7 @@
 use std::fmt;
 
 use bessemer_duties::Owner;
+use bessemer_engine::read_activity::{TokenView, with_times};
 use bessemer_engine::read_security;
 use bessemer_model::{
     AccessKeyRecord, ClusterVersion, Command, KeyId, Outcome, ProjectId, Rejection, Request, Role,
@@ -107,12 +108,12 @@ impl Service {
         previous: &str,
         per_page: u32,
         freshness: Freshness,
-    ) -> Result<Vec<TokenRecord>, ServiceError> {
+    ) -> Result<Vec<TokenView>, ServiceError> {
         caller.may(project, Role::Owner)?;
         let view = self.view(project, freshness).await?;
         self.project_exists(view.as_ref(), project)?;
         let keys = read_security::access_keys(view.as_ref(), project, previous, per_page as usize)?;
-        Ok(keys.into_iter().map(|key| key.token).collect())
+        Ok(with_times(view.as_ref(), project, keys.into_iter().map(|key| key.token))?)
     }
 
     /// The decrypted secret, if this node's state has the access key. Refuses: `KeyMissing`.

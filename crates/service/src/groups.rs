@@ -10,6 +10,7 @@ use bessemer_duties::Desk;
 use bessemer_model::{ProjectId, TokenId};
 use bessemer_seam::consensus::Consensus;
 
+use crate::activity::Tracker;
 use crate::authorize::TokenCache;
 
 /// A group, as the use cases need it.
@@ -17,6 +18,7 @@ pub(crate) struct Group {
     pub consensus: Arc<dyn Consensus>,
     pub tokens: TokenCache,
     pub desk: Desk,
+    pub activity: Tracker,
 }
 
 /// Number of the group that keeps `project`, in a cluster with so many, one at least.
@@ -43,6 +45,7 @@ impl Groups {
             desk: desk(consensus.clone()),
             consensus,
             tokens: TokenCache::new(tokens_cached_max),
+            activity: Tracker::default(),
         };
         Groups(groups.into_iter().map(group).collect())
     }

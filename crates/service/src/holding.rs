@@ -19,6 +19,7 @@ use bessemer_model::{
 };
 use bessemer_seam::BoxFuture;
 
+use crate::activity::STILL_WAITING;
 use crate::caller::Caller;
 use crate::delivery::{Delivery, Undo};
 use crate::failure::ServiceError;
@@ -350,11 +351,19 @@ async fn keep(shared: Arc<Shared>, mut allowed: BoxFuture<'static, ()>) {
         state.keeper = Some(cx.waker().clone());
         Poll::Pending
     }));
+    // A consumer whose window is full does not poll, but is still there.
+    let mut present = pin!(async {
+        loop {
+            shared.service.runtime.sleep(STILL_WAITING).await;
+            shared.service.note_poll(&shared.caller, &shared.project, &shared.queue);
+        }
+    });
     loop {
         let mut alarm = shared.service.runtime.sleep(shared.until_touch());
-        match race(pin!(race(over.as_mut(), allowed.as_mut())), alarm.as_mut()).await {
+        let alarm = pin!(race::<(), ()>(alarm.as_mut(), present.as_mut()));
+        match race(pin!(race(over.as_mut(), allowed.as_mut())), alarm).await {
             First::Left(_) => break,
-            First::Right(()) => shared.touch().await,
+            First::Right(_) => shared.touch().await,
         }
     }
     drop(allowed);

@@ -7,6 +7,7 @@
 
 mod access;
 mod access_keys;
+mod activity;
 mod alerts;
 mod audit;
 mod authorize;
@@ -17,6 +18,7 @@ mod caller;
 mod cluster;
 mod cluster_admin;
 mod command_access;
+mod dead_letters;
 mod delivery;
 mod egress;
 mod failure;
@@ -46,9 +48,11 @@ mod redrive;
 mod reserve_any;
 mod routes;
 mod runner_tokens;
+mod scan;
 mod secrets;
 mod service;
 mod sessions;
+mod sign_ins;
 mod signing;
 mod stats;
 mod subscribers;
@@ -64,9 +68,12 @@ pub use access_keys::MintedAccessKey;
 pub use audit::AuditCursor;
 pub use backups::{BackupOptions, BackupSchedule, BackupSnapshot, BackupStatus};
 pub use bessemer_duties::sqs::{self, account_number};
+pub use bessemer_engine::read_activity::{Consumers, QueueHistory, TokenView};
 pub use bessemer_engine::read_applications::ApplicationView;
+pub use bessemer_engine::read_blocked::BoundedCount;
 pub use bessemer_engine::read_keys::{KeyLimit, KeyView};
 pub use bessemer_engine::read_messages::{BuriedPage, MessageStatus, Peek, Stage};
+pub use bessemer_engine::read_scan::{Filter as MessageFilter, StageKind};
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Credential, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};
@@ -86,6 +93,8 @@ pub use monitoring::{
     Attention, AttentionItem, AttentionKind, ByKind, CodeSample, Examination, PeerSample,
     ProjectSample, QueueSample, Scrape, SeriesLimits, WorkSamples,
 };
+pub use monitoring::{Blocker, QueueExplanation, QueueRoute, QueueRoutes, WaitCause, WaitKind};
+pub use moves::NewMove;
 pub use node_policies::{PolicyComparison, PolicyDifference};
 pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
@@ -97,9 +106,11 @@ pub use redrive::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages, Redrive
 pub use reserve_any::Granted;
 pub use routes::{RouteGrant, RouteMatch, RouteOutcome, RouteRequest, SignatureError, Signed};
 pub use runner_tokens::RunnerTokens;
+pub use scan::{Excerpt, FoundMessage, MessagePage, MessageSearch, TextMatcher};
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
 pub use sessions::{SESSION_LIFE, SealedSession, SessionView, Sessions};
+pub use sign_ins::{GroupRole, Person, SignInPolicy};
 pub use signing::AccessKey;
 pub use stats::{
     CodeUsage, DailyUsage, Point, ProjectHistory, QueueStats, UsageCursor, UsagePage, UsageQuery,
@@ -107,11 +118,13 @@ pub use stats::{
 pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
 pub use traces::{SpanOutcome, SpanSink, TaskSpan};
+pub use work::lineage;
 pub use work::{
     AttemptView, CodeView, HandedTo, HeldTasks, Invocation, Keep, ListTasks, LogPiece, LoginView,
     NewRevision, OpenPackage, PackageChange, PackageSource, Page, Part, PendingInvocation,
     PoolView, Revised, RevisionView, RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView,
     Slots, Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };
+pub use work::{BulkAction, BulkOutcome, FoundTask, FoundTasks};
 pub use work::{Cause, FailureGroup, Failures, TaskSearch};
 pub use work::{GroupRow, MemberQuery, MemberView};

@@ -92,6 +92,7 @@ impl Service {
     ) -> Result<Delivery, ServiceError> {
         caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
         check_wait(ask.wait)?;
+        self.note_poll(caller, project, queue);
         let Reserve { count, timeout, delete, wait } = ask;
         let command = Command::ReserveMessages { queue: queue.clone(), count, timeout, delete };
         if wait == Millis::ZERO {

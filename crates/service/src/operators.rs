@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use bessemer_engine::read_activity::{TokenView, with_times};
 use bessemer_engine::read_security;
-use bessemer_model::{Command, Millis, Outcome, Role, SecurityCommand, TokenId, TokenRecord};
+use bessemer_model::{Command, Millis, Outcome, Role, SecurityCommand, TokenId};
 use bessemer_seam::health::REJECTED_BY_PEER;
 
 use crate::audit::cluster;
@@ -17,7 +18,7 @@ use crate::tokens::{MintedToken, NewToken};
 
 const PREFIX: &str = "bsm_op_";
 /// Short, so that `cluster status` responds during a quorum loss.
-const CONFIRM_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const CONFIRM_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) fn parse(token: &str) -> Option<Secret> {
     Secret::parse_after(PREFIX, token)
@@ -55,10 +56,10 @@ impl Service {
     }
 
     /// All of them, by ascending id.
-    pub async fn operator_tokens(&self, caller: &Caller) -> Result<Vec<TokenRecord>, ServiceError> {
+    pub async fn operator_tokens(&self, caller: &Caller) -> Result<Vec<TokenView>, ServiceError> {
         caller.may_operate()?;
         let view = self.view(&cluster(), Freshness::Current).await?;
-        Ok(read_security::operators(view.as_ref())?)
+        Ok(with_times(view.as_ref(), &cluster(), read_security::operators(view.as_ref())?)?)
     }
 
     /// Asks the leader every time: operators send few requests, and a revocation must not lag.
@@ -77,6 +78,7 @@ impl Service {
             return Err(ServiceError::Unauthorized);
         };
         self.verify(group, &secret, &record)?;
+        group.activity.used(&cluster(), &record.id, self.runtime.elapsed());
         let principal = Principal::Operator { id: record.id, name: record.name.into() };
         let credential = Credential(Some(secret.bytes));
         Ok(Caller { is_unconfirmed: confirmed.is_err(), credential, ..Caller::new(principal) })

@@ -41,6 +41,7 @@ impl Service {
             None => self.default_wait(project, queue).await?,
         };
         check_wait(wait)?;
+        self.note_poll(caller, project, queue);
         let may_be_repeated = attempt.is_some();
         let command =
             Command::Queue(QueueCommand::Receive { queue: queue.clone(), count, timeout, attempt });

@@ -16,6 +16,7 @@ use bessemer_model::{
 };
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::activity::STILL_WAITING;
 use crate::caller::Caller;
 use crate::delivery::{Flight, Undo};
 use crate::failure::ServiceError;
@@ -70,6 +71,7 @@ impl Service {
         for queue in queues {
             caller.may_do(ScopedAction::Consume, project, queue.as_str())?;
         }
+        queues.iter().for_each(|queue| self.note_poll(caller, project, queue));
         // Under load a message is ready and nobody waits for it: then no line is joined.
         let would_overtake = queues.iter().any(|queue| self.waiters.has_line(project, queue));
         if !would_overtake
@@ -111,6 +113,7 @@ impl Service {
         let mut check = self.runtime.sleep(CHECK_PERIOD);
         // Whether a try may have failed and left a message behind.
         let mut may_have_missed = false;
+        let mut noted_at = self.runtime.elapsed();
         loop {
             // `until` comes first, so that a stream of hints cannot prolong the wait.
             let event =
@@ -120,6 +123,11 @@ impl Service {
                 First::Right(First::Left(turn)) => turn,
                 First::Right(First::Right(())) => {
                     self.check_may_wait(caller, project)?;
+                    if self.runtime.elapsed() >= noted_at + STILL_WAITING {
+                        noted_at = self.runtime.elapsed();
+                        self.note_use(caller);
+                        queues.iter().for_each(|queue| self.note_poll(caller, project, queue));
+                    }
                     may_have_missed = may_have_missed && self.call_if_ready(project, queues)?;
                     check = self.runtime.sleep(CHECK_PERIOD);
                     continue;
@@ -133,6 +141,8 @@ impl Service {
                 && let Some(granted) = self.try_any(caller, project, queues, until.as_mut()).await?
             {
                 let queue = &granted.reserved.queue;
+                // The queue may not have existed when the wait began.
+                self.note_poll(caller, project, queue);
                 tickets.found(queue, self.left_in(project, queue));
                 return Ok(Some(granted));
             }

@@ -31,6 +31,7 @@ use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
 use crate::routes::RouteRates;
 use crate::runner_tokens::RunnerTokens;
+use crate::scan::Pacer;
 use crate::traces::without_traces;
 use crate::waiters::Waiters;
 use crate::work::Watched;
@@ -66,6 +67,7 @@ pub struct Service {
     pub(crate) backups: Backups,
     pub(crate) route_rates: RouteRates,
     pub(crate) rankings: Rankings,
+    pub(crate) pacer: Pacer,
     pub(crate) keyring: Keyring,
     pub(crate) admin_hash: Option<[u8; 32]>,
     /// Set once, by `announce_drain`.
@@ -106,6 +108,7 @@ impl Service {
             backups: Backups::default(),
             route_rates: RouteRates::default(),
             rankings: Rankings::default(),
+            pacer: Pacer::default(),
             keyring,
             admin_hash: options.admin_token.as_deref().filter(|token| !token.is_empty()).map(hash),
             runtime,
@@ -199,7 +202,8 @@ impl Service {
             let is_audited = !changes.is_empty() && Box::pin(self.is_at_v2(&project)).await?;
             if is_audited || caller.fence().is_some() {
                 let audit = audit::events(caller, &changes, "ok");
-                request.origin = Some(Box::new(Origin { attempt: caller.fence(), audit }));
+                let origin = Origin::new(caller.fence(), audit, self.version_of(&project));
+                request.origin = Some(Box::new(origin));
             }
             Ok(consensus.propose(request, self.options.patience).await?)
         };
@@ -299,7 +303,10 @@ impl Service {
                         self.call_waiters(project, queue);
                     }
                 }
-                Effect::QueueDeleted { project, queue } => self.waiters.deleted(project, queue),
+                Effect::QueueDeleted { project, queue } => {
+                    self.groups.of_project(project).activity.forget(project, queue);
+                    self.waiters.deleted(project, queue);
+                }
                 Effect::TokenRevoked { token, .. } => tokens.forget(token),
                 Effect::TaskChanged { task } => self.watched.changed(*task),
                 Effect::TaskGroupEnded { group } => self.watched.changed(*group),

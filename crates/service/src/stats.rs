@@ -1,4 +1,4 @@
-//! Statistics: of queues, a project's history, and daily usage.
+//! Statistics: of queues and their consumers, a project's history, and daily usage.
 //!
 //! Invariant: a scoped caller learns nothing about a queue or code package that it may not read,
 //! neither from a sum nor from a cursor.
@@ -6,6 +6,8 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use bessemer_engine::read_activity::{self, Consumers, QueueHistory};
+use bessemer_engine::read_blocked::{self, BoundedCount};
 use bessemer_engine::read_stats::{self, ProjectStats};
 pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
 use bessemer_engine::{read, read_queue_admin, read_work};
@@ -22,6 +24,8 @@ use crate::subscribers::redact_settings;
 
 /// Log time lags while a group is idle. Reads add this node's clock to it, up to this much.
 const CLOCK_LEAD_MAX: Millis = Millis::from_secs(60);
+/// Index entries that are read to count the blocked messages of a queue.
+const BLOCKED_COUNTED_MAX: usize = 250;
 /// Days of a usage query without a first day.
 const USAGE_DAYS_DEFAULT: u64 = 30;
 /// A page of usage ends at the next day once it has passed over this many rows.
@@ -79,22 +83,23 @@ struct StatsView {
 }
 
 impl Service {
-    /// The queue's settings and statistics, its tags, and whether the cluster version counts its
-    /// activity. Subscribers' credentials need the right to manage it.
+    /// The queue's settings and statistics, its blocked messages, its tags, and whether the cluster
+    /// version counts its activity. Subscribers' credentials need the right to manage it.
     pub async fn queue_stats(
         &self,
         caller: &Caller,
         project: &ProjectId,
         queue: &QueueName,
         freshness: Freshness,
-    ) -> Result<(QueueStats, TextMap, bool), ServiceError> {
+    ) -> Result<(QueueStats, BoundedCount, TextMap, bool), ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.stats_view(project, freshness).await?;
         let found = read_stats::queue(view.rows.as_ref(), project, queue, view.now)?;
         let mut found = found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?;
         redact_settings(caller, project, queue, &mut found.settings);
         let annotations = read_queue_admin::queue_annotations(view.rows.as_ref(), project, queue)??;
-        Ok((found, annotations.tags, view.is_counted))
+        let blocked = read_blocked::count(view.rows.as_ref(), project, queue, BLOCKED_COUNTED_MAX)?;
+        Ok((found, blocked, annotations.tags, view.is_counted))
     }
 
     /// `queue_stats` for names that this node has just listed. `None` for a queue that is missing.
@@ -103,7 +108,7 @@ impl Service {
         caller: &Caller,
         project: &ProjectId,
         names: &[QueueName],
-    ) -> Result<(Vec<Option<QueueStats>>, bool), ServiceError> {
+    ) -> Result<(Vec<Option<(QueueStats, BoundedCount)>>, bool), ServiceError> {
         caller.may_read_some(project, Freshness::Stale)?;
         let view = self.stats_view(project, Freshness::Stale).await?;
         let mut queues = Vec::with_capacity(names.len());
@@ -113,9 +118,48 @@ impl Service {
             if let Some(found) = &mut found {
                 redact_settings(caller, project, name, &mut found.settings);
             }
-            queues.push(found);
+            let blocked =
+                read_blocked::count(view.rows.as_ref(), project, name, BLOCKED_COUNTED_MAX)?;
+            queues.push(found.map(|found| (found, blocked)));
         }
         Ok((queues, view.is_counted))
+    }
+
+    /// The time of the read, and the queue's history. Needs cluster version 3.
+    pub async fn queue_history(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+        range: StatsRange,
+        freshness: Freshness,
+    ) -> Result<(Millis, QueueHistory), ServiceError> {
+        caller.may_read_named(project, queue.as_str(), freshness)?;
+        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let found = read_activity::queue_history(rows.as_ref(), project, queue, range, now)?;
+        Ok((now, found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?))
+    }
+
+    /// The time of the read, and who polled the queue. Needs cluster version 3. A scoped caller
+    /// without `read:*` gets no ids, names or addresses.
+    pub async fn queue_consumers(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        queue: &QueueName,
+        freshness: Freshness,
+    ) -> Result<(Millis, Consumers), ServiceError> {
+        caller.may_read_named(project, queue.as_str(), freshness)?;
+        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let found = read_activity::consumers(rows.as_ref(), project, queue)?;
+        let mut found = found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?;
+        if caller.may_read(project, freshness).is_err() {
+            for consumer in found.recent.iter_mut().map(|seen| &mut seen.consumer) {
+                consumer.actor = consumer.actor.split(':').next().unwrap_or_default().into();
+                (consumer.name, consumer.address) = Default::default();
+            }
+        }
+        Ok((now, found))
     }
 
     /// Sums over the whole project, so a scoped caller needs `read:*`.

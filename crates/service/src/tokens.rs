@@ -1,5 +1,6 @@
 //! Tokens of a project: mint, list, revoke. The secret is shown once, to whoever minted it.
 
+use bessemer_engine::read_activity::{TokenView, with_times};
 use bessemer_engine::{read, read_security};
 use bessemer_model::{
     ClusterVersion, Command, Millis, NotDone, Outcome, Permissions, ProjectId, Rejection, Request,
@@ -149,17 +150,17 @@ impl Service {
         previous: &str,
         per_page: u32,
         freshness: Freshness,
-    ) -> Result<Vec<TokenRecord>, ServiceError> {
+    ) -> Result<Vec<TokenView>, ServiceError> {
         caller.may(project, Role::Owner)?;
         let view = self.view(project, freshness).await?;
         let found = read::list_tokens(view.as_ref(), project, previous, per_page)?;
         let mut tokens = found.ok_or_else(|| project_missing(project))?;
         // They sort last, so a page is short only at the end.
         tokens.retain(|token| !token.id.is_access_key());
-        Ok(tokens)
+        Ok(with_times(view.as_ref(), project, tokens)?)
     }
 
-    fn mint_secret(&self, id: TokenId) -> Secret {
+    pub(crate) fn mint_secret(&self, id: TokenId) -> Secret {
         let mut bytes = [0; 32];
         for part in bytes.chunks_mut(8) {
             part.copy_from_slice(&self.runtime.random().to_be_bytes());

@@ -21,9 +21,16 @@ impl Service {
         commands: Vec<Command>,
         key: Option<&str>,
     ) -> Result<Vec<Outcome>, ServiceError> {
+        let mut polled = Vec::new();
+        for command in &commands {
+            if let Command::ReserveMessages { queue, .. } = command {
+                polled.push(queue.clone());
+            }
+        }
         let command = Command::Transaction { commands };
         match self.propose_settings(caller, project, command, key).await? {
             Outcome::Transacted { mut outcomes } => {
+                polled.iter().for_each(|queue| self.note_poll(caller, project, queue));
                 for outcome in &mut outcomes {
                     if let Outcome::Reserved { messages } = outcome {
                         leave_out_gone(messages);

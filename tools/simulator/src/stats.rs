@@ -6,10 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bessemer_engine::read_stats::{self, QueueStats};
-use bessemer_engine::{Fault, read};
+use bessemer_engine::{Fault, read, read_activity};
 use bessemer_history::event::Applied;
+use bessemer_model::activity::Seen;
 use bessemer_model::stats::{Activity, EndCounts, StatsRange, TaskTotals};
-use bessemer_model::{Command, MessageId, Outcome, ProjectId, QueueName, ReservationId};
+use bessemer_model::{
+    Command, MessageId, Outcome, ProjectId, QueueName, ReservationId, SecurityCommand,
+};
 use bessemer_seam::kv::KvRead;
 
 use crate::mishaps::{Kind, Mishaps};
@@ -20,6 +23,8 @@ use crate::queues::{TENANTS, project_of, queue_name, queues_of};
 struct Logged {
     posted: BTreeSet<MessageId>,
     reservations: BTreeMap<MessageId, BTreeSet<ReservationId>>,
+    /// Whether a node reported a consumer.
+    is_polled: bool,
 }
 
 impl Logged {
@@ -44,6 +49,11 @@ impl Logged {
                 for message in messages {
                     self.reservations.entry(message.id).or_default().insert(message.reservation);
                 }
+            }
+            (Command::Security(SecurityCommand::RecordActivity { sightings }), _) => {
+                self.is_polled |= sightings
+                    .iter()
+                    .any(|one| matches!(&one.what, Seen::Consumer(queue, _) if queue == name));
             }
             (Command::Transaction { commands }, Outcome::Transacted { outcomes }) => {
                 for (command, outcome) in commands.iter().zip(outcomes) {
@@ -85,6 +95,18 @@ fn check_projects(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) -> 
             let (posted, repeats) = (logged.posted.len() as u64, logged.repeats());
             let what = format!("{posted} posts and {repeats} repeats in the log, but {queue:?}");
             expect(agrees(&queue, posted, repeats), what);
+
+            // Both are absent before cluster version 3.
+            let consumers = read_activity::consumers(rows, &id, &name)?;
+            let history = read_activity::queue_history(rows, &id, &name, StatsRange::Day, now)?;
+            let (Some(consumers), Some(history)) = (consumers, history) else { continue };
+            let what = format!("{name} has {consumers:?}, unlike the log");
+            expect(consumers.last_seen().is_some() == logged.is_polled, what);
+            let range = history.points.first().map_or(now, |point| point.at)..=now;
+            if history.since.is_none() && log.iter().all(|one| range.contains(&one.log_time)) {
+                let charted: u64 = history.points.iter().map(|point| point.activity.posted).sum();
+                expect(charted == posted, format!("the history of {name} has {charted} posts"));
+            }
         }
         let queues = read_stats::queues(rows, &id, "", u32::MAX, now)?;
         let posted: u64 = queues.iter().map(|queue| queue.activity.posted).sum();

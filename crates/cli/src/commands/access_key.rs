@@ -10,7 +10,7 @@ use bessemer_wire::v1::{
 use super::expiry::Expiry;
 use super::output::{dash_if_empty, hint_more, moment, row, show, table};
 use super::schedule::word;
-use super::token::{permission, texts};
+use super::token::{permission, texts, times};
 use crate::cli::examples;
 use crate::client::access::Access;
 use crate::client::pages::{Page, Paging};
@@ -48,6 +48,9 @@ pub enum AccessKeyCommand {
     List {
         #[command(flatten)]
         paging: Paging,
+        /// Also show when each was created and last used.
+        #[arg(long)]
+        long: bool,
     },
 }
 
@@ -80,14 +83,14 @@ pub async fn run(command: AccessKeyCommand, access: &Access) -> anyhow::Result<(
             let request = RevokeAccessKeyRequest { access_key, ..Default::default() };
             show(json, &session.call(request).await?, "revoked");
         }
-        AccessKeyCommand::List { paging } => {
+        AccessKeyCommand::List { paging, long } => {
             let page = paging.fetch(async |previous, per_page| {
                 let request = ListAccessKeysRequest { previous, per_page, ..Default::default() };
                 let found = session.call(request).await?.access_keys;
                 Ok(Page::new(found, per_page, |one| one.id.clone()))
             });
             let Page { entries: access_keys, next } = page.await?;
-            let text = listing(&access_keys);
+            let text = listing(&access_keys, long);
             show(json, &ListAccessKeysResponse { access_keys }, text);
             hint_more("access keys", next.as_deref());
         }
@@ -103,11 +106,21 @@ fn queue_permission(text: &str) -> Result<Permission, String> {
     Ok(permission)
 }
 
-fn listing(keys: &[AccessKey]) -> String {
+fn listing(keys: &[AccessKey], long: bool) -> String {
     let cells = |one: &AccessKey| {
         let role = if one.allow.is_empty() { one.role().word() } else { "scoped" };
         let (name, allow) = (dash_if_empty(&one.name), one.allow.join(" "));
         row![one.id, one.account, role, name, moment(one.expires_at_ms), dash_if_empty(&allow)]
     };
+    if long {
+        let rows = keys.iter().map(|one| {
+            let [id, account, role, name, expires, allow] = cells(one);
+            let [created, used] =
+                times(one.created_at_ms, one.last_used_at_ms, one.unused_since_ms);
+            [id, account, role, name, created, used, expires, allow]
+        });
+        let names = ["id", "account", "role", "name", "created", "last_used", "expires", "allow"];
+        return table(names, rows);
+    }
     table(["id", "account", "role", "name", "expires", "allow"], keys.iter().map(cells))
 }

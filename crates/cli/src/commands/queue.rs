@@ -2,12 +2,18 @@
 //!
 //! Not here: the streaming commands (`stream.rs`). Bodies are text, or bytes as base64.
 
+mod activity;
 mod alert;
 mod buried;
+mod dead_letters;
+mod explain;
+mod hints;
 mod metadata;
+mod moves;
 mod options;
 mod push;
 mod redrive;
+mod search;
 mod sqs;
 mod subscriber_warnings;
 
@@ -81,8 +87,7 @@ pub enum QueueCommand {
     Ack {
         /// Queue name.
         queue: String,
-        /// Message id, or its UUID in SQS.
-        #[arg(value_parser = sqs::message_id)]
+        /// Message id, SQS message id or beanstalkd job id.
         message: String,
         /// Reservation id. Required while the message is reserved.
         #[arg(long, value_name = "ID")]
@@ -118,6 +123,10 @@ pub enum QueueCommand {
         "queue kick jobs --id 1000000000000000000",
     ]))]
     Kick(buried::KickArgs),
+    /// Show a queue's throughput and backlog over the last hour or day.
+    Stats(activity::HistoryArgs),
+    /// List the clients that recently asked a queue for messages.
+    Consumers(activity::ConsumersArgs),
     /// Stop deliveries from a queue. Posts and acks continue, and messages still expire.
     #[command(after_help = examples(&["queue pause jobs", "queue pause jobs --duration-secs 600"]))]
     Pause {
@@ -129,6 +138,9 @@ pub enum QueueCommand {
     },
     /// End the pause of a queue.
     Resume(Named),
+    /// Show where a message came from, its tasks or pushes, where it is now, and its last error.
+    #[command(after_help = examples(&["queue lineage jobs 1000000000000000001"]))]
+    Lineage(super::lineage::MessageArgs),
     /// Show the next available messages without reserving them.
     #[command(after_help = examples(&["queue peek jobs -n 10"]))]
     Peek {
@@ -141,13 +153,18 @@ pub enum QueueCommand {
         #[arg(short, long)]
         long: bool,
     },
+    /// List messages in any state without reserving them.
+    #[command(after_help = examples(&["queue messages jobs --state reserved"]))]
+    Messages(search::MessagesArgs),
+    /// Find messages by text in their body, attributes, ordering key or deduplication id.
+    #[command(after_help = examples(&["queue search orders 4711"]))]
+    Search(search::SearchArgs),
     /// Print the body of one message, in any state.
     #[command(after_help = examples(&["queue get jobs 1000000000000000000"]))]
     Get {
         /// Queue name.
         queue: String,
-        /// Message id, or its UUID in SQS.
-        #[arg(value_parser = sqs::message_id)]
+        /// Message id, SQS message id or beanstalkd job id.
         message: String,
         /// Also show times, attributes, and the source of a dead letter.
         #[arg(short, long)]
@@ -155,6 +172,8 @@ pub enum QueueCommand {
     },
     /// Show a queue's settings, its messages by state, their age and its counters.
     Info(Named),
+    #[command(flatten)]
+    Explain(explain::ExplainCommand),
     /// List queues by name: with their sizes and ages on a terminal, and only names in a pipe.
     #[command(after_help = examples(&["queue list --prefix mail --all --long"]))]
     List {
@@ -184,7 +203,7 @@ pub enum QueueCommand {
     PushStatus {
         /// Queue name.
         queue: String,
-        /// Message id.
+        /// Message id, SQS message id or beanstalkd job id.
         message: String,
     },
     /// Add, list and remove alerts on the size of a pull queue.
@@ -195,9 +214,16 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue redrive failed --dry-run",
         "queue redrive failed",
+        "queue redrive failed --source orders --background --rate 50",
         "queue redrive failed --id 1000000000000000000 --to inspect",
     ]))]
     Redrive(redrive::RedriveArgs),
+    /// List, wait for and cancel the move tasks that `queue redrive --background` starts.
+    #[command(subcommand, after_help = examples(&["queue move wait failed"]))]
+    Move(moves::MoveCommand),
+    /// Count the messages of a dead-letter queue or error queue by source queue.
+    #[command(after_help = examples(&["queue dead-letters failed"]))]
+    DeadLetters(Named),
     /// Delete all messages of a queue, including reserved, delayed and buried ones.
     Clear(Named),
     /// Delete a queue and its messages.
@@ -221,7 +247,7 @@ pub struct Named {
 pub struct Reserved {
     /// Queue name.
     queue: String,
-    /// Message id.
+    /// Message id, SQS message id or beanstalkd job id.
     message: String,
     /// Reservation id, from `queue reserve`.
     #[arg(long, value_name = "ID")]
@@ -378,8 +404,12 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             };
             show(json, &session.call(request).await?, "released");
         }
+        QueueCommand::Messages(args) => search::run(&mut session, args, "", json).await?,
+        QueueCommand::Search(of) => search::run(&mut session, of.messages, &of.text, json).await?,
         QueueCommand::Bury(args) => buried::bury(&mut session, args, json).await?,
         QueueCommand::Buried(args) => buried::list(&mut session, args, json).await?,
+        QueueCommand::Stats(args) => activity::history(&mut session, args, json).await?,
+        QueueCommand::Consumers(args) => activity::consumers(&mut session, args, json).await?,
         QueueCommand::Kick(args) => buried::kick(&mut session, args, json).await?,
         QueueCommand::Pause { queue, duration_secs } => {
             let duration_ms = ms(duration_secs);
@@ -404,6 +434,7 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
                 if long { long_table(&found.messages) } else { table(columns, rows) },
             );
         }
+        QueueCommand::Lineage(args) => super::lineage::of_message(&mut session, args, json).await?,
         QueueCommand::Get { queue, message, long } => {
             let found =
                 session.call(GetMessageRequest { queue, message, ..Default::default() }).await?;
@@ -412,6 +443,9 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
                 true => show(json, &found, long_table(std::slice::from_ref(&found))),
                 false => show(json, &found, or_dash(text.or(base64.as_deref()))),
             }
+        }
+        QueueCommand::Explain(command) => {
+            explain::run(command, &target, &mut session, json).await?
         }
         QueueCommand::Info(Named { queue }) => {
             show_all(json, &session.call(GetQueueRequest { queue, ..Default::default() }).await?);
@@ -438,6 +472,8 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
         }
         QueueCommand::Alert(command) => alert::run(command, &mut session, json).await?,
         QueueCommand::Redrive(args) => redrive::run(&mut session, args, json).await?,
+        QueueCommand::Move(command) => moves::run(command, &mut session, json).await?,
+        QueueCommand::DeadLetters(it) => dead_letters::run(&mut session, it.queue, json).await?,
         QueueCommand::Clear(Named { queue }) => {
             target.confirm(&format!("Delete all messages of queue {queue:?}"))?;
             let request = ClearQueueRequest { queue, ..Default::default() };
@@ -545,7 +581,11 @@ async fn list(
         // Scripts read this form, including its header.
         table(["name"], queues.iter().map(|queue| row![queue.name]))
     };
+    let blocked: u64 = queues.iter().map(|queue| queue.blocked).sum();
     show(json, &ListQueuesResponse { queues }, text);
+    if blocked > 0 && !json {
+        eprintln!("READY includes messages that their ordering key blocks; see `queue explain`");
+    }
     hint_more("queues", next.as_deref());
     Ok(())
 }

@@ -23,9 +23,21 @@ pub struct StatsArgs {
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Range {
+pub enum Range {
     Hour,
     Day,
+}
+
+/// The columns of a summary: a heading, and the minutes that it covers.
+pub type Windows = [(&'static str, u64); 3];
+
+impl Range {
+    pub fn windows(self) -> (StatsRange, Windows) {
+        match self {
+            Range::Hour => (StatsRange::Hour, [("5 min", 5), ("15 min", 15), ("1 hour", 60)]),
+            Range::Day => (StatsRange::Day, [("1 hour", 60), ("6 hours", 360), ("1 day", 1440)]),
+        }
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -61,10 +73,7 @@ pub struct CodeStatsArgs {
 }
 
 pub async fn project(args: &StatsArgs) -> anyhow::Result<()> {
-    let (range, windows) = match args.range {
-        Range::Hour => (StatsRange::Hour, [("5 min", 5), ("15 min", 15), ("1 hour", 60)]),
-        Range::Day => (StatsRange::Day, [("1 hour", 60), ("6 hours", 360), ("1 day", 1440)]),
-    };
+    let (range, windows) = args.range.windows();
     let request = GetStatsRequest { range: range.into(), ..Default::default() };
     let stats = args.access.target()?.session()?.call(request).await?;
     show(args.access.json, &stats, summary(&stats, windows));
@@ -72,7 +81,7 @@ pub async fn project(args: &StatsArgs) -> anyhow::Result<()> {
 }
 
 /// The present state, then the sums over the last so many minutes.
-fn summary(stats: &ProjectStats, windows: [(&str, u64); 3]) -> String {
+fn summary(stats: &ProjectStats, windows: Windows) -> String {
     let now = stats.current.unwrap_or_default();
     let levels = table(
         ["queues", "messages", "tasks_delayed", "tasks_waiting", "tasks_running"],

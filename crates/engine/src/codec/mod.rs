@@ -1,5 +1,6 @@
 //! Versioned bytes of requests and outcomes.
 
+pub(crate) mod activity;
 pub(crate) mod application;
 pub(crate) mod batch;
 pub(crate) mod bytes;

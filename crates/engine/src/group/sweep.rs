@@ -22,6 +22,7 @@ use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::project::{self, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::retry::{self, RetryRow};
+use crate::tables::stats::queue_rings_prefix;
 use crate::tables::timer::Timer;
 use crate::tables::{application, end_of, number_at, number_key, read, route, schedule, secret};
 
@@ -87,6 +88,10 @@ fn sweep_store(state: &mut State, budget: usize) -> Result<usize, Fault> {
         garbage.cursor = Position(position.0 + 1);
     }
     if is_done && garbage.is_push && !push::sweep::store(state, store, &mut left)? {
+        (left, is_done) = (0, false);
+    }
+    let rings = queue_rings_prefix(garbage.rings);
+    if is_done && garbage.rings != 0 && !sweep_prefix(state, &rings, &mut left)? {
         (left, is_done) = (0, false);
     }
     if is_done {
@@ -215,7 +220,7 @@ fn sweep_queues(
             .map_err(|_| Fault::corrupt("a queue's name is not text", key))?;
         let (project, queue) = (project.clone(), QueueName::new(name));
         let row = QueueRow::decode(value)?;
-        store::end(state, &row);
+        store::end_queue(state, &row);
         worker::list(state, number, &queue, (row.settings.worker.is_some(), false));
         push::settings::unlist(state, number, &queue, &row);
         store::delete_named_rows(state, number, &queue);

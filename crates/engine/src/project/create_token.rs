@@ -12,6 +12,7 @@ use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::security::check_permissions;
 use crate::state::{OpenProject, State};
+use crate::stats::activity;
 use crate::tables::project::{self, TokenOwner};
 use crate::tables::read;
 
@@ -63,6 +64,7 @@ pub(crate) fn change(state: &mut State, mut project: OpenProject, id: &TokenId, 
     state.rows.insert(Table::Row, project::token_key(number, id), row);
     let owner = TokenOwner { number, project: project.id.clone() };
     state.rows.put(Table::Row, project::owner_key(id), owner.encode());
+    activity::token_created(state, Some(number), id);
     project.row.usage.tokens += 1;
     state.save_project(&project);
 }

@@ -5,6 +5,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
 use crate::state::{OpenProject, State};
+use crate::stats::activity;
 use crate::tables::{project, read};
 
 pub(crate) fn apply(
@@ -31,6 +32,7 @@ fn check(state: &State, project: &ProjectId, token: &TokenId) -> Result<OpenProj
 fn change(state: &mut State, mut project: OpenProject, token: &TokenId) {
     state.rows.delete(Table::Row, project::token_key(project.row.number, token));
     state.rows.delete(Table::Row, project::owner_key(token));
+    activity::token_revoked(state, Some(project.row.number), token);
     project.row.usage.tokens -= 1;
     state.save_project(&project);
     let token = token.clone();

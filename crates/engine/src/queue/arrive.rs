@@ -11,6 +11,7 @@ use crate::fault::Fault;
 use crate::queue::{expiry, ordering, placement};
 use crate::state::{OpenQueue, State};
 use crate::stats::age;
+use crate::stats::messages::before_queue_change;
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 
 /// A message on its way in.
@@ -82,6 +83,7 @@ pub(crate) fn arrive(
         let place = position.0.to_be_bytes().to_vec();
         state.rows.insert(Table::Row, message::moved_key(store, row.id), place);
     }
+    before_queue_change(state, &mut queue.row);
     queue.row.size += 1;
     queue.row.total += 1;
     queue.row.bytes += row.body_bytes;

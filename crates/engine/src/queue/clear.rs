@@ -8,7 +8,7 @@ use bessemer_model::{Outcome, Position, ProjectId, QueueName};
 use crate::fault::Refusal;
 use crate::queue::{pause, store};
 use crate::state::{Place, State};
-use crate::stats::messages::before_change;
+use crate::stats::messages::{before_change, before_queue_change};
 use crate::tables::flow::Flow;
 
 pub(crate) fn apply(
@@ -31,6 +31,7 @@ fn change(state: &mut State, mut place: Place) {
         return;
     }
     before_change(state, &mut place.project);
+    before_queue_change(state, &mut place.queue.row);
     store::end(state, &place.queue.row);
     let store = store::begin(state, &place.project, &place.queue.name);
     let usage = &mut place.project.row.usage;

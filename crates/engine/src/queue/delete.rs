@@ -45,7 +45,7 @@ fn change(state: &mut State, place: Place) {
     usage.queues -= 1;
     usage.messages -= queue.row.size;
     usage.bytes -= queue.row.bytes;
-    store::end(state, &queue.row);
+    store::end_queue(state, &queue.row);
     let had = queue.row.settings.worker.is_some();
     worker::list(state, project.row.number, &queue.name, (had, false));
     push::settings::unlist(state, project.row.number, &queue.name, &queue.row);

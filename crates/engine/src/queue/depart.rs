@@ -12,7 +12,7 @@ use crate::fault::Fault;
 use crate::push;
 use crate::queue::{content, expiry, ordering, placement};
 use crate::state::{OpenQueue, Place, State};
-use crate::stats::messages::{Event, before_change, count};
+use crate::stats::messages::{Event, before_change, before_queue_change, count};
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::timer::Timer;
 
@@ -25,6 +25,7 @@ pub(crate) fn depart(
     row: &MessageRow,
 ) -> Result<(), Fault> {
     let store = queue.row.store;
+    before_queue_change(state, &mut queue.row);
     state.rows.delete(Table::Row, message::key(store, position));
     if row.moved_from.is_some() {
         state.rows.delete(Table::Row, message::moved_key(store, row.id));

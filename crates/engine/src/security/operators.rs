@@ -9,6 +9,7 @@ use crate::fault::Refusal;
 use crate::queue::check_length;
 use crate::read_security::{operator, operators};
 use crate::state::State;
+use crate::stats::activity;
 use crate::tables::{operator as table, project};
 
 pub(super) fn create(state: &mut State, token: &TokenRecord) -> Result<(), Refusal> {
@@ -23,6 +24,7 @@ pub(super) fn create(state: &mut State, token: &TokenRecord) -> Result<(), Refus
         return Err(Rejection::OverQuota { what: Quotum::OperatorTokens, limit }.into());
     }
     state.rows.insert(Table::Row, table::key(&token.id), project::encode_token(token));
+    activity::token_created(state, None, &token.id);
     Ok(())
 }
 
@@ -31,5 +33,6 @@ pub(super) fn revoke(state: &mut State, id: TokenId) -> Result<(), Refusal> {
         return Err(Rejection::TokenMissing { token: id }.into());
     }
     state.rows.delete(Table::Row, table::key(&id));
+    activity::token_revoked(state, None, &id);
     Ok(())
 }

@@ -21,6 +21,8 @@ const REWOUND: u8 = 3;
 const NO_IMAGE_FALLBACK: u8 = 4;
 const TASK_PAUSE: u8 = 5;
 const PUSHES_PAUSED: u8 = 6;
+/// Added by format 3.
+const V3_AT: u8 = 7;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Core {
@@ -45,6 +47,8 @@ pub(crate) struct Core {
     pub retry_keys: u64,
     /// How long task starts were paused. Invariant: `is_now() == cluster.tasks_paused`.
     pub task_pause: Closed,
+    /// Log time of the upgrade to cluster version 3; 0 without one. Invariant: `<= log_time`.
+    pub v3_at: Millis,
 }
 
 impl Default for Core {
@@ -64,6 +68,7 @@ impl Default for Core {
             garbage_from: StoreId(0),
             retry_keys: 0,
             task_pause: Closed::default(),
+            v3_at: Millis::ZERO,
         }
     }
 }
@@ -107,6 +112,7 @@ impl Core {
         let task_pause = Some(self.task_pause).filter(|pause| *pause != Closed::default());
         writer.field(TASK_PAUSE, task_pause, |writer, pause| pause.put(writer));
         writer.flag_field(PUSHES_PAUSED, self.cluster.pushes_paused);
+        writer.number_field(V3_AT, self.v3_at.0, 0);
         writer.finish()
     }
 
@@ -150,9 +156,11 @@ impl Core {
                 Some(pause) if pause == Closed::default() => return Err(reader.malformed()),
                 pause => pause.unwrap_or_default(),
             },
+            v3_at: Millis::ZERO,
         };
         core.cluster.tasks_paused = core.task_pause.is_now();
         core.cluster.pushes_paused = reader.flag_field(PUSHES_PAUSED)?;
+        core.v3_at = Millis(reader.number_field(V3_AT, 0)?);
         reader.end()?;
         Ok(core)
     }

@@ -1,8 +1,8 @@
-//! The rings behind a project's charts.
+//! The rings behind the charts of projects and queues.
 //!
 //! The first change in a step stores the totals and the backlog from before that change. A step's
 //! counts are then the difference to the next sample, or to the present totals, and a step without
-//! a sample had no change. So an idle project costs nothing, and no timer is needed.
+//! a sample had no change. So an idle one costs nothing, and no timer is needed.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::tables::stats::{Reading, Sample, Series, ring_prefix, sample_key};
 
 const STEP_MS: u64 = StatsRange::Hour.step().0;
 
-/// The step that the counters of a project remember.
+/// The step that the counters of a project or queue remember.
 pub(super) fn step_of(now: Millis) -> u64 {
     now.0 / STEP_MS
 }
@@ -25,7 +25,7 @@ pub(super) fn step_of(now: Millis) -> u64 {
 /// Stores `start` for the steps that have begun since `last_step`.
 pub(super) fn begin_step(
     state: &mut State,
-    project: u64,
+    owner: u64,
     series: Series,
     last_step: u64,
     start: Reading,
@@ -35,10 +35,10 @@ pub(super) fn begin_step(
         let (step, last) = (state.now().0 / length, last_step / (length / STEP_MS));
         // After a clock rewind, samples of the future would be read once their time comes again.
         for future in (step + 1..=last).take(range.step_count() as usize) {
-            state.rows.delete(Table::Row, sample_key(project, series, range, future));
+            state.rows.delete(Table::Row, sample_key(owner, series, range, future));
         }
         if step != last {
-            let key = sample_key(project, series, range, step);
+            let key = sample_key(owner, series, range, step);
             state.rows.put(Table::Row, key, Sample { step, start }.encode());
         }
     }
@@ -48,12 +48,12 @@ pub(super) fn begin_step(
 /// backlog at its end.
 pub(crate) fn read_steps(
     view: &dyn KvRead,
-    (project, series): (u64, Series),
+    (owner, series): (u64, Series),
     range: StatsRange,
     now: Millis,
     present: Reading,
 ) -> Result<Vec<Reading>, Fault> {
-    let (prefix, mut samples) = (ring_prefix(project, series, range), Vec::new());
+    let (prefix, mut samples) = (ring_prefix(owner, series, range), Vec::new());
     each(view, Table::Row, &prefix, &Page::first(usize::MAX), &mut |_, value| {
         samples.push(Sample::decode(value));
     })?;

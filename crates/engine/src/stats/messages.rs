@@ -6,6 +6,7 @@ use bessemer_model::stats::Activity;
 use crate::state::{OpenProject, OpenQueue, Place, State};
 use crate::stats::history;
 use crate::tables::project::ProjectRow;
+use crate::tables::queue::QueueRow;
 use crate::tables::stats::{Reading, Series, activity_values};
 
 /// One for each field of `Activity`, which defines them.
@@ -49,6 +50,7 @@ pub(crate) fn count_in(
         return;
     }
     before_change(state, project);
+    before_queue_change(state, &mut queue.row);
     let counters = &mut queue.row.counters;
     *event.counter(&mut project.row.counters.totals) += 1;
     *event.counter(&mut counters.totals) += 1;
@@ -70,4 +72,20 @@ pub(crate) fn before_change(state: &mut State, project: &mut OpenProject) {
 
 pub(crate) fn reading(row: &ProjectRow) -> Reading {
     Reading { totals: activity_values(row.counters.totals), level: row.usage.messages }
+}
+
+/// Call it before the queue's size changes.
+pub(crate) fn before_queue_change(state: &mut State, row: &mut QueueRow) {
+    let step = history::step_of(state.now());
+    if row.rings.step != step && state.is_at_least(ClusterVersion::V3) {
+        if row.rings.id == 0 {
+            row.rings.id = row.store.0;
+        }
+        history::begin_step(state, row.rings.id, Series::Queue, row.rings.step, queue_reading(row));
+        row.rings.step = step;
+    }
+}
+
+pub(crate) fn queue_reading(row: &QueueRow) -> Reading {
+    Reading { totals: activity_values(row.counters.totals), level: row.size - row.push.failed }
 }

@@ -12,6 +12,8 @@ use crate::tables::number_key;
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added.
 const IS_PUSH: u8 = 1;
+/// Added by format 3.
+const RINGS: u8 = 2;
 
 /// How far an ended store was swept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +21,8 @@ pub(crate) struct StoreGarbage {
     pub cursor: Position,
     /// It may have deliveries, channels and statuses.
     pub is_push: bool,
+    /// `QueueRings::id` if its queue was deleted; otherwise 0.
+    pub rings: u64,
 }
 
 /// How far an ended project was swept: every key of its rows below these is gone.
@@ -49,14 +53,18 @@ impl StoreGarbage {
         writer.u8(VERSION);
         writer.var(self.cursor.0);
         writer.flag_field(IS_PUSH, self.is_push);
+        writer.number_field(RINGS, self.rings, 0);
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<StoreGarbage, DecodeError> {
         let mut reader = Reader::new("ended store row", bytes);
         reader.version(VERSION)?;
-        let row =
-            StoreGarbage { cursor: Position(reader.var()?), is_push: reader.flag_field(IS_PUSH)? };
+        let row = StoreGarbage {
+            cursor: Position(reader.var()?),
+            is_push: reader.flag_field(IS_PUSH)?,
+            rings: reader.number_field(RINGS, 0)?,
+        };
         reader.end()?;
         Ok(row)
     }

@@ -17,7 +17,7 @@ use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
 use crate::tables::flow::{Flow, Rotation};
-use crate::tables::stats::{Embedded, OldParked, QueueCounters};
+use crate::tables::stats::{Embedded, OldParked, QueueCounters, QueueRings};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -31,6 +31,7 @@ const OLD_PARKED: u8 = 6;
 const FLOW: u8 = 7;
 /// Added by format 3.
 const ROTATION: u8 = 8;
+const RINGS: u8 = 19;
 const HAS_DEDUPLICATION_IDS: u8 = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,6 +56,7 @@ pub(crate) struct QueueRow {
     pub has_deduplication_ids: bool,
     pub push: PushCounts,
     pub counters: QueueCounters,
+    pub rings: QueueRings,
     pub old_parked: OldParked,
     pub flow: Flow,
 }
@@ -120,6 +122,7 @@ impl QueueRow {
             has_deduplication_ids: false,
             push: PushCounts::default(),
             counters: QueueCounters::default(),
+            rings: QueueRings::default(),
             old_parked: OldParked::default(),
             flow: Flow::default(),
         }
@@ -166,6 +169,7 @@ impl QueueRow {
         self.old_parked.put_field(&mut writer, OLD_PARKED);
         self.flow.put_field(&mut writer, FLOW);
         self.flow.rotation.put_field(&mut writer, ROTATION);
+        self.rings.put_field(&mut writer, RINGS);
         writer.flag_field(HAS_DEDUPLICATION_IDS, self.has_deduplication_ids);
         writer.finish()
     }
@@ -199,6 +203,7 @@ impl QueueRow {
                 let flow = Flow::take_field(&mut reader, FLOW)?;
                 Flow { rotation: Rotation::take_field(&mut reader, ROTATION)?, ..flow }
             },
+            rings: QueueRings::take_field(&mut reader, RINGS)?,
             has_deduplication_ids: reader.flag_field(HAS_DEDUPLICATION_IDS)?,
         };
         reader.end()?;

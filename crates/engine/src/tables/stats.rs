@@ -3,6 +3,7 @@
 //! Not here: when they change (`stats/`). All rows of a project begin with `b` and its number. Then:
 //! 1 to 4, slot → a `Sample` of a ring · 5, UTC day, code name → `TaskTotals` · 6, code id →
 //! `CodeStatsRow`. Nothing of this is written at cluster version 1.
+//! `activity.rs` has 7 and 8. From cluster version 3: `~`, id of a queue's rings, 1 or 2, slot → `Sample`.
 
 use bessemer_model::stats::{Activity, EndCounts, Histogram, StatsRange, TaskTotals};
 use bessemer_model::{CodeId, Millis, Position, TaskId};
@@ -13,6 +14,7 @@ use crate::tables::{bytes_key, number_at, number_key};
 
 const VERSION: u8 = 1;
 const TAG: u8 = b'b';
+const QUEUE_TAG: u8 = b'~';
 const USAGE: u8 = 5;
 const CODE: u8 = 6;
 
@@ -67,6 +69,15 @@ pub(crate) struct QueueCounters {
     pub totals: Activity,
     pub posted: LastMinute,
     pub acked: LastMinute,
+}
+
+/// Part of a queue's row, from cluster version 3. It outlives a clear.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct QueueRings {
+    /// The queue's store at its first sample, which no other queue ever has; 0 before.
+    pub id: u64,
+    /// As in `MessageCounters`.
+    pub step: u64,
 }
 
 /// Part of the row of a queue or a push channel: a message that is parked behind an older one of its
@@ -161,6 +172,17 @@ impl Embedded for QueueCounters {
     }
 }
 
+impl Embedded for QueueRings {
+    fn put(self, writer: &mut Writer) {
+        put_all(writer, [self.id, self.step]);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let [id, step] = take_all(reader)?;
+        Ok(QueueRings { id, step })
+    }
+}
+
 impl Embedded for OldParked {
     fn put(self, writer: &mut Writer) {
         writer.option_var(self.0.map(|position| position.0));
@@ -220,9 +242,11 @@ pub(crate) enum Series {
     Messages,
     /// Totals: complete and failed tasks. Level: waiting tasks.
     Tasks,
+    /// As `Messages`, for one queue. Its owner is a `QueueRings::id`, and not a project's number.
+    Queue,
 }
 
-/// A project's lifetime totals and its backlog at one moment.
+/// Lifetime totals and the backlog at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Reading {
     pub totals: [u64; 7],
@@ -315,18 +339,23 @@ pub(crate) fn prefix(project: u64) -> Vec<u8> {
     number_key(TAG, project)
 }
 
-pub(crate) fn ring_prefix(project: u64, series: Series, range: StatsRange) -> Vec<u8> {
+/// Begins the keys of both rings of a queue.
+pub(crate) fn queue_rings_prefix(id: u64) -> Vec<u8> {
+    number_key(QUEUE_TAG, id)
+}
+
+pub(crate) fn ring_prefix(owner: u64, series: Series, range: StatsRange) -> Vec<u8> {
     let ring = match (series, range) {
-        (Series::Messages, StatsRange::Hour) => 1,
-        (Series::Messages, StatsRange::Day) => 2,
+        (Series::Messages | Series::Queue, StatsRange::Hour) => 1,
+        (Series::Messages | Series::Queue, StatsRange::Day) => 2,
         (Series::Tasks, StatsRange::Hour) => 3,
         (Series::Tasks, StatsRange::Day) => 4,
     };
-    bytes_key(TAG, project, &[ring])
+    bytes_key(if series == Series::Queue { QUEUE_TAG } else { TAG }, owner, &[ring])
 }
 
-pub(crate) fn sample_key(project: u64, series: Series, range: StatsRange, step: u64) -> Vec<u8> {
-    let mut key = ring_prefix(project, series, range);
+pub(crate) fn sample_key(owner: u64, series: Series, range: StatsRange, step: u64) -> Vec<u8> {
+    let mut key = ring_prefix(owner, series, range);
     key.push((step % range.step_count()) as u8);
     key
 }

@@ -31,7 +31,8 @@ fn history_adds_rows_only_once_per_step() {
         world.engine.rows_touched() - before
     };
     let within = cost("16s");
-    assert_eq!(["30s", "44s", "15m", "901s"].map(cost), [within + 1, within, within + 2, within]);
+    // One sample for the project and one for the queue, in each ring.
+    assert_eq!(["30s", "44s", "15m", "901s"].map(cost), [within + 2, within, within + 4, within]);
 }
 
 #[test]

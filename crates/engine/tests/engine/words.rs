@@ -109,6 +109,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| state_words::look(world, words))
                 .or_else(|| crate::group_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
+                .or_else(|| crate::activity::look(world, words))
                 .or_else(|| crate::limit_words::look(world, words))
                 .or_else(|| crate::applications::look(world, words))
             {
@@ -158,6 +159,8 @@ fn request(world: &World, words: &[&str]) -> Request {
                 Command::Security(
                     SecurityCommand::ActivateKey { .. }
                     | SecurityCommand::CreateOperator { .. }
+                    | SecurityCommand::SignIn { .. }
+                    | SecurityCommand::SignOut { .. }
                     | SecurityCommand::RevokeOperator { .. },
                 )
                 | Command::Egress(

@@ -8,6 +8,7 @@ use bessemer_service::{Denial, ServiceError};
 use bessemer_wire::operation::{Action, Admission, Resource, Spec, Target};
 
 use super::command::Verb;
+use super::connection::PROTOCOL;
 use super::listen::Listener;
 use super::retry::Retry;
 use crate::client_address::ClientAddress;
@@ -49,7 +50,7 @@ impl<'a> Access<'a> {
     /// `None` if the listener requires a login.
     pub fn bound(listener: &'a Listener, address: &'a ClientAddress) -> Option<Access<'a>> {
         let (project, role) = listener.options.bound.clone()?;
-        let identity = Identity::of_listener(project.clone(), role, address);
+        let identity = Identity::of_listener(project.clone(), role, address).over(PROTOCOL);
         Some(Access { listener, address, project, identity })
     }
 
@@ -75,7 +76,8 @@ impl<'a> Access<'a> {
     ) -> Result<Access<'a>, Refusal> {
         let (pipeline, login) = (&listener.pipeline, Login::parse(body));
         let token = login.as_ref().map(|login| login.token.to_owned());
-        let identity = pipeline.authenticate(&spec(Verb::Put), token, address).await?;
+        let identity =
+            pipeline.authenticate(&spec(Verb::Put), token, address).await?.over(PROTOCOL);
         let project = ProjectId::new(login.map_or("", |login| login.project));
         pipeline.service.project_name(identity.caller(), &project).await?;
         Ok(Access { listener, address, project, identity })
@@ -101,7 +103,8 @@ impl<'a> Access<'a> {
     pub async fn authenticate(&mut self, verb: Verb) -> Result<(), Refusal> {
         if self.listener.options.bound.is_none() {
             let (pipeline, token) = (&self.listener.pipeline, self.identity.token().to_owned());
-            self.identity = pipeline.authenticate(&spec(verb), [token], self.address).await?;
+            self.identity =
+                pipeline.authenticate(&spec(verb), [token], self.address).await?.over(PROTOCOL);
         }
         Ok(())
     }

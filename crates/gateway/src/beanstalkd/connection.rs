@@ -20,7 +20,7 @@ use crate::limits::HeldBody;
 use crate::respond::log;
 
 /// The protocol's label in metrics.
-const PROTOCOL: &str = "beanstalkd";
+pub(super) const PROTOCOL: &str = "beanstalkd";
 /// From the first byte of a command to the last byte of its body, and for writing one reply.
 /// There is no idle timeout: a worker is silent while it runs a job.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -129,8 +129,10 @@ impl Door {
         let deadline = timeout_of(headers)?.and_then(|time| started.checked_add(time));
         let authenticated =
             by(deadline, self.pipeline.authenticate(spec, bearer(headers), address)).await;
-        let identity =
-            authenticated.ok_or(Refusal::DeadlineOver { unknown: false })??.traced(headers);
+        let identity = authenticated
+            .ok_or(Refusal::DeadlineOver { unknown: false })??
+            .over("grpc")
+            .traced(headers);
         let (pipeline, closing) = (self.pipeline.clone(), self.closing.clone());
         Ok((rpc, Some(Arc::new(Entered::new(pipeline, closing, identity, rpc, deadline)))))
     }

@@ -1,7 +1,7 @@
 //! Access keys: create, list, revoke. Only the response to the creation has the secret.
 
 use bessemer_model::{Permission, Role, TokenId};
-use bessemer_service::{NewToken, account_number};
+use bessemer_service::{NewToken, TokenView, account_number};
 use bessemer_wire::v1::{
     self, AccessKey, CreateAccessKeyRequest, ListAccessKeysRequest, ListAccessKeysResponse,
     RevokeAccessKeyRequest, RevokeAccessKeyResponse,
@@ -47,12 +47,16 @@ impl Handler for ListAccessKeysRequest {
             .service
             .list_access_keys(&cx.caller, &cx.project, &self.previous, per_page, cx.freshness)
             .await?;
-        let access_keys = found.iter().map(|record| AccessKey {
-            id: record.id.to_string(),
-            name: record.name.to_string(),
-            expires_at_ms: record.expires_at.map(|end| end.0),
-            ..granted(cx, record.role, &record.allow)
-        });
+        let access_keys =
+            found.iter().map(|TokenView { record, created_at, used_at, unused_since }| AccessKey {
+                id: record.id.to_string(),
+                name: record.name.to_string(),
+                expires_at_ms: record.expires_at.map(|end| end.0),
+                created_at_ms: created_at.map(|at| at.0),
+                last_used_at_ms: used_at.map(|at| at.0),
+                unused_since_ms: unused_since.map(|at| at.0),
+                ..granted(cx, record.role, &record.allow)
+            });
         Ok(ListAccessKeysResponse { access_keys: access_keys.collect() })
     }
 }

@@ -1,11 +1,13 @@
-//! Statistics: a project's history, its daily usage, and the timings of a code package.
+//! Statistics: history, a queue's consumers, daily usage, and the timings of a code package.
 
-use bessemer_model::CodeName;
+use bessemer_model::activity::CONSUMERS_MAX;
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{DAY_MS, Histogram, StatsRange, TaskTotals};
+use bessemer_model::{CodeName, QueueName};
 use bessemer_service::{DailyUsage, Point, ProjectHistory, UsageCursor, UsageQuery};
 use bessemer_wire::v1::{
-    self, GetCodeStatsRequest, GetStatsRequest, ListUsageRequest, ListUsageResponse,
+    self, GetCodeStatsRequest, GetQueueStatsRequest, GetStatsRequest, ListConsumersRequest,
+    ListUsageRequest, ListUsageResponse,
 };
 use chrono::{DateTime, NaiveDate};
 
@@ -19,10 +21,7 @@ const CODE_DAYS_DEFAULT: u64 = 7;
 
 impl Handler for GetStatsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let range = match listed::<v1::StatsRange>("range", self.range)? {
-            Some(v1::StatsRange::Day) => StatsRange::Day,
-            Some(_) | None => StatsRange::Hour,
-        };
+        let range = range(self.range)?;
         let ProjectHistory { now, points, current } =
             cx.service.project_history(&cx.caller, &cx.project, range, cx.freshness).await?;
         Ok(v1::ProjectStats {
@@ -39,6 +38,53 @@ impl Handler for GetStatsRequest {
                 tasks_waiting: current.tasks_waiting,
                 tasks_running: current.tasks_running,
             }),
+        })
+    }
+}
+
+impl Handler for GetQueueStatsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let (range, queue) = (range(self.range)?, QueueName::new(self.queue));
+        let (now, history) =
+            cx.service.queue_history(&cx.caller, &cx.project, &queue, range, cx.freshness).await?;
+        let points = history.points.iter().map(|point| v1::QueueStatsPoint {
+            at_ms: point.at.0,
+            posted: point.activity.posted,
+            acked: point.activity.acked,
+            redelivered: point.activity.redelivered,
+            expired: point.activity.expired,
+            dead_lettered: point.activity.dead_lettered,
+            push_delivered: point.activity.push_delivered,
+            push_failed: point.activity.push_failed,
+            messages: point.messages,
+        });
+        Ok(v1::QueueHistory {
+            now_ms: now.0,
+            step_ms: range.step().0,
+            points: points.collect(),
+            recorded_since_ms: history.since.map(|since| since.0),
+        })
+    }
+}
+
+impl Handler for ListConsumersRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let queue = QueueName::new(self.queue);
+        let (now, found) =
+            cx.service.queue_consumers(&cx.caller, &cx.project, &queue, cx.freshness).await?;
+        let consumers = found.recent.iter().map(|seen| v1::QueueConsumer {
+            actor: seen.consumer.actor.to_string(),
+            name: seen.consumer.name.to_string(),
+            protocol: seen.consumer.protocol.to_string(),
+            address: seen.consumer.address.to_string(),
+            last_seen_at_ms: seen.at.0,
+            active: seen.is_active(now),
+        });
+        Ok(v1::ListConsumersResponse {
+            consumers: consumers.collect(),
+            now_ms: now.0,
+            recorded_since_ms: found.since.0,
+            truncated: found.recent.len() >= CONSUMERS_MAX,
         })
     }
 }
@@ -89,6 +135,13 @@ impl Handler for GetCodeStatsRequest {
             days: usage.days.iter().map(shown_day).collect(),
         })
     }
+}
+
+fn range(given: i32) -> Result<StatsRange, Refusal> {
+    Ok(match listed::<v1::StatsRange>("range", given)? {
+        Some(v1::StatsRange::Day) => StatsRange::Day,
+        Some(_) | None => StatsRange::Hour,
+    })
 }
 
 fn bounded(name: &str, given: u32, default: u64, max: u64) -> Result<u64, Refusal> {

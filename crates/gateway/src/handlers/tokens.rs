@@ -1,7 +1,7 @@
 //! Tokens: create, list, revoke. The secret is in the answer to the creation, and nowhere else.
 
-use bessemer_model::{Permission, Permissions, Role, TokenId, TokenRecord};
-use bessemer_service::NewToken;
+use bessemer_model::{Permission, Permissions, Role, TokenId};
+use bessemer_service::{NewToken, TokenView};
 use bessemer_wire::v1::{
     self, CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest,
     ListTokensRequest, ListTokensResponse, RevokeOperatorTokenRequest, RevokeTokenRequest,
@@ -48,7 +48,8 @@ fn token_id(given: &str) -> TokenId {
 }
 
 /// `role` is left out for a scoped token, and where it is not asked for.
-fn token(record: TokenRecord, has_role: bool) -> Token {
+fn token(view: TokenView, has_role: bool) -> Token {
+    let TokenView { record, created_at, used_at, unused_since } = view;
     let has_role = has_role && record.allow.is_empty();
     Token {
         id: record.id.to_string(),
@@ -56,6 +57,9 @@ fn token(record: TokenRecord, has_role: bool) -> Token {
         name: record.name.into(),
         expires_at_ms: record.expires_at.map(|end| end.0),
         token: None,
+        created_at_ms: created_at.map(|at| at.0),
+        last_used_at_ms: used_at.map(|at| at.0),
+        unused_since_ms: unused_since.map(|at| at.0),
         allow: record.allow.iter().map(ToString::to_string).collect(),
     }
 }
@@ -86,6 +90,7 @@ impl Handler for CreateTokenRequest {
             expires_at_ms: self.expires_at_ms,
             token: Some(minted.token),
             allow: allow.iter().map(ToString::to_string).collect(),
+            ..Token::default()
         })
     }
 }

@@ -189,7 +189,8 @@ impl Authenticator {
         let held = held.ok_or(ServiceError::NotDone(NotDone::Overloaded))?;
 
         let caller = Caller { address: address.0.clone(), ..caller };
-        let identity = Identity::of_signature(caller).traced(&head.headers);
+        pipeline.service.note_use(&caller);
+        let identity = Identity::of_signature(caller).over(super::PROTOCOL).traced(&head.headers);
         let (region, is_for_sts) = (claim.region().to_owned(), claim.service() == "sts");
         let signed = Signed { identity, project, access_key_id, region, account, is_for_sts };
         Ok((signed, HeldBody::default().decoded(bytes, Some(held))))

@@ -101,7 +101,10 @@ async fn a_token_is_shown_once_and_bounds_its_bearer() {
     let id = created.json()["id"].as_str().expect("an id").to_owned();
     assert!(token.starts_with(&format!("bsm_{id}_")), "{token}");
     let listed = server.v1("GET", "/tokens", "").await;
-    let expected = json!({"tokens": [{"id": id, "role": "member", "name": "ci"}]});
+    let now = server.world.node.now_ms.load(std::sync::atomic::Ordering::SeqCst);
+    let expected = json!({"tokens": [
+        {"id": id, "role": "member", "name": "ci", "created_at_ms": now, "unused_since_ms": now},
+    ]});
     assert_eq!(listed.json(), expected, "without the secret");
 
     let bearer = format!("Bearer {token}");

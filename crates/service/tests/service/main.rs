@@ -1,8 +1,10 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
 mod access;
+mod activity;
 mod audit;
 mod egress;
+mod explain;
 mod holding;
 mod keys;
 mod large_messages;

@@ -1,4 +1,4 @@
-// Charts of throughput, backlog and failures.
+// Charts of throughput, backlog and failures, for a project or for one queue.
 
 import { Card, Chart, formatRate, h } from "../../kit.js";
 
@@ -11,6 +11,35 @@ const PARTIAL_STEP_MS_MIN = 5000;
  * @typedef {Record<string, number>} Point
  * @typedef {{now_ms: number, step_ms: number, points: Point[], current: Record<string, number>}} Stats
  */
+
+/** `source` is the range of GetStats. @type {Range[]} */
+export const RANGES = [
+  {
+    value: "15m",
+    name: "15 minutes",
+    span: "15 minutes",
+    source: "hour",
+    steps: 60,
+    bar: [15_000, "15 seconds"],
+  },
+  {
+    value: "hour",
+    name: "hour",
+    span: "1 hour",
+    source: "hour",
+    steps: 240,
+    bar: [60_000, "minute"],
+  },
+  {
+    value: "day",
+    name: "day",
+    span: "24 hours",
+    source: "day",
+    steps: 96,
+    bar: [1_800_000, "30 minutes"],
+  },
+];
+export const DEFAULT_RANGE = RANGES[1];
 
 /** Adds up the points of each interval, so that bars are wide enough to see. @param {Point[]} points @param {number} intervalMs */
 function regroup(points, intervalMs) {
@@ -32,8 +61,8 @@ const series = (label, field, color) => ({
   value: (/** @type {Point} */ point) => point[field],
 });
 
-/** @param {{stats: Stats, range: Range}} props */
-export function Charts({ stats: { points, step_ms, now_ms }, range }) {
+/** @param {{stats: Stats, range: Range, ofQueue?: boolean}} props */
+export function Charts({ stats: { points, step_ms, now_ms }, range, ofQueue }) {
   const rates = points.flatMap(({ at_ms, posted, acked }) => {
     const ms = Math.min(step_ms, now_ms - at_ms);
     return ms < PARTIAL_STEP_MS_MIN
@@ -52,26 +81,27 @@ export function Charts({ stats: { points, step_ms, now_ms }, range }) {
     );
   return h(
     "div",
-    { className: "overview-charts" },
+    { className: ofQueue ? "grid-3" : "overview-charts" },
     card("Throughput", "Messages per second", {
       points: rates,
       format: formatRate,
       series: [series("Posted", "posted", "blue"), series("Acked", "acked", "green")],
     }),
-    card("Backlog", "Stored messages and waiting tasks", {
+    card("Backlog", ofQueue ? "Messages in any state" : "Stored messages and waiting tasks", {
       points,
       series: [
         series("Messages", "messages", "violet"),
-        series("Waiting tasks", "tasks_waiting", "amber"),
+        ...(ofQueue ? [] : [series("Waiting tasks", "tasks_waiting", "amber")]),
       ],
     }),
-    card("Tasks", `Ended per ${interval}`, {
-      ...bars,
-      series: [
-        series("Complete", "tasks_complete", "green"),
-        series("Failed", "tasks_failed", "red"),
-      ],
-    }),
+    !ofQueue &&
+      card("Tasks", `Ended per ${interval}`, {
+        ...bars,
+        series: [
+          series("Complete", "tasks_complete", "green"),
+          series("Failed", "tasks_failed", "red"),
+        ],
+      }),
     card("Delivery failures", `Per ${interval}`, {
       ...bars,
       series: [

@@ -22,36 +22,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { Attention } from "./attention.js";
-import { Charts } from "./charts.js";
-
-/** `source` is the range of GetStats. @type {import("./charts.js").Range[]} */
-const RANGES = [
-  {
-    value: "15m",
-    name: "15 minutes",
-    span: "15 minutes",
-    source: "hour",
-    steps: 60,
-    bar: [15_000, "15 seconds"],
-  },
-  {
-    value: "hour",
-    name: "hour",
-    span: "1 hour",
-    source: "hour",
-    steps: 240,
-    bar: [60_000, "minute"],
-  },
-  {
-    value: "day",
-    name: "day",
-    span: "24 hours",
-    source: "day",
-    steps: 96,
-    bar: [1_800_000, "30 minutes"],
-  },
-];
-const DEFAULT_RANGE = RANGES[1];
+import { Charts, DEFAULT_RANGE, RANGES } from "./charts.js";
 
 /** @typedef {import("./charts.js").Stats} Stats */
 
