@@ -82,6 +82,7 @@ class LineageTest(ProjectTest):
         self.put_code("charge", "true")
         self.output("queue", "redrive", "dead")
         found = self.lineage(f"queues/dead/messages/{letter}", "payments processed")
+        self.assertIn("redrive", self.bessemer("queue", "lineage", "payments", letter).stderr)
         self.assertEqual(outline(found)[3:], [*expected[3:5], "2 delivery charge complete"])
         self.assertFalse(any(step.get("failed") for step in found["steps"]))
 

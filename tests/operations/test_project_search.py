@@ -37,7 +37,7 @@ class ProjectSearch(ProjectTest):
         self.assertCountEqual(self.found("order"), visible + others)
         self.assertIn(r"Order \x1b[2J", self.output("search", "order"))
         self.assertEqual(self.found(task), ["task reorder id"])
-        for form in message, f"0{message[:7]}-0000-4000-8000-{message[7:]}":
+        for form in message, f" {message} ", f"0{message[:7]}-0000-4000-8000-{message[7:]}":
             self.assertEqual(self.found(form), ["message orders id"])
         self.assertIn("message orders job_id", self.found(str((int(message) - 10**18) % 2**50)))
 

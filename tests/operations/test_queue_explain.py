@@ -58,10 +58,14 @@ class ExplainTest(ProjectTest):
         self.bessemer("queue", "unblock", "q", self.reserve()["id"], "--delete")
         self.assertEqual(self.reserve()["id"], ids[2])
         self.assertIn(f"message={ids[1]} action=delete", json.dumps(self.api("GET", "audit")))
+        middle = self.bessemer("queue", "unblock", "q", ids[9], "--delete")
+        self.assertIn("an older message blocks", middle.stderr)
+        self.assertIn("ready (dead letter)", self.output("search", ids[0]))
 
     def test_pause_delay_and_burial(self) -> None:
         self.post(2, ordering_key="k")
         self.post(1, delay_ms=600_000)
+        self.assertNotIn("last 0 seconds", self.causes()["no_consumer"]["detail"])
         self.assertEqual(list(self.causes()), ["no_consumer", "blocked", "delayed"])
         held = self.reserve()
         self.bessemer("queue", "bury", "q", held["id"], "--reservation-id", held["reservation_id"])
@@ -78,6 +82,7 @@ class ExplainTest(ProjectTest):
         self.bessemer("code", "pause", "w")
         self.api("PUT", "queues/q", {"worker": {"code": "w"}})
         wait_until("the node's runner", 30, lambda: list(self.causes()) == ["code_paused"])
+        self.assertIn("holds back 5 messages", self.output("attention"))
         hidden = self.output("queue", "explain", "q", token=self.scoped("read:q"))
         self.assertTrue(hidden.startswith("unknown:") and "paused" not in hidden, hidden)
         self.cli("cluster", "pause", "--tasks", status=0)
@@ -99,6 +104,7 @@ class ExplainTest(ProjectTest):
         first, _ = self.post(2)
         self.wait_for("retrying", first)
         self.assertIn("rate limit of 1/h", self.causes()["limit"]["detail"])
+        self.assertIn("queue redrive", self.bessemer("task", "retry", "--all", "-y").stderr)
 
     def test_a_failing_subscriber(self) -> None:
         subscriber = {"name": "billing", "url": f"http://127.0.0.1:{free_ports(1)}/?key=secret"}
@@ -108,6 +114,14 @@ class ExplainTest(ProjectTest):
             self.wait_for("subscriber_failing", "Subscriber billing failed")
             self.assertNotIn("secret", json.dumps(self.causes()))
             self.api("DELETE", "queues/q")
+
+    def test_a_failed_push_is_found_in_its_empty_queue(self) -> None:
+        subscriber = f"--subscriber=s=http://127.0.0.1:{free_ports(1)}/"
+        self.bessemer("queue", "create", "q", subscriber, "--retries=0", "--error-queue=errors")
+        self.post(1, body="order-8888")
+        wait_until("the push has failed", 30, lambda: not self.causes())
+        self.assertRegex(self.output("search", "order-8888"), r"message +q +\d+ +failed")
+        self.assertRegex(self.bessemer("queue", "explain", "q").stderr, r'failed`\n.*"errors"')
 
     def test_routes_within_the_scope_of_the_token(self) -> None:
         self.put_code("w", "true")

@@ -54,6 +54,19 @@ class RedriveTest(ProjectTest):
         self.assertEqual((back[0]["reserved_count"], back[0]["attributes"]["k"]["value"]), (1, "v"))
         self.assertNotIn("dead_letter", back[0])
 
+    def test_mistakes_are_explained(self):
+        self.dead_letters("a", 100)
+        for flag in "--to", "--source":
+            self.assertIn('"typo"', self.redrive(flag, "typo", "--background", status=3).stderr)
+        self.assertIn('"typo" does not exist', self.redrive("--source", "typo").stderr)
+        for verb in "explain", "redrive":
+            self.assertIn('"dead", which holds 100', self.bessemer("queue", verb, "a").stderr)
+        self.api("PUT", "ordered", {"fifo": True})
+        for mode in ["--dry-run"], ["--background", "--rate", "1"]:
+            self.assertIn("is a FIFO queue", self.redrive("--to", "ordered", *mode).stderr)
+        self.assertIn("A move task", self.output("queue", "explain", "dead"))
+        self.move("cancel")
+
     def move(self, verb, *options, status=0):
         return self.output("queue", "move", verb, "dead", *options, status=status)
 

@@ -69,6 +69,9 @@ class SearchTest(BeanstalkdTest):
         ]:
             for size in (1, 2, 100):
                 self.assertEqual(self.bodies(per_page=size, **query), expected.split(), query)
+        for form in ids[0], f" {uuid(ids[0])} ":
+            self.assertRegex(self.output("queue", "search", "q", form), r"blocked .* k1\n")
+        self.assertEqual(self.output("queue", "search", "q", ids[0], "--state", "ready"), "")
         blocked = self.api("GET", f"q/messages/{ids[0]}")
         self.assertEqual((blocked["state"], blocked["blocked"]), ("ready", True))
         listed = self.output("queue", "messages", "q", "--ordering-key", "k")

@@ -26,6 +26,9 @@ pub async fn of_message(
 ) -> anyhow::Result<()> {
     let request = GetMessageLineageRequest { queue, message, ..Default::default() };
     print(&session.call(request).await?, json);
+    if !json {
+        eprintln!("a redrive erases the dead letter and the delivery count; see `bessemer audit`");
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use bessemer_wire::v1::list_queues_response::Entry;
 use bessemer_wire::v1::{
     Excerpt, GetMessageLineageRequest, GetMessageRequest, GetTaskGroupRequest, GetTaskRequest,
     LineageKind, ListCodesRequest, ListQueuesRequest, ListSchedulesRequest, ListTasksRequest,
-    Message, SearchMessagesRequest,
+    Message, QueueType, SearchMessagesRequest,
 };
 use serde::Serialize;
 
@@ -61,6 +61,7 @@ struct Match {
     /// What matched: `id`, `job_id`, `name`, or the field of the excerpt.
     field: String,
     excerpt: String,
+    dead_letter: bool,
 }
 
 impl Match {
@@ -80,7 +81,8 @@ impl Match {
     fn message(queue: &str, message: Message) -> Match {
         let metadata = message.metadata.unwrap_or_default();
         let state = if metadata.blocked { "blocked" } else { metadata.state().word() };
-        Match::by_id("message", queue, &message.id, state)
+        let dead_letter = metadata.dead_letter.is_some();
+        Match { dead_letter, ..Match::by_id("message", queue, &message.id, state) }
     }
 
     fn at(self, excerpt: Option<Excerpt>) -> Match {
@@ -102,7 +104,9 @@ pub async fn run(SearchArgs { text, limit, all, access }: SearchArgs) -> anyhow:
     } else if matches.is_empty() {
         eprintln!("nothing that this token may read matches; acknowledged messages are not kept");
     } else {
-        let rows = matches.into_iter().map(|Match { kind, name, id, state, field, excerpt }| {
+        let rows = matches.into_iter().map(|found| {
+            let Match { kind, name, id, state, field, excerpt, dead_letter } = found;
+            let state = if dead_letter { format!("{state} (dead letter)") } else { state };
             [kind.to_owned(), name, id, state, field, excerpt]
                 .map(|it| dash_if_empty(&it).to_owned())
         });
@@ -117,13 +121,18 @@ pub async fn run(SearchArgs { text, limit, all, access }: SearchArgs) -> anyhow:
 }
 
 /// `None` if the text is no such id, or names nothing that the token may read.
-fn if_found<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+pub(super) fn if_found<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     match result {
         Err(error) if matches!(code_of(&error), Exit::NotFound | Exit::Forbidden | Exit::Usage) => {
             Ok(None)
         }
         other => other.map(Some),
     }
+}
+
+/// The size of a push queue leaves out the failed messages that it keeps.
+fn may_hold_messages(queue: &Entry) -> bool {
+    queue.size != Some(0) || queue.r#type() != QueueType::Pull
 }
 
 struct Search {
@@ -150,16 +159,20 @@ impl Search {
     }
 
     async fn ids(&mut self, queues: &[Entry]) -> anyhow::Result<()> {
-        let request = GetTaskRequest { task: self.text.clone(), ..Default::default() };
+        let id = self.text.trim().to_owned();
+        if id.is_empty() {
+            return Ok(());
+        }
+        let request = GetTaskRequest { task: id.clone(), ..Default::default() };
         if let Some(task) = if_found(self.session.call(request).await)? {
             self.matches.push(Match::by_id("task", &task.code, &task.id, task.state().word()));
         }
-        let field = match self.text.parse::<MessageRef>() {
+        let field = match id.parse::<MessageRef>() {
             Ok(MessageRef::Id(_)) => "id",
             Ok(MessageRef::Job(_)) => "job_id",
             Err(_) => return Ok(()),
         };
-        for queue in queues.iter().filter(|it| it.size != Some(0) || it.worker_code.is_some()) {
+        for queue in queues.iter().filter(|it| may_hold_messages(it) || it.worker_code.is_some()) {
             let found = self.message_by_id(queue).await?;
             self.matches.extend(found.map(|found| Match { field: field.into(), ..found }));
         }
@@ -167,7 +180,7 @@ impl Search {
     }
 
     async fn message_by_id(&mut self, entry: &Entry) -> anyhow::Result<Option<Match>> {
-        let (queue, message) = (entry.name.clone(), self.text.clone());
+        let (queue, message) = (entry.name.clone(), self.text.trim().to_owned());
         let request = GetMessageRequest {
             queue: queue.clone(),
             message: message.clone(),
@@ -209,7 +222,7 @@ impl Search {
         for schedule in schedules.await?.entries {
             let name = schedule.asked.as_ref().map_or("", |asked| asked.name.as_str());
             let found = Match::by_id("schedule", name, &schedule.id, schedule.state().word());
-            if schedule.id == *text {
+            if schedule.id == text.trim() {
                 matches.push(found);
             } else if is_match(name) {
                 matches.push(Match { field: "name".into(), ..found });
@@ -226,7 +239,7 @@ impl Search {
 
     /// Queues take turns, so that one does not use up the limit.
     async fn messages(&mut self, queues: &[Entry], mut left: u32) -> anyhow::Result<bool> {
-        let filled = queues.iter().filter(|queue| queue.size != Some(0));
+        let filled = queues.iter().filter(|queue| may_hold_messages(queue));
         let mut turns: VecDeque<_> = filled.map(|queue| (&queue.name, String::new())).collect();
         while left > 0 {
             let Some((queue, previous)) = turns.pop_front() else { break };

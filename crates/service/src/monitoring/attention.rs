@@ -123,7 +123,9 @@ impl Examination {
         }
         search.schedules()?;
         search.task_groups()?;
-        search.missing_codes()?;
+        let dependents = read_dependents::all(view, &self.project)?;
+        search.missing_codes(&dependents);
+        search.paused_workers(&dependents)?;
         search.node_policies();
         let mut found = search.finish();
         // After `finish`, which bounds their number.
@@ -374,8 +376,27 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn missing_codes(&mut self) -> Result<(), Fault> {
-        let all = read_dependents::all(self.view, &self.of.project)?;
+    /// A paused worker gets no tasks, so its backlog is in its queues.
+    fn paused_workers(&mut self, all: &Dependents) -> Result<(), Fault> {
+        let (of, view) = (self.of, self.view);
+        for item in self.found.items.iter_mut().filter(|it| it.kind == AttentionKind::CodePaused) {
+            let mut ready = 0;
+            for one in &all.found {
+                if one.kind == "worker" && one.code.as_str() == item.subject && of.sees(one) {
+                    let name = QueueName::new(one.name.as_str());
+                    let queue = reads::queue_backlog(view, &of.project, &name)?;
+                    ready += queue.map_or(0, |queue| queue.ready);
+                }
+            }
+            if ready > 0 {
+                let held = counted(ready, "message");
+                item.detail += &format!(" As a queue worker, it holds back {held}.");
+            }
+        }
+        Ok(())
+    }
+
+    fn missing_codes(&mut self, all: &Dependents) {
         self.found.is_partial |= all.is_partial;
         let mut missing = BTreeMap::<&str, Vec<&Dependent>>::new();
         for one in &all.found {
@@ -393,7 +414,6 @@ impl Search<'_> {
             );
             self.add((AttentionKind::CodeMissing, code), dependents.len() as u64, None, detail);
         }
-        Ok(())
     }
 
     fn node_policies(&mut self) {

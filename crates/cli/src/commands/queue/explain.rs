@@ -2,8 +2,8 @@
 
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    ExplainQueueRequest, ListQueueRoutesRequest, QueueExplanation, UnblockAction,
-    UnblockMessageRequest,
+    ExplainQueueRequest, GetMessageRequest, ListQueueRoutesRequest, QueueExplanation,
+    UnblockAction, UnblockMessageRequest,
 };
 
 use crate::cli::examples;
@@ -59,8 +59,12 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     match command {
         ExplainCommand::Explain { queue } => {
-            let found = session.call(ExplainQueueRequest { queue, ..Default::default() }).await?;
+            let request = ExplainQueueRequest { queue: queue.clone(), ..Default::default() };
+            let found = session.call(request).await?;
             show(json, &found, explanation(&found));
+            if found.causes.is_empty() && !json {
+                super::hints::failures(session, &queue).await;
+            }
         }
         ExplainCommand::Routes { queue } => {
             let found =
@@ -78,6 +82,15 @@ pub async fn run(
             }
         }
         ExplainCommand::Unblock { queue, message, how } => {
+            let request = GetMessageRequest {
+                queue: queue.clone(),
+                message: message.clone(),
+                ..Default::default()
+            };
+            let metadata = session.call(request).await.ok().and_then(|found| found.metadata);
+            if metadata.is_some_and(|it| it.blocked) {
+                eprintln!("warning: an older message blocks this key; `queue explain` names it");
+            }
             if how.delete {
                 target.confirm(&format!("Delete message {message:?} of queue {queue:?}"))?;
             }

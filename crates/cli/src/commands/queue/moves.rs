@@ -10,7 +10,7 @@ use bessemer_wire::v1::{
 use super::redrive::{Progress, explanation, messages};
 use crate::client::session::Session;
 use crate::commands::output::{moment, or_dash, row, show, table};
-use crate::exit::{Exit, ended};
+use crate::exit::{Exit, ended, has_code};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 
@@ -41,7 +41,15 @@ pub(super) async fn start(
     request: StartMoveRequest,
     json: bool,
 ) -> anyhow::Result<()> {
-    let task = session.call(request).await?;
+    let result = session.call(request.clone()).await;
+    if result.as_ref().is_err_and(|error| has_code(error, "QueueMissing"))
+        && let Some(target) = request.to.or(request.source)
+    {
+        // The server does not say which queue is missing. This fails if it is the first.
+        session.call(ListMovesRequest { queue: request.queue, ..Default::default() }).await?;
+        return Err(ended(Exit::NotFound, format!("Queue not found: {target:?}")));
+    }
+    let task = result?;
     show(json, &task, &task.id);
     if !json {
         eprintln!(

@@ -15,6 +15,7 @@ use bessemer_wire::v1::{
 };
 use serde::Serialize;
 
+use super::hints;
 use crate::client::session::Session;
 use crate::commands::output::{escaped, escaped_json, print};
 use crate::exit::{Exit, code_of, ended};
@@ -87,8 +88,12 @@ pub(super) async fn run(
     args: RedriveArgs,
     json: bool,
 ) -> anyhow::Result<()> {
+    let (queue, source) = (args.queue.clone(), args.source.clone());
+    if let Some(target) = &args.to {
+        hints::unordered(session, source.as_ref().unwrap_or(&queue), target).await;
+    }
     if args.background {
-        let RedriveArgs { queue, source, to, rate: rate_per_s, .. } = args;
+        let RedriveArgs { to, rate: rate_per_s, .. } = args;
         let request = StartMoveRequest { queue, source, to, rate_per_s, ..Default::default() };
         return super::moves::start(session, request, json).await;
     }
@@ -98,6 +103,12 @@ pub(super) async fn run(
     progress.end();
     if result.is_ok() || summary.seen() > 0 {
         print(if json { escaped_json(&serde_json::to_string(&summary)?) } else { summary.text() });
+    }
+    if result.is_ok() && summary.seen() == 0 && !json {
+        match &source {
+            Some(source) => hints::missing_source(session, source).await,
+            None => hints::failures(session, &queue).await,
+        }
     }
     match result {
         Err(error) if summary.seen() > 0 || summary.in_doubt => {

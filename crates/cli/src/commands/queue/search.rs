@@ -5,10 +5,12 @@
 
 use std::io::{self, IsTerminal};
 
+use bessemer_model::MessageRef;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    Excerpt, FoundMessage, MessageState, SearchMessagesRequest, SearchMessagesResponse,
+    Excerpt, FoundMessage, GetMessageRequest, MessageState, SearchMessagesRequest,
+    SearchMessagesResponse,
 };
 use clap::builder::NonEmptyStringValueParser;
 
@@ -16,6 +18,7 @@ use super::metadata::long_table;
 use crate::client::session::Session;
 use crate::commands::output::{moment, or_dash, row, show, table};
 use crate::commands::schedule::word;
+use crate::commands::search::if_found;
 
 const PREVIEW_CHARS: usize = 80;
 
@@ -51,7 +54,7 @@ pub struct MessagesArgs {
 pub struct SearchArgs {
     #[command(flatten)]
     pub messages: MessagesArgs,
-    /// Literal text of up to 256 bytes. The case of ASCII letters is ignored.
+    /// A message id, or literal text of up to 256 bytes. The case of ASCII letters is ignored.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub text: String,
 }
@@ -73,10 +76,16 @@ pub async fn run(
     };
     let wanted = if args.all { usize::MAX } else { args.per_page as usize };
     let mut found = SearchMessagesResponse { next: args.previous.clone(), ..Default::default() };
+    let named = if args.previous.is_none() { by_id(session, &request).await? } else { None };
     let result = follow(session, &request, wanted, &mut found).await;
     progress("");
     if result.is_err() && found.next == args.previous {
         return result;
+    }
+    if let Some(named) = named {
+        let id = |one: &FoundMessage| one.message.as_ref().map(|message| message.id.clone());
+        found.messages.retain(|one| id(one) != id(&named));
+        found.messages.insert(0, named);
     }
     let text = match &found.messages[..] {
         messages if json || messages.is_empty() => String::new(),
@@ -97,6 +106,28 @@ pub async fn run(
         None => {}
     }
     result
+}
+
+/// The message whose native or SQS id is the text, if it passes the filters.
+async fn by_id(
+    session: &mut Session,
+    search: &SearchMessagesRequest,
+) -> anyhow::Result<Option<FoundMessage>> {
+    let (queue, message) = (search.queue.clone(), search.text.trim().to_owned());
+    if !matches!(message.parse::<MessageRef>(), Ok(MessageRef::Id(_))) {
+        return Ok(None);
+    }
+    let request = GetMessageRequest { queue, message, ..Default::default() };
+    let Some(mut message) = if_found(session.call(request).await)? else { return Ok(None) };
+    let metadata = message.metadata.get_or_insert_default();
+    if metadata.blocked {
+        metadata.set_state(MessageState::Blocked);
+    }
+    let source = metadata.dead_letter.as_ref().map_or("", |origin| origin.queue.as_str());
+    let passes = [MessageState::Unspecified, metadata.state()].contains(&search.state())
+        && ["", source].contains(&search.source.as_str())
+        && ["", metadata.ordering_key()].contains(&search.ordering_key.as_str());
+    Ok(passes.then_some(FoundMessage { message: Some(message), until_ms: None, excerpt: None }))
 }
 
 /// Adds pages to `found`, which after an error still says where to continue.

@@ -162,7 +162,7 @@ impl Bulk {
     ) -> anyhow::Result<()> {
         let mut session = target.session()?;
         // Cancelling goes from the newest, so that a freed slot starts no other listed task.
-        let mut ids = all_ids(&mut session, request).await?;
+        let mut ids = all_ids(&mut session, request.clone()).await?;
         let (verb, done, others) = match self {
             Bulk::Retry { .. } => {
                 ids.reverse();
@@ -194,6 +194,12 @@ impl Bulk {
             print(format!("{done} {changed} of {matched} {tasks}; the others {others}"));
         } else {
             print(format!("{done} {changed} {tasks}"));
+        }
+        if request.not_retried && !json && has_worker_tasks(&mut session, request).await {
+            eprintln!(
+                "tasks of queue workers are left out, because their queue retries them; use \
+                 `bessemer queue redrive` on its dead-letter queue"
+            );
         }
         Ok(())
     }
@@ -228,6 +234,12 @@ impl Bulk {
         };
         Ok(BulkTasksResponse { changed, skipped: 1 - changed, remaining: tasks })
     }
+}
+
+/// Whether the first page of matches has a task of a queue worker, which `not_retried` hides.
+async fn has_worker_tasks(session: &mut Session, request: ListTasksRequest) -> bool {
+    let page = matching(session, ListTasksRequest { not_retried: false, ..request }).await;
+    page.is_ok_and(|page| page.tasks.iter().any(|task| task.message_id.is_some()))
 }
 
 /// Newest first.

@@ -105,12 +105,17 @@ export function idsAndNames(project, text) {
     listing(project, "queues", (queues) => ({
       ...named("Queue", "queues", queues),
       more: queues
-        .filter((queue) => MESSAGE_ID.test(text) && (queue.size > 0 || queue.worker_code))
+        .filter((queue) => MESSAGE_ID.test(text) && (mayHoldMessages(queue) || queue.worker_code))
         .map((queue) => messageById(project, queue, text)),
     })),
     listing(project, "codes", (codes) => named("Code package", "code", codes)),
     listing(project, "schedules", (schedules) => named("Schedule", "schedules", schedules)),
   ];
+}
+
+/** A push queue's size leaves out the failed messages that it keeps. @param {any} queue */
+function mayHoldMessages(queue) {
+  return queue.size > 0 || queue.type === "unicast" || queue.type === "multicast";
 }
 
 /** Its rows are messages with their `queue`. @param {string} project @param {string} text */
@@ -134,7 +139,7 @@ export function messages(project, text) {
     };
   return [
     listing(project, "queues", (queues) => ({
-      more: queues.filter((queue) => queue.size > 0).map((queue) => scan(queue.name)),
+      more: queues.filter(mayHoldMessages).map((queue) => scan(queue.name)),
     })),
   ];
 }

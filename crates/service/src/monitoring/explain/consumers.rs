@@ -1,6 +1,7 @@
 //! Whether the ready messages of a pull queue wait for missing consumers or for slow ones.
 
-use bessemer_engine::{Fault, read_activity};
+use bessemer_engine::{Fault, read_activity, read_queue_admin};
+use bessemer_model::{Millis, MoveStatus};
 
 use super::{Diagnosis, WaitKind, counted, span};
 
@@ -10,6 +11,14 @@ impl Diagnosis<'_> {
             return Ok(());
         }
         let queue = self.queue;
+        let moves = read_queue_admin::move_tasks(self.view, &self.of.project, &queue.name)?;
+        if let Some(task) = moves.iter().flatten().find(|task| task.status == MoveStatus::Running) {
+            let moved = counted(task.moved, "message");
+            let detail = format!("A move task is redriving this queue, and has moved {moved}.");
+            self.add(WaitKind::Backlog, false, detail)
+                .advise("`bessemer queue move wait` shows its progress.");
+            return Ok(());
+        }
         let known = read_activity::consumers(self.view, &self.of.project, &queue.name)?;
         let last_seen = known.as_ref().and_then(|known| known.last_seen());
         // A consumer is recorded a moment after its first request, and only from cluster version 3.
@@ -28,6 +37,9 @@ impl Diagnosis<'_> {
         let mut detail = match (last_seen, known) {
             (Some(at), _) => {
                 format!("A consumer last asked for messages {} ago.", span(at, self.now))
+            }
+            (None, Some(known)) if self.now < known.since.after(Millis::from_secs(1)) => {
+                "No consumer has asked for messages yet.".to_owned()
             }
             (None, Some(known)) => {
                 format!(
