@@ -80,6 +80,12 @@ impl MixedOperations {
 
     /// Learns ids from the outcome of a request.
     pub fn hear(&mut self, request: &Request, outcome: &Outcome) {
+        // A client retries a receive whose response was lost.
+        if matches!(request.command, Command::Queue(QueueCommand::Receive { attempt: Some(_), .. }))
+            && self.chance.one_in(3)
+        {
+            self.planned.push_back(request.command.clone());
+        }
         if let Some(project) = PROJECTS.iter().position(|id| *id == request.project.as_str()) {
             self.basic.project = project;
             self.basic.hear(&request.command, outcome);
@@ -140,7 +146,21 @@ impl MixedOperations {
             let patch = QueuePatch { options: options.boxed(), ..QueuePatch::default() };
             self.planned.push_back(Command::DeleteQueue { queue: self.queue.clone() });
             self.planned.push_back(Command::PutQueue { queue: self.queue.clone(), patch });
+            self.repeat_receive();
         }
+    }
+
+    /// By chance alone, a receive attempt that found messages in a FIFO queue is seldom repeated.
+    fn repeat_receive(&mut self) {
+        let (queue, mut messages) = (self.queue.clone(), self.messages());
+        for message in &mut messages {
+            message.ordering_key = Some(bessemer_model::OrderingKey::new("repeated"));
+            message.delay = Millis::ZERO;
+        }
+        self.planned.push_back(Command::PostMessages { queue: queue.clone(), messages });
+        let (timeout, attempt) = (Some(Millis(9_000)), Some("repeated".into()));
+        let receive = Command::Queue(QueueCommand::Receive { queue, count: 2, timeout, attempt });
+        self.planned.extend([receive.clone(), receive]);
     }
 
     fn repeat_post(&mut self) {
