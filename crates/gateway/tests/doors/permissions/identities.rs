@@ -44,6 +44,10 @@ impl Identity {
         self.actor.starts_with("task:")
     }
 
+    pub fn is_person(&self) -> bool {
+        self.actor.starts_with("user:")
+    }
+
     pub fn verdict(&self, rule: &str) -> Verdict {
         let is_allowed = match (rule, &self.kind) {
             ("open", _) => true,
@@ -52,6 +56,8 @@ impl Identity {
             ("runner", kind) => *kind == Kind::Runner,
             ("scale", kind) => matches!(kind, Kind::Runner | Kind::Operator),
             (_, Kind::Runner) => false,
+            // Only `/2` has this rule, and a person's cookie does not reach it.
+            ("identify-any", kind) if self.is_person() => *kind == Kind::Operator,
             (_, Kind::Operator) | ("identify-any", _) => true,
             (_, Kind::OtherOwner) => rule == "cluster",
             ("operator", _) => false,

@@ -10,7 +10,7 @@ use bessemer_model::work::{Login, PoolSettings};
 use bessemer_model::{
     AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
 };
-use bessemer_service::{AssignEgress, Caller, ReleaseEgress, Reserve};
+use bessemer_service::{AssignEgress, Caller, NewMove, ReleaseEgress, Reserve};
 use bessemer_wire::Message as _;
 use bessemer_wire::http::read_parameters;
 use bessemer_wire::json::{self, Side};
@@ -106,6 +106,7 @@ impl Case {
     /// The action of the one audit record that a success leaves.
     fn audited_as(&self) -> Option<&'static str> {
         match self.name() {
+            name @ ("kick" | "start_move" | "cancel_move") => Some(name),
             "rollback_code" => Some("put_code"),
             "patch_schedule" => Some("update_schedule"),
             "add_subscribers"
@@ -172,7 +173,7 @@ impl Objects {
         let code_id = fixture.code(&code, &[]).await;
         let task = fixture.running(&code).await;
         fixture.log(task, 0, "a line");
-        if matches!(case.name(), "task_log" | "retry_task" | "task_result") {
+        if matches!(case.name(), "task_log" | "retry_task" | "retry_tasks" | "task_result") {
             fixture.end(task);
         }
         let token = match case.name() {
@@ -264,6 +265,16 @@ impl Objects {
         let ask = Reserve { count: 1, timeout: None, delete: false, wait: Millis::ZERO };
         let mut held = service.reserve(admin, project, &name, ask, None).await.unwrap();
         held.undo.take().expect("a guard").delivered();
+        if matches!(case.name(), "start_move" | "cancel_move") {
+            fixture.server.world.node.post(project, &format!("{queue}-alerts"), &[]);
+        }
+        if case.name() == "cancel_move" {
+            fixture.server.world.node.post(project, queue, &["waiting"; 100]);
+            let target = Some(QueueName::new(format!("{queue}-alerts")));
+            let new = NewMove { target, per_second: Some(1), ..NewMove::default() };
+            let task = service.start_move(admin, project, name, new, None).await.unwrap();
+            return vec![("move_task", task.id.to_string())];
+        }
         if case.name() == "kick_message" {
             let (message, reservation) = (held.messages[0].id, held.messages[0].reservation);
             let bury = bessemer_model::Action::Bury { reservation, priority: None };
@@ -429,6 +440,7 @@ impl Run {
             401 => Ok(Verdict::Unauthorized),
             // The Iron APIs have no error codes, and use 403 for stale reservations and quotas too.
             403 if text.contains("token") || method == "HEAD" => Ok(Verdict::Forbidden),
+            403 if text.contains("your role") => Ok(Verdict::Forbidden),
             status => Err(format!("{status} {text}")),
         }
     }
@@ -442,11 +454,19 @@ impl Run {
             return Err(format!("{verdict:?} instead of {expected:?}"));
         }
         let (proposals, records) = self.fixture.since(mark).await;
-        if verdict != Verdict::Allowed && proposals != records.len() as u64 {
+        // A move task proposes its steps meanwhile. Its audit record shows a start or a cancel.
+        let is_quiet = !matches!(case.name(), "start_move" | "cancel_move");
+        if verdict != Verdict::Allowed && is_quiet && proposals != records.len() as u64 {
             return Err("the refused request changed something".into());
         }
+        let audited_as = match (case.method, case.path) {
+            ("DELETE", "/ui/session") if identity.is_person() => Some("sign_out"),
+            _ => case.audited_as(),
+        };
         let (count, result) = match verdict {
-            Verdict::Allowed => (usize::from(case.audited_as().is_some()), "ok"),
+            Verdict::Allowed => (usize::from(audited_as.is_some()), "ok"),
+            // Only the refusal of its target is recorded.
+            _ if case.name() == "start_move" => (records.len().min(1), "Forbidden"),
             _ if identity.actor.is_empty() || !case.is_administrative() => (0, ""),
             _ if case.is_ambiguous() => (records.len().min(1), "Forbidden"),
             _ => (1, "Forbidden"),
@@ -454,7 +474,7 @@ impl Run {
         let fits = |AuditRecord { event, .. }: &AuditRecord| {
             (&*event.actor, &*event.address, &*event.result)
                 == (&identity.actor, "127.0.0.1", result)
-                && (verdict != Verdict::Allowed || Some(&*event.action) == case.audited_as())
+                && (verdict != Verdict::Allowed || Some(&*event.action) == audited_as)
                 && !format!("{event:?}").contains(VALUE)
         };
         if records.len() != count || !records.iter().all(fits) {
