@@ -85,6 +85,13 @@ class InventoryTest(GeneratingTest):
         self.generate("configure")
         self.assertNotIn("push_allow_networks", self.config(1))
 
+    def test_nodes_advertise_the_ports_that_they_listen_on(self):
+        shared = ["--set", "http_listen=0.0.0.0:8443", "--set", "peer_listen=0.0.0.0:7443"]
+        self.generate("init", "a", "b", *shared)
+        config = self.config(2)
+        self.assertEqual((config["http_advertise"], config["peer_advertise"]), ("b:8443", "b:7443"))
+        self.assertEqual(config["members"][0], {"id": 1, "http": "a:8443", "peer": "a:7443"})
+
     def test_an_edit_of_a_node_file_is_lost_only_by_force(self):
         self.generate("init", "a", "b", "--set", "threads=2")
         self.append("node-2/bessemer.toml", ALLOW)

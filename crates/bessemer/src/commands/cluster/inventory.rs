@@ -156,9 +156,14 @@ impl Inventory {
     }
 
     pub fn member(&self, node: &Node) -> MemberConfig {
-        let both = [("peer_advertise", self.peer_port), ("http_advertise", self.http_port)];
-        let [peer, http] = both.map(|(key, port)| {
-            self.setting(node, key).map_or_else(|| node.host.with_port(port), str::to_owned)
+        let both = [
+            ("peer_advertise", "peer_listen", self.peer_port),
+            ("http_advertise", "http_listen", self.http_port),
+        ];
+        let [peer, http] = both.map(|(advertise, listen, port)| {
+            let listen = self.setting(node, listen).and_then(|it| it.parse::<SocketAddr>().ok());
+            let port = listen.map_or(port, |address| address.port());
+            self.setting(node, advertise).map_or_else(|| node.host.with_port(port), str::to_owned)
         });
         MemberConfig { id: node.id, peer, http }
     }
