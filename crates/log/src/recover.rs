@@ -273,7 +273,7 @@ fn zero<F: LogFile>(segment: &Segment<F>, from: u32) -> Result<(), LogError> {
     while u64::from(at) < segment.bytes {
         let bytes = u64::from(BLOCK_BYTES).min(segment.bytes - u64::from(at));
         let block = window.slice(u64::from(at), bytes).map_err(segment.error("read"))?;
-        if block.is_some_and(|block| block.iter().any(|byte| *byte != 0)) {
+        if block.is_some_and(|block| !scan::is_zero(block)) {
             let zeros = vec![0; bytes as usize];
             segment.file.write_at(u64::from(at), &zeros).map_err(segment.error("write"))?;
         }

@@ -15,6 +15,12 @@ use crate::segment::Window;
 /// Zeros are skipped in steps of this many bytes.
 const SKIP_BYTES: u64 = 4096;
 
+/// Compares with `memcmp`, because recovery checks most of a preallocated segment.
+pub(crate) fn is_zero(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; SKIP_BYTES as usize] = [0; SKIP_BYTES as usize];
+    bytes.chunks(ZEROS.len()).all(|chunk| chunk == &ZEROS[..chunk.len()])
+}
+
 /// What lies at a place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
@@ -71,10 +77,11 @@ pub(crate) fn search<F: LogFile>(
         let left = window.bytes() - u64::from(offset);
         let block = window.slice(u64::from(offset), left.min(SKIP_BYTES))?.unwrap_or(&[]);
         let block_bytes = block.len() as u32;
-        let Some(zeros) = block.iter().position(|byte| *byte != 0) else {
+        if is_zero(block) {
             offset += block_bytes;
             continue;
-        };
+        }
+        let zeros = block.iter().take_while(|byte| **byte == 0).count();
         offset += (zeros - zeros % ALIGN_BYTES) as u32;
         let place = Place { salt, at: Position { segment, offset } };
         let step = match next(window, place)? {
