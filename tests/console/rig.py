@@ -82,7 +82,7 @@ def new_context(**options: Any) -> BrowserContext:
     if os.environ.get("BESSEMER_CONSOLE_ASSETS"):
         # The icon is how the console checks that the node is up, so the node must serve it.
         context.route(
-            re.compile(r"^\w+://[^/]+/ui/(?!api/|session|assets/favicon)"), serve_from_checkout
+            re.compile(r"^\w+://[^/]+/ui/(?!api/|session|sso|assets/favicon)"), serve_from_checkout
         )
     return context
 

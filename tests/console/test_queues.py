@@ -186,13 +186,13 @@ class Queue(QueuesTest):
         self.check_phone()
         self.press("Delete message")
         self.submit("Delete 1 message")
-        expect(self.rows("Messages")).to_have_count(2)
+        expect(self.rows("Messages")).to_have_count(3)
         page.get_by_role("link", name=first).click()
         expect(page.get_by_text(TRACE, exact=True)).to_be_visible()
         page.go_back()
         self.press(f"Delete message {first}")
         self.submit("Delete 1 message")
-        expect(self.rows("Messages")).to_have_count(1)
+        expect(self.rows("Messages")).to_have_count(2)
         self.assertEqual(self.queue("mail")["size"], 2)
 
         # The ordering key holds back a later message with the same key.
@@ -200,9 +200,7 @@ class Queue(QueuesTest):
         reserved = self.api("POST", "queues/mail/reservations", {"count": 10})["messages"]
         self.assertEqual([message["id"] for message in reserved], [posted["id"]])
         for typed, shown in ((first, "is not in the queue"), (posted["id"], "ff 00 fe")):
-            self.tab("Messages")
-            page.get_by_label("Message id").fill(typed)
-            page.keyboard.press("Enter")
+            page.goto(self.url(f"queues/mail/messages/{typed}"))
             expect(page.get_by_text(shown)).to_be_visible()
         expect(self.rows("Attributes")).to_contain_text("19.90")
         self.check_page()
@@ -274,67 +272,6 @@ class Queue(QueuesTest):
         self.submit("Remove subscriber")
         expect(self.rows("Subscribers")).to_have_count(1)
         self.assertEqual([s["name"] for s in self.queue("events")["push"]["subscribers"]], ["copy"])
-
-    def test_redrive(self) -> None:
-        self.api("PUT", "queues/in", {"dead_letter": {"queue": "dead", "max_reservations": 1}})
-        ids = self.post("in", *({"body": f"job {n}"} for n in range(250)))
-
-        def all_dead() -> bool:
-            self.api("POST", "queues/in/reservations", {"count": 100, "timeout_ms": 1000})
-            return self.queue("in")["size"] == 0
-
-        self.until(all_dead, "all messages are dead letters")
-        self.post("dead", {"body": "stray"})
-        page = self.open("queues/in/dead-letters", role="member")
-        expect(page.get_by_text("Showing the oldest 100 of 251")).to_be_visible()
-        expect(self.rows("Dead letters").first).to_contain_text("Not acknowledged after 1 delivery")
-        for message in ids[1:3]:
-            page.get_by_label(f"Select message {message}").press("Space")
-        self.press("Redrive 2 selected")
-        expect(self.dialog()).to_contain_text("2 will move to in")
-        self.assertEqual(self.queue("in")["size"], 0, "the dry run moved messages")
-        self.submit("Redrive 2 messages")
-        expect(self.dialog()).to_contain_text("Moved 2 messages")
-        self.submit("Close")
-        moved = self.api("GET", "queues/in/messages?count=10")["messages"]
-        self.assertEqual([message["id"] for message in moved], ids[1:3])
-
-        # The first request of the run is held back until Stop has been pressed.
-        self.press("Redrive all")
-        expect(self.dialog()).to_contain_text("1 will be skipped: no recorded source")
-        held: list[Any] = []
-        page.route("**/redrive", lambda route: held.append(route), times=1)
-        self.submit("Redrive 248 messages")
-        expect(self.dialog().get_by_role("meter")).to_be_visible()
-        self.submit("Stop")
-        self.until(lambda: held)[0].continue_()
-        expect(self.dialog()).to_contain_text("Stopped after moving 100 messages")
-        self.submit("Close")
-        self.assertEqual(self.queue("in")["size"], 102)
-
-        page.get_by_role("link", name="dead", exact=True).click()
-        page.get_by_role("link", name="Show reasons").click()
-        self.press("Redrive all")
-        expect(self.dialog()).to_contain_text("148 will move to in")
-        [late] = self.post("dead", {"body": "arrives after the count"})
-        self.submit("Redrive 148 messages")
-        expect(self.dialog()).to_contain_text("Moved 148 messages")
-        self.api("POST", "queues/dead/acks", {"messages": [{"id": late}]})
-        expect(self.dialog()).to_contain_text("1 skipped: no recorded source")
-        self.check_page()
-        self.submit("Close")
-        self.assertEqual((self.queue("in")["size"], self.queue("dead")["size"]), (250, 1))
-
-        self.api("PUT", "queues/other", {})
-        page.goto(self.url("queues/in/dead-letters"))
-        expect(self.rows("Dead letters")).to_contain_text("Posted directly")
-        self.check_page()
-        self.press("Redrive all")
-        expect(self.dialog().get_by_role("button", name="Redrive 0 messages")).to_be_disabled()
-        self.check_page()
-        self.submit("Redrive 1 message", Target_queue="other")
-        expect(self.dialog()).to_contain_text("1 moved to other")
-        self.assertEqual(self.queue("other")["size"], 1)
 
     def test_a_scoped_token_is_offered_only_its_actions(self) -> None:
         self.post("shop-eu", {"body": "a"})

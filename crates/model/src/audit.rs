@@ -1,5 +1,6 @@
 //! The audit log's events, and what a request says about who sent it.
 
+use crate::cluster::ClusterVersion;
 use crate::ids::{ProjectId, TaskId};
 use crate::limits::AUDIT_TEXT_BYTES_MAX;
 use crate::units::Millis;
@@ -11,6 +12,27 @@ pub struct Origin {
     pub attempt: Option<AttemptId>,
     /// Appended to the audit log, atomically with the command, unless that is rejected or repeated.
     pub audit: Vec<AuditEvent>,
+}
+
+impl Origin {
+    /// Below cluster version 3, `Bulk` events are filed under `Resources`.
+    pub fn new(
+        attempt: Option<AttemptId>,
+        mut audit: Vec<AuditEvent>,
+        version: ClusterVersion,
+    ) -> Origin {
+        for event in &mut audit {
+            if event.class == AuditClass::Bulk && version < ClusterVersion::V3 {
+                event.class = AuditClass::Resources;
+            }
+        }
+        Origin { attempt, audit }
+    }
+
+    pub fn min_version(&self) -> ClusterVersion {
+        let is_new = |it: &AuditEvent| matches!(it.class, AuditClass::Bulk | AuditClass::SignIns);
+        if self.audit.iter().any(is_new) { ClusterVersion::V3 } else { ClusterVersion::V2 }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,13 +54,17 @@ pub enum AuditClass {
     Resources,
     /// Requests that were denied or rejected.
     Failures,
+    /// People's own sign-ins and sign-outs. Needs cluster version 3.
+    SignIns,
+    /// Actions on many messages or tasks, which have a record per batch. Needs cluster version 3.
+    Bulk,
 }
 
 /// An administrative change, or an attempt at one. No text is longer than `AUDIT_TEXT_BYTES_MAX`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuditEvent {
     pub class: AuditClass,
-    /// `admin`, `operator:ID`, `token:ID` or `task:ID`.
+    /// `admin`, `operator:ID`, `token:ID`, `user:SUBJECT` or `task:ID`.
     pub actor: Box<str>,
     /// The token's name, or the task's code.
     pub actor_name: Box<str>,

@@ -214,6 +214,8 @@ pub const STORED_ATTRIBUTES_BYTES_MAX: usize = 32 << 10;
 ///
 /// The same as in SQS.
 pub const MOVE_PER_SECOND_MAX: u32 = 500;
+/// Maximum messages that one step or request of a redrive by source examines.
+pub const REDRIVE_EXAMINED_MAX: usize = 500;
 /// Move tasks kept per source queue.
 pub const MOVE_TASKS_KEPT: usize = 10;
 

@@ -257,6 +257,8 @@ pub enum DeadLetterReason {
     MaxReservations,
     /// The queue's worker reported a permanent failure. Needs cluster version 3.
     NoRetry,
+    /// `QueueCommand::Unblock` moved it. Needs cluster version 3.
+    Manual,
     /// It reports that message `source` did not reach these subscribers.
     PushFailed { source: MessageId, subscribers: Vec<Box<str>> },
 }
@@ -267,6 +269,7 @@ impl DeadLetterReason {
         match self {
             DeadLetterReason::MaxReservations => "max_reservations",
             DeadLetterReason::NoRetry => "no_retry",
+            DeadLetterReason::Manual => "manual",
             DeadLetterReason::PushFailed { .. } => "push_failed",
         }
     }

@@ -272,6 +272,16 @@ pub struct Token {
     /// The permissions of a scoped token.
     #[prost(string, repeated, tag = "6")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When it was created. Only in lists, and absent if that was before cluster version 3.
+    #[prost(uint64, optional, tag = "7")]
+    pub created_at_ms: ::core::option::Option<u64>,
+    /// When a node last accepted it. It can lag by 30 seconds. Only in lists.
+    #[prost(uint64, optional, tag = "8")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later upgrade to
+    /// cluster version 3. Before that upgrade both are absent, and its use is unknown.
+    #[prost(uint64, optional, tag = "9")]
+    pub unused_since_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTokenRequest {
@@ -638,6 +648,16 @@ pub struct AccessKey {
     /// The project's 12-digit account number, as in queue URLs and ARNs.
     #[prost(string, tag = "7")]
     pub account: ::prost::alloc::string::String,
+    /// When it was created. Only in lists, and absent if that was before cluster version 3.
+    #[prost(uint64, optional, tag = "8")]
+    pub created_at_ms: ::core::option::Option<u64>,
+    /// When a node last accepted it. It can lag by 30 seconds. Only in lists.
+    #[prost(uint64, optional, tag = "9")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later upgrade to
+    /// cluster version 3. Before that upgrade both are absent, and its use is unknown.
+    #[prost(uint64, optional, tag = "10")]
+    pub unused_since_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccessKeyRequest {
@@ -3598,6 +3618,2629 @@ pub mod code_service_client {
         }
     }
 }
+/// A receiver of a push queue's messages. A caller who may not manage the queue gets the URL without
+/// its user information and query, and `***` for an HTTP URL's path and for each header value.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscriber {
+    /// Unique in the queue, 1 to 255 bytes.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `<http://`> or `<https://`,> `ironmq:///QUEUE` for a queue, or `ironworker:///CODE` for a code
+    /// package.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    /// Added to each HTTP request. Up to 32.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Maximum requests in flight, over all nodes, 1 to 1,000. Default 32. It does not limit the
+    /// running tasks of an `ironworker://` subscriber.
+    #[prost(uint32, optional, tag = "4")]
+    pub concurrency: ::core::option::Option<u32>,
+    /// Maximum attempts per second, over all nodes. Default (0): no limit.
+    #[prost(uint32, tag = "5")]
+    pub rate_per_s: u32,
+    /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
+    #[prost(string, optional, tag = "6")]
+    pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
+    /// A 202 response completes the delivery, without an acknowledgement. Needs cluster version 3.
+    #[prost(bool, tag = "7")]
+    pub delivered_on_202: bool,
+    /// The form of the `webhook-id` header. If it is omitted, a subscriber with a known name keeps its
+    /// form, and a new one gets `unique` from cluster version 3. A response omits `unique`.
+    #[prost(enumeration = "WebhookId", tag = "8")]
+    pub webhook_id: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscribers {
+    /// 1 to 100 subscribers, with up to 65,536 bytes of names, URLs and headers in total.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+}
+/// Push settings to change. Omitted settings are unchanged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PushPatch {
+    /// Replaces all subscribers. Required for a new queue.
+    #[prost(message, optional, tag = "1")]
+    pub replace: ::core::option::Option<Subscribers>,
+    /// Attempts after the first, 0 to 100. 3 for a new queue.
+    #[prost(uint32, optional, tag = "2")]
+    pub retries: ::core::option::Option<u32>,
+    /// Wait before a retry, and time to acknowledge after a 202: 100 to 86,400,000 (1 day). 60,000 for
+    /// a new queue.
+    #[prost(uint64, optional, tag = "3")]
+    pub retries_delay_ms: ::core::option::Option<u64>,
+    /// Exponential backoff: the wait doubles with each retry, up to this. 0, as for a new queue, keeps
+    /// the wait constant.
+    #[prost(uint64, optional, tag = "4")]
+    pub retries_delay_max_ms: ::core::option::Option<u64>,
+    /// Lets a `Retry-After` response header lengthen the wait, up to 1 hour. False for a new queue.
+    #[prost(bool, optional, tag = "5")]
+    pub honor_retry_after: ::core::option::Option<bool>,
+    /// Timeout of one attempt, 100 to 300,000 (5 minutes). 10,000 for a new queue.
+    #[prost(uint64, optional, tag = "6")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Queue that gets a report of each message whose last retry failed. The empty name removes the
+    /// setting.
+    #[prost(string, optional, tag = "7")]
+    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PushSettings {
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    /// Attempts after the first.
+    #[prost(uint32, tag = "2")]
+    pub retries: u32,
+    /// Wait before a retry, and time to acknowledge after a 202.
+    #[prost(uint64, tag = "3")]
+    pub retries_delay_ms: u64,
+    /// Limit of the exponential backoff; 0 if the wait is constant.
+    #[prost(uint64, tag = "4")]
+    pub retries_delay_max_ms: u64,
+    /// Whether a `Retry-After` response header lengthens the wait.
+    #[prost(bool, tag = "5")]
+    pub honor_retry_after: bool,
+    /// Timeout of one attempt.
+    #[prost(uint64, tag = "6")]
+    pub timeout_ms: u64,
+    /// Absent if the queue has no error queue.
+    #[prost(string, optional, tag = "7")]
+    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSubscribersResponse {
+    /// Empty for a pull queue.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<SubscriberState>,
+    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
+    #[prost(string, tag = "2")]
+    pub hint: ::prost::alloc::string::String,
+}
+/// A subscriber and its deliveries. The counts restart when the queue is cleared.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscriberState {
+    #[prost(message, optional, tag = "1")]
+    pub subscriber: ::core::option::Option<Subscriber>,
+    /// Unfinished deliveries, including those in flight.
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+    /// Requests in flight.
+    #[prost(uint32, tag = "3")]
+    pub in_flight: u32,
+    /// Successful deliveries.
+    #[prost(uint64, tag = "4")]
+    pub delivered: u64,
+    /// Failed attempts.
+    #[prost(uint64, tag = "5")]
+    pub failures: u64,
+    /// True after 50 failures in a row, until the next success.
+    #[prost(bool, tag = "6")]
+    pub throttled: bool,
+    /// No attempt starts before this time, because of the rate limit, throttling or `Retry-After`.
+    #[prost(uint64, optional, tag = "7")]
+    pub paused_until_ms: ::core::option::Option<u64>,
+    /// Absent if no attempt has failed.
+    #[prost(message, optional, tag = "8")]
+    pub last_failure: ::core::option::Option<PushAttempt>,
+}
+/// The result of one delivery attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PushAttempt {
+    /// When it ended.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// HTTP status; 0 without a response.
+    #[prost(uint32, tag = "2")]
+    pub status_code: u32,
+    /// Why it failed. May quote the start of the response, which is `***` for a caller who may not
+    /// manage the queue.
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 100 subscribers.
+    #[prost(message, repeated, tag = "3")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplaceSubscribersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 100 subscribers.
+    #[prost(message, repeated, tag = "3")]
+    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveSubscriberRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The subscriber's name.
+    #[prost(string, tag = "3")]
+    pub subscriber: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPushStatusRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPushStatusResponse {
+    /// One entry for each current subscriber that the message is meant for.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<PushStatus>,
+    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
+    #[prost(string, tag = "2")]
+    pub hint: ::prost::alloc::string::String,
+}
+/// The status of a message for one subscriber.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PushStatus {
+    /// The subscriber's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(enumeration = "PushState", tag = "3")]
+    pub state: i32,
+    /// Attempts that have a result.
+    #[prost(uint32, tag = "4")]
+    pub tries: u32,
+    #[prost(uint32, tag = "5")]
+    pub retries_remaining: u32,
+    /// Absent before the first result.
+    #[prost(message, optional, tag = "6")]
+    pub last_attempt: ::core::option::Option<PushAttempt>,
+    /// When the next retry is due. Absent unless one is waiting.
+    #[prost(uint64, optional, tag = "7")]
+    pub next_try_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WebhookId {
+    Unspecified = 0,
+    /// Differs for each message, subscriber and cluster. Sent with every request.
+    Unique = 1,
+    /// The message id, which other clusters and subscribers also use. Sent only with a signature.
+    MessageId = 2,
+}
+impl WebhookId {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WEBHOOK_ID_UNSPECIFIED",
+            Self::Unique => "WEBHOOK_ID_UNIQUE",
+            Self::MessageId => "WEBHOOK_ID_MESSAGE_ID",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WEBHOOK_ID_UNSPECIFIED" => Some(Self::Unspecified),
+            "WEBHOOK_ID_UNIQUE" => Some(Self::Unique),
+            "WEBHOOK_ID_MESSAGE_ID" => Some(Self::MessageId),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PushState {
+    Unspecified = 0,
+    /// No attempt was made yet. Also a unicast subscriber that was not needed.
+    Queued = 1,
+    /// A request is in flight, or was answered with 202 and not yet acknowledged.
+    Reserved = 2,
+    /// An attempt failed, and another will follow.
+    Retrying = 3,
+    Delivered = 4,
+    /// The last attempt failed, and there will be no other.
+    Failed = 5,
+}
+impl PushState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PUSH_STATE_UNSPECIFIED",
+            Self::Queued => "PUSH_STATE_QUEUED",
+            Self::Reserved => "PUSH_STATE_RESERVED",
+            Self::Retrying => "PUSH_STATE_RETRYING",
+            Self::Delivered => "PUSH_STATE_DELIVERED",
+            Self::Failed => "PUSH_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PUSH_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PUSH_STATE_QUEUED" => Some(Self::Queued),
+            "PUSH_STATE_RESERVED" => Some(Self::Reserved),
+            "PUSH_STATE_RETRYING" => Some(Self::Retrying),
+            "PUSH_STATE_DELIVERED" => Some(Self::Delivered),
+            "PUSH_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod push_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The subscribers of push queues. QueueService.PutQueue creates a push queue.
+    #[derive(Debug, Clone)]
+    pub struct PushServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> PushServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PushServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PushServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the subscribers of a queue, each with its backlog and its last failure.
+        pub async fn list_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSubscribersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubscribersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/ListSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "ListSubscribers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds subscribers to a push queue, and returns all of its subscribers. A subscriber with a known
+        /// name is replaced as a whole, and keeps its waiting deliveries.
+        pub async fn add_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/AddSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "AddSubscribers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces all subscribers of a push queue. The waiting deliveries of a subscriber that is not
+        /// named again are dropped.
+        pub async fn replace_subscribers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplaceSubscribersRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/ReplaceSubscribers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.PushService", "ReplaceSubscribers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a subscriber, drops its waiting deliveries, and returns the remaining subscribers. The
+        /// last subscriber cannot be removed.
+        pub async fn remove_subscriber(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveSubscriberRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/RemoveSubscriber",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "RemoveSubscriber"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the delivery status of one message for each subscriber. It is kept for up to 7 days,
+        /// for the last 1,000 finished messages of a queue and up to 4 MiB per project.
+        pub async fn get_push_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPushStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPushStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.PushService/GetPushStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.PushService", "GetPushStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueuesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Returns only names after this one, in byte order.
+    #[prost(string, tag = "2")]
+    pub previous: ::prost::alloc::string::String,
+    /// Returns only names that start with this prefix.
+    #[prost(string, tag = "3")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30.
+    #[prost(uint32, tag = "4")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+    /// Includes each queue's message counts, age, activity and main settings.
+    #[prost(bool, tag = "6")]
+    pub counts: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueuesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<list_queues_response::Entry>,
+}
+/// Nested message and enum types in `ListQueuesResponse`.
+pub mod list_queues_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entry {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        /// Number of stored messages, in any state. Only with `counts`.
+        #[prost(uint64, optional, tag = "2")]
+        pub size: ::core::option::Option<u64>,
+        /// Number of reserved messages. Only with `counts`.
+        #[prost(uint64, optional, tag = "3")]
+        pub reserved: ::core::option::Option<u64>,
+        /// Number of delayed messages. Only with `counts`.
+        #[prost(uint64, optional, tag = "4")]
+        pub delayed: ::core::option::Option<u64>,
+        /// Number of messages that are not reserved, delayed or buried. Only with `counts`.
+        #[prost(uint64, optional, tag = "5")]
+        pub ready: ::core::option::Option<u64>,
+        /// As in `Queue`. Only with `counts`.
+        #[prost(uint64, optional, tag = "6")]
+        pub oldest_age_ms: ::core::option::Option<u64>,
+        /// Only with `counts`, and from cluster version 2.
+        #[prost(message, optional, tag = "7")]
+        pub activity: ::core::option::Option<super::QueueActivity>,
+        /// Only with `counts`.
+        #[prost(enumeration = "super::QueueType", tag = "8")]
+        pub r#type: i32,
+        /// The queue's dead letter queue, or the error queue of a push queue. Only with `counts`.
+        #[prost(string, optional, tag = "9")]
+        pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
+        /// The code package of the queue's worker. Only with `counts`.
+        #[prost(string, optional, tag = "10")]
+        pub worker_code: ::core::option::Option<::prost::alloc::string::String>,
+        /// Number of buried messages. Only with `counts`.
+        #[prost(uint64, optional, tag = "11")]
+        pub buried: ::core::option::Option<u64>,
+        /// Whether the queue is paused. Only with `counts`.
+        #[prost(bool, tag = "12")]
+        pub paused: bool,
+        /// Whether it is a FIFO queue. Only with `counts`.
+        #[prost(bool, tag = "13")]
+        pub fifo: bool,
+        /// As in `Queue`. Only with `counts`.
+        #[prost(uint64, tag = "14")]
+        pub blocked: u64,
+        /// As in `Queue`. Only with `counts`.
+        #[prost(bool, tag = "15")]
+        pub blocked_partial: bool,
+    }
+}
+/// Queue settings to change. Omitted settings are unchanged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuePatch {
+    /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
+    #[prost(uint64, optional, tag = "1")]
+    pub message_timeout_ms: ::core::option::Option<u64>,
+    /// Default message retention, 1,000 to 2,592,000,000 (30 days). 604,800,000 (7 days) for a new
+    /// queue.
+    #[prost(uint64, optional, tag = "2")]
+    pub message_expiration_ms: ::core::option::Option<u64>,
+    /// Cannot be changed later. A new queue is `multicast` if `push` is given, and otherwise `pull`.
+    #[prost(enumeration = "QueueType", tag = "7")]
+    pub r#type: i32,
+    /// Settings of a push queue.
+    #[prost(message, optional, tag = "8")]
+    pub push: ::core::option::Option<PushPatch>,
+    /// Replaces all alerts.
+    #[prost(message, optional, tag = "9")]
+    pub replace_alerts: ::core::option::Option<AlertRules>,
+    /// Every message needs an ordering key. Cannot be changed later. This and the following settings
+    /// need cluster version 2.
+    #[prost(bool, optional, tag = "10")]
+    pub fifo: ::core::option::Option<bool>,
+    /// A message without a deduplication id gets the SHA-256 of its body. Only for a FIFO queue.
+    #[prost(bool, optional, tag = "11")]
+    pub content_based_deduplication: ::core::option::Option<bool>,
+    /// Among which messages a deduplication id is compared. `queue` for a new queue.
+    #[prost(enumeration = "DeduplicationScope", tag = "12")]
+    pub deduplication_scope: i32,
+    /// Delay of messages that have none of their own, 0 to 604,800,000 (7 days). 0 for a new queue.
+    #[prost(uint64, optional, tag = "13")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// New messages without an `expiration_ms` never expire. Setting `message_expiration_ms` alone
+    /// turns it off.
+    #[prost(bool, optional, tag = "14")]
+    pub never_expire: ::core::option::Option<bool>,
+    /// Maximum size of a message with its attributes, 1 to 1,048,576, which is that of a new queue.
+    #[prost(uint32, optional, tag = "15")]
+    pub message_bytes_max: ::core::option::Option<u32>,
+    /// Tags to add or replace; others stay. A queue has up to 50, with names of 1 to 512 bytes and
+    /// values of up to 1,024.
+    #[prost(btree_map = "string, string", tag = "16")]
+    pub tags: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Names of tags to remove. Unknown names are skipped.
+    #[prost(string, repeated, tag = "17")]
+    pub remove_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A message that was released or timed out goes behind the ready messages of its priority, not
+    /// back to its position. The order within an ordering key holds. An SQS receive from a FIFO queue
+    /// always has this effect. No effect on a push queue. Needs cluster version 3.
+    #[prost(bool, optional, tag = "18")]
+    pub rotate_returned: ::core::option::Option<bool>,
+    #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
+    pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
+    #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
+    pub worker_change: ::core::option::Option<queue_patch::WorkerChange>,
+}
+/// Nested message and enum types in `QueuePatch`.
+pub mod queue_patch {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum DeadLetterChange {
+        /// Moves messages that were reserved too often to another queue. In JSON, null removes the
+        /// setting.
+        #[prost(message, tag = "3")]
+        DeadLetter(super::DeadLetterPatch),
+        /// True removes the dead letter setting.
+        #[prost(bool, tag = "4")]
+        DeadLetterRemoved(bool),
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum WorkerChange {
+        /// Runs a task for each message. In JSON, null removes the setting.
+        #[prost(message, tag = "5")]
+        Worker(super::QueueWorker),
+        /// True removes the worker.
+        #[prost(bool, tag = "6")]
+        WorkerRemoved(bool),
+    }
+}
+/// Dead letter settings to change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterPatch {
+    /// Name of the dead letter queue. Required when first set; otherwise unchanged if omitted.
+    #[prost(string, optional, tag = "1")]
+    pub queue: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of reservations after which an unacknowledged message is moved, 1 to 1,000. Default 10
+    /// when first set.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_reservations: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<QueuePatch>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetter {
+    /// Name of the dead letter queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Number of reservations after which an unacknowledged message is moved.
+    #[prost(uint32, tag = "2")]
+    pub max_reservations: u32,
+}
+/// Runs a task for each message as soon as a slot is free, with the body as its payload. If the task
+/// completes, the message is acknowledged. Otherwise it becomes available again after a delay, and
+/// the run counts as one reservation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueWorker {
+    /// Name of the code package to run.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// Runner pool for the tasks, 1 to 64 bytes. Default: the code package's, or `default`.
+    #[prost(string, tag = "2")]
+    pub pool: ::prost::alloc::string::String,
+    /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default: the code package's,
+    /// or 1 hour.
+    #[prost(uint64, optional, tag = "3")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event. Needs
+    /// cluster version 3.
+    #[prost(uint32, optional, tag = "4")]
+    pub batch: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "QueueType", tag = "11")]
+    pub r#type: i32,
+    /// Default reservation (visibility) timeout.
+    #[prost(uint64, tag = "2")]
+    pub message_timeout_ms: u64,
+    /// Default message retention, unless `never_expire` is set.
+    #[prost(uint64, tag = "3")]
+    pub message_expiration_ms: u64,
+    /// New messages without an `expiration_ms` never expire.
+    #[prost(bool, tag = "17")]
+    pub never_expire: bool,
+    /// Delay of messages that have none of their own. Absent if 0.
+    #[prost(uint64, tag = "18")]
+    pub delay_ms: u64,
+    /// Maximum size of a message with its attributes. Absent if it is 1,048,576.
+    #[prost(uint32, optional, tag = "19")]
+    pub message_bytes_max: ::core::option::Option<u32>,
+    /// Every message needs an ordering key.
+    #[prost(bool, tag = "20")]
+    pub fifo: bool,
+    /// A message without a deduplication id gets the SHA-256 of its body.
+    #[prost(bool, tag = "21")]
+    pub content_based_deduplication: bool,
+    /// Only for a FIFO queue.
+    #[prost(enumeration = "DeduplicationScope", tag = "22")]
+    pub deduplication_scope: i32,
+    /// A message that was released or timed out goes behind the ready messages of its priority.
+    #[prost(bool, tag = "27")]
+    pub rotate_returned: bool,
+    /// Returned only by GetQueue.
+    #[prost(btree_map = "string, string", tag = "23")]
+    pub tags: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Whether deliveries are stopped. Returned only by GetQueue.
+    #[prost(bool, tag = "24")]
+    pub paused: bool,
+    /// When the pause ends. Absent if it lasts until the queue is resumed. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "25")]
+    pub paused_until_ms: ::core::option::Option<u64>,
+    /// Absent if the queue has no dead letter queue.
+    #[prost(message, optional, tag = "4")]
+    pub dead_letter: ::core::option::Option<DeadLetter>,
+    /// Absent if the queue has no worker.
+    #[prost(message, optional, tag = "10")]
+    pub worker: ::core::option::Option<QueueWorker>,
+    /// Absent for a pull queue.
+    #[prost(message, optional, tag = "12")]
+    pub push: ::core::option::Option<PushSettings>,
+    #[prost(message, repeated, tag = "13")]
+    pub alerts: ::prost::alloc::vec::Vec<Alert>,
+    /// Whether the request created the queue. Returned only by PutQueue.
+    #[prost(bool, optional, tag = "5")]
+    pub created: ::core::option::Option<bool>,
+    /// Number of stored messages, in any state. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "6")]
+    pub size: ::core::option::Option<u64>,
+    /// Number of reserved messages. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "7")]
+    pub reserved: ::core::option::Option<u64>,
+    /// Number of delayed messages. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "8")]
+    pub delayed: ::core::option::Option<u64>,
+    /// Number of buried messages. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "26")]
+    pub buried: ::core::option::Option<u64>,
+    /// Number of messages ever posted. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "9")]
+    pub total: ::core::option::Option<u64>,
+    /// Number of messages that are not reserved, delayed or buried. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "14")]
+    pub ready: ::core::option::Option<u64>,
+    /// How many of `ready` wait for an older message with their ordering key, and so cannot be
+    /// reserved. Absent if 0. Returned only by GetQueue.
+    #[prost(uint64, tag = "28")]
+    pub blocked: u64,
+    /// Whether `blocked` is a lower bound. ExplainQueue counts further.
+    #[prost(bool, tag = "29")]
+    pub blocked_partial: bool,
+    /// How long the oldest message that waits for a consumer or subscriber has been available.
+    /// Messages that are reserved, delayed, buried, being pushed or in a push retry delay do not wait.
+    /// Absent if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
+    #[prost(uint64, optional, tag = "15")]
+    pub oldest_age_ms: ::core::option::Option<u64>,
+    /// Returned only by GetQueue, and from cluster version 2.
+    #[prost(message, optional, tag = "16")]
+    pub activity: ::core::option::Option<QueueActivity>,
+}
+/// What has happened to the messages of a queue since it was created.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueActivity {
+    /// New messages. Dead letters and redriven messages that were moved here are not new.
+    #[prost(uint64, tag = "1")]
+    pub posted: u64,
+    /// Messages that were acknowledged, or pushed to all of their subscribers.
+    #[prost(uint64, tag = "2")]
+    pub acked: u64,
+    /// Reservations after a release or a timeout, and push attempts after the first.
+    #[prost(uint64, tag = "3")]
+    pub redelivered: u64,
+    /// Messages that reached their retention limit.
+    #[prost(uint64, tag = "4")]
+    pub expired: u64,
+    /// Messages that were moved to the dead letter queue or reported in the error queue.
+    #[prost(uint64, tag = "5")]
+    pub dead_lettered: u64,
+    /// Push attempts that succeeded.
+    #[prost(uint64, tag = "6")]
+    pub push_delivered: u64,
+    /// Push attempts that failed.
+    #[prost(uint64, tag = "7")]
+    pub push_failed: u64,
+    /// Estimated posts in the last 60 seconds.
+    #[prost(uint64, tag = "8")]
+    pub posted_per_minute: u64,
+    /// Estimated acks in the last 60 seconds.
+    #[prost(uint64, tag = "9")]
+    pub acked_per_minute: u64,
+    /// Messages that were not stored, because they repeated a deduplication id.
+    #[prost(uint64, tag = "10")]
+    pub deduplicated: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Reserved, delayed and buried messages count too.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteEmptyQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueueResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewMessage {
+    /// The message body.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: ::prost::bytes::Bytes,
+    /// Delay before the message becomes available, up to 604,800,000 (7 days). Default (0): the
+    /// queue's `delay_ms`.
+    #[prost(uint64, tag = "2")]
+    pub delay_ms: u64,
+    /// Retention of this message, 1,000 to 2,592,000,000 (30 days). Default: the queue's
+    /// `message_expiration_ms`.
+    #[prost(uint64, optional, tag = "3")]
+    pub expiration_ms: ::core::option::Option<u64>,
+    /// The message is not delivered until every older message with this key is gone. 1 to 128 bytes.
+    /// Required in a FIFO queue.
+    #[prost(string, optional, tag = "4")]
+    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
+    /// digits, underscores, hyphens and dots. Letters outside ASCII need cluster version 3.
+    #[prost(btree_map = "string, message", tag = "5")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MessageAttribute,
+    >,
+    /// Up to 5 headers for the requests to HTTP subscribers.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub push_headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// W3C trace context of this message. Default: the request's `traceparent` header or metadata.
+    /// Ignored at cluster version 1.
+    #[prost(string, tag = "7")]
+    pub traceparent: ::prost::alloc::string::String,
+    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
+    #[prost(string, tag = "8")]
+    pub tracestate: ::prost::alloc::string::String,
+    /// Lower numbers are delivered first. Default 1,024. This and the following fields need cluster
+    /// version 2.
+    #[prost(uint32, optional, tag = "9")]
+    pub priority: ::core::option::Option<u32>,
+    /// For 5 minutes after the first message with this id, another one in this queue is not stored,
+    /// and gets the id of the first. 1 to 128 bytes.
+    #[prost(string, optional, tag = "10")]
+    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Reservation timeout of this message, for reserves that give none: 1,000 to 86,400,000 (1 day).
+    /// Default: the queue's `message_timeout_ms`.
+    #[prost(uint64, optional, tag = "11")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// The message never expires. Not allowed with `expiration_ms`.
+    #[prost(bool, tag = "12")]
+    pub never_expire: bool,
+}
+/// A typed value that travels with a message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageAttribute {
+    /// `String`, `Number` or `Binary`, optionally with a label, as in `Number.int`. Default `String`.
+    #[prost(string, tag = "1")]
+    pub r#type: ::prost::alloc::string::String,
+    /// UTF-8 for a `String`, a decimal number as text for a `Number`, and any bytes for `Binary`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// What is known of a message besides its id, body and delivery count.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MessageMetadata {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MessageAttribute,
+    >,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub push_headers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// When the message was posted. Absent if that was at cluster version 1.
+    #[prost(uint64, optional, tag = "3")]
+    pub posted_at_ms: ::core::option::Option<u64>,
+    /// When it was first reserved or pushed, since its post or its last redrive.
+    #[prost(uint64, optional, tag = "4")]
+    pub first_delivered_at_ms: ::core::option::Option<u64>,
+    /// Why it is in a dead letter or error queue. Absent for other messages.
+    #[prost(message, optional, tag = "5")]
+    pub dead_letter: ::core::option::Option<DeadLetterOrigin>,
+    /// The W3C trace context that it was posted with, if any.
+    #[prost(string, optional, tag = "6")]
+    pub traceparent: ::core::option::Option<::prost::alloc::string::String>,
+    /// W3C vendor data of `traceparent`, if any.
+    #[prost(string, optional, tag = "7")]
+    pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
+    /// Lower numbers are delivered first. Absent if it is the default, 1,024.
+    #[prost(uint32, optional, tag = "8")]
+    pub priority: ::core::option::Option<u32>,
+    /// Absent if it has none.
+    #[prost(string, optional, tag = "9")]
+    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its own reservation timeout, if it has one.
+    #[prost(uint64, optional, tag = "10")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Returned only by GetMessage, ListBuried and SearchMessages.
+    #[prost(enumeration = "MessageState", tag = "11")]
+    pub state: i32,
+    /// Absent if it has none. Returned only with `state`.
+    #[prost(string, optional, tag = "12")]
+    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent if it never expires, or is buried. Returned only with `state`.
+    #[prost(uint64, optional, tag = "13")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    /// It waits for an older message with its ordering key. Returned only with `state`.
+    #[prost(bool, tag = "20")]
+    pub blocked: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterOrigin {
+    /// The source queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(enumeration = "DeadLetterReason", tag = "2")]
+    pub reason: i32,
+    /// When the message arrived in this queue.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// For a failed push: the id of the message in the source queue.
+    #[prost(string, optional, tag = "4")]
+    pub source_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// For a failed push: the names of the subscribers that it did not reach.
+    #[prost(string, repeated, tag = "5")]
+    pub subscribers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PostMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 1,000 messages.
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<NewMessage>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PostMessagesResponse {
+    /// Message ids, in the order of the request. A duplicate has the id of the earlier message.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Message {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The message body. Absent if an idempotent retry returns a message that has since been deleted.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub body: ::core::option::Option<::prost::bytes::Bytes>,
+    /// How many times the message has been reserved.
+    #[prost(uint32, tag = "3")]
+    pub reserved_count: u32,
+    /// Needed to ack, touch, extend, release or bury the message. Returned only by a reserve.
+    #[prost(string, optional, tag = "4")]
+    pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "5")]
+    pub metadata: ::core::option::Option<MessageMetadata>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Messages {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<Message>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeekMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Maximum number of messages, 1 to 100. Default (0): 1. Fewer are returned if their bodies exceed
+    /// 1 MiB.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReserveMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Maximum number of messages, 1 to 100. Default 1. Fewer are returned if their bodies exceed 1
+    /// MiB. The reserves of a transaction share both limits.
+    #[prost(uint32, optional, tag = "3")]
+    pub count: ::core::option::Option<u32>,
+    /// Reservation timeout, 1,000 to 86,400,000 (1 day). Default: the message's `timeout_ms`, or else
+    /// the queue's `message_timeout_ms`.
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Long poll: how long to wait for the first message, 0 to 30,000. Default 0. Not allowed in a
+    /// transaction.
+    #[prost(uint64, tag = "5")]
+    pub wait_ms: u64,
+    /// Deletes the messages instead of reserving them (at-most-once delivery).
+    #[prost(bool, tag = "6")]
+    pub delete: bool,
+    #[prost(string, tag = "7")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Identifies a message to acknowledge.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Handle {
+    /// Message id.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Required if the message is reserved.
+    #[prost(string, optional, tag = "2")]
+    pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AckMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// 0 to 100 messages, deleted atomically. Messages that no longer exist are skipped; if none
+    /// exists, the request is rejected.
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<Handle>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AckMessagesResponse {
+    /// Number of messages deleted.
+    #[prost(uint32, tag = "1")]
+    pub deleted: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TouchMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
+    /// `message_timeout_ms`.
+    #[prost(uint64, optional, tag = "5")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TouchMessageResponse {
+    /// The new reservation id. The previous one is no longer valid.
+    #[prost(string, tag = "1")]
+    pub reservation_id: ::prost::alloc::string::String,
+}
+/// Unlike a touch, an extension keeps the reservation id and does not count as a delivery.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
+    /// `message_timeout_ms`.
+    #[prost(uint64, optional, tag = "5")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendMessageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// Delay before the message becomes available again, 0 to 604,800,000 (7 days). Default 0.
+    #[prost(uint64, tag = "5")]
+    pub delay_ms: u64,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseMessageResponse {}
+/// A buried message keeps blocking later messages with its ordering key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BuryMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Id of the current reservation.
+    #[prost(string, tag = "4")]
+    pub reservation_id: ::prost::alloc::string::String,
+    /// Priority of the message from now on. Default: unchanged.
+    #[prost(uint32, optional, tag = "5")]
+    pub priority: ::core::option::Option<u32>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BuryMessageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBuriedRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the page before.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30. Fewer are returned if their bodies exceed 1 MiB.
+    #[prost(uint32, tag = "4")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBuriedResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<Message>,
+    /// Set if more follow: send it as `previous`.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessageResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Maximum number of messages, 1 to 1,000. Default 1.
+    #[prost(uint32, optional, tag = "3")]
+    pub count: ::core::option::Option<u32>,
+    /// Kicks delayed messages instead, in the order in which they are due.
+    #[prost(bool, tag = "4")]
+    pub delayed: bool,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KickMessagesResponse {
+    /// Number of messages that became ready.
+    #[prost(uint32, tag = "1")]
+    pub kicked: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Length of the pause, from 1 to 4,294,967,295,000. Default: until the queue is resumed.
+    #[prost(uint64, optional, tag = "3")]
+    pub duration_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearQueueResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The dead letter or error queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages to move. Default: all, oldest first.
+    #[prost(message, optional, tag = "3")]
+    pub only: ::core::option::Option<MessageIds>,
+    /// An existing queue that gets the messages. Default: the source queue of each.
+    #[prost(string, optional, tag = "4")]
+    pub to: ::core::option::Option<::prost::alloc::string::String>,
+    /// Reports what would happen, and changes nothing.
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+    /// `next` of the previous response. Not allowed with `ids`.
+    #[prost(string, tag = "6")]
+    pub cursor: ::prost::alloc::string::String,
+    /// Only the dead letters of this queue. A response may then have `next` but no messages. Not allowed
+    /// with `ids`. Over gRPC, a node of release 0.2.0 ignores it.
+    #[prost(string, optional, tag = "7")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageIds {
+    /// Only these messages, up to 100. An empty list selects none.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RedriveResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<redrive_response::Entry>,
+    /// `cursor` of the next request; absent after the last. Messages that arrive after the first
+    /// request are left out.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of messages in the queue before this request.
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    /// Messages that this request examined and left out because of `source`.
+    #[prost(uint64, tag = "4")]
+    pub other_sources: u64,
+}
+/// Nested message and enum types in `RedriveResponse`.
+pub mod redrive_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entry {
+        /// The id in the dead letter or error queue.
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        #[prost(enumeration = "super::RedriveResult", tag = "2")]
+        pub result: i32,
+        /// The target queue, if one is known.
+        #[prost(string, optional, tag = "3")]
+        pub to: ::core::option::Option<::prost::alloc::string::String>,
+    }
+}
+/// One command of a transaction: set exactly one field. Omit its `project` and `idempotency_key`,
+/// which belong to the transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactCommand {
+    #[prost(oneof = "transact_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    pub command: ::core::option::Option<transact_command::Command>,
+}
+/// Nested message and enum types in `TransactCommand`.
+pub mod transact_command {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        PutQueue(super::PutQueueRequest),
+        #[prost(message, tag = "2")]
+        DeleteQueue(super::DeleteQueueRequest),
+        #[prost(message, tag = "3")]
+        Clear(super::ClearQueueRequest),
+        #[prost(message, tag = "4")]
+        Post(super::PostMessagesRequest),
+        #[prost(message, tag = "5")]
+        Reserve(super::ReserveMessagesRequest),
+        #[prost(message, tag = "6")]
+        Ack(super::AckMessagesRequest),
+        #[prost(message, tag = "7")]
+        Touch(super::TouchMessageRequest),
+        #[prost(message, tag = "8")]
+        Release(super::ReleaseMessageRequest),
+        #[prost(message, tag = "9")]
+        Extend(super::ExtendMessageRequest),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 100 commands. Unlike with a single reserve, messages reserved here are not released if the
+    /// response is lost; their reservations time out. Retry with the same idempotency key to get the
+    /// same messages.
+    #[prost(message, repeated, tag = "2")]
+    pub commands: ::prost::alloc::vec::Vec<TransactCommand>,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// The result of one command, in the field of the same name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactOutcome {
+    #[prost(oneof = "transact_outcome::Outcome", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    pub outcome: ::core::option::Option<transact_outcome::Outcome>,
+}
+/// Nested message and enum types in `TransactOutcome`.
+pub mod transact_outcome {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(message, tag = "1")]
+        PutQueue(super::Queue),
+        #[prost(message, tag = "2")]
+        DeleteQueue(super::DeleteQueueResponse),
+        #[prost(message, tag = "3")]
+        Clear(super::ClearQueueResponse),
+        #[prost(message, tag = "4")]
+        Post(super::PostMessagesResponse),
+        #[prost(message, tag = "5")]
+        Reserve(super::Messages),
+        #[prost(message, tag = "6")]
+        Ack(super::AckMessagesResponse),
+        #[prost(message, tag = "7")]
+        Touch(super::TouchMessageResponse),
+        #[prost(message, tag = "8")]
+        Release(super::ReleaseMessageResponse),
+        #[prost(message, tag = "9")]
+        Extend(super::ExtendMessageResponse),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactResponse {
+    /// One result per command, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<TransactOutcome>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeduplicationScope {
+    Unspecified = 0,
+    /// All messages of the queue.
+    Queue = 1,
+    /// The messages with the same ordering key. Only for a FIFO queue.
+    OrderingKey = 2,
+}
+impl DeduplicationScope {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEDUPLICATION_SCOPE_UNSPECIFIED",
+            Self::Queue => "DEDUPLICATION_SCOPE_QUEUE",
+            Self::OrderingKey => "DEDUPLICATION_SCOPE_ORDERING_KEY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEDUPLICATION_SCOPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEDUPLICATION_SCOPE_QUEUE" => Some(Self::Queue),
+            "DEDUPLICATION_SCOPE_ORDERING_KEY" => Some(Self::OrderingKey),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueType {
+    Unspecified = 0,
+    /// Consumers reserve its messages.
+    Pull = 1,
+    /// Each message is pushed to one subscriber.
+    Unicast = 2,
+    /// Each message is pushed to every subscriber.
+    Multicast = 3,
+}
+impl QueueType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_TYPE_UNSPECIFIED",
+            Self::Pull => "QUEUE_TYPE_PULL",
+            Self::Unicast => "QUEUE_TYPE_UNICAST",
+            Self::Multicast => "QUEUE_TYPE_MULTICAST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_TYPE_PULL" => Some(Self::Pull),
+            "QUEUE_TYPE_UNICAST" => Some(Self::Unicast),
+            "QUEUE_TYPE_MULTICAST" => Some(Self::Multicast),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageState {
+    Unspecified = 0,
+    /// It waits for a consumer, or for an older message with its ordering key.
+    Ready = 1,
+    Delayed = 2,
+    /// A consumer holds it, or it is being pushed.
+    Reserved = 3,
+    Buried = 4,
+    /// Its push failed, and the error queue has a report of it.
+    Failed = 5,
+    /// It waits for an older message with its ordering key. Only SearchMessages tells this apart from
+    /// `ready`.
+    Blocked = 6,
+}
+impl MessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MESSAGE_STATE_UNSPECIFIED",
+            Self::Ready => "MESSAGE_STATE_READY",
+            Self::Delayed => "MESSAGE_STATE_DELAYED",
+            Self::Reserved => "MESSAGE_STATE_RESERVED",
+            Self::Buried => "MESSAGE_STATE_BURIED",
+            Self::Failed => "MESSAGE_STATE_FAILED",
+            Self::Blocked => "MESSAGE_STATE_BLOCKED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MESSAGE_STATE_READY" => Some(Self::Ready),
+            "MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
+            "MESSAGE_STATE_RESERVED" => Some(Self::Reserved),
+            "MESSAGE_STATE_BURIED" => Some(Self::Buried),
+            "MESSAGE_STATE_FAILED" => Some(Self::Failed),
+            "MESSAGE_STATE_BLOCKED" => Some(Self::Blocked),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeadLetterReason {
+    Unspecified = 0,
+    /// The message was reserved `max_reservations` times.
+    MaxReservations = 1,
+    /// The message reports a push whose last retry failed.
+    PushFailed = 2,
+    /// The queue's worker reported a permanent failure.
+    NoRetry = 3,
+    /// It was moved by UnblockMessage.
+    Manual = 4,
+}
+impl DeadLetterReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEAD_LETTER_REASON_UNSPECIFIED",
+            Self::MaxReservations => "DEAD_LETTER_REASON_MAX_RESERVATIONS",
+            Self::PushFailed => "DEAD_LETTER_REASON_PUSH_FAILED",
+            Self::NoRetry => "DEAD_LETTER_REASON_NO_RETRY",
+            Self::Manual => "DEAD_LETTER_REASON_MANUAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEAD_LETTER_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "DEAD_LETTER_REASON_MAX_RESERVATIONS" => Some(Self::MaxReservations),
+            "DEAD_LETTER_REASON_PUSH_FAILED" => Some(Self::PushFailed),
+            "DEAD_LETTER_REASON_NO_RETRY" => Some(Self::NoRetry),
+            "DEAD_LETTER_REASON_MANUAL" => Some(Self::Manual),
+            _ => None,
+        }
+    }
+}
+/// Unless a message was moved, nothing about it changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RedriveResult {
+    Unspecified = 0,
+    /// It was moved; in a dry run, it would be.
+    Moved = 1,
+    /// It is not in the queue.
+    Missing = 2,
+    /// A consumer holds it, or in a FIFO queue an older message with its ordering key is still there.
+    Reserved = 3,
+    /// It has no recorded source queue, so it needs `to`.
+    NoSource = 4,
+    /// Its target queue does not exist.
+    TargetMissing = 5,
+    /// None of the subscribers that it failed for is subscribed any more.
+    SubscribersMissing = 6,
+    /// The caller may not post to its source queue.
+    Forbidden = 7,
+}
+impl RedriveResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REDRIVE_RESULT_UNSPECIFIED",
+            Self::Moved => "REDRIVE_RESULT_MOVED",
+            Self::Missing => "REDRIVE_RESULT_MISSING",
+            Self::Reserved => "REDRIVE_RESULT_RESERVED",
+            Self::NoSource => "REDRIVE_RESULT_NO_SOURCE",
+            Self::TargetMissing => "REDRIVE_RESULT_TARGET_MISSING",
+            Self::SubscribersMissing => "REDRIVE_RESULT_SUBSCRIBERS_MISSING",
+            Self::Forbidden => "REDRIVE_RESULT_FORBIDDEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REDRIVE_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
+            "REDRIVE_RESULT_MOVED" => Some(Self::Moved),
+            "REDRIVE_RESULT_MISSING" => Some(Self::Missing),
+            "REDRIVE_RESULT_RESERVED" => Some(Self::Reserved),
+            "REDRIVE_RESULT_NO_SOURCE" => Some(Self::NoSource),
+            "REDRIVE_RESULT_TARGET_MISSING" => Some(Self::TargetMissing),
+            "REDRIVE_RESULT_SUBSCRIBERS_MISSING" => Some(Self::SubscribersMissing),
+            "REDRIVE_RESULT_FORBIDDEN" => Some(Self::Forbidden),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queue_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The queues and messages of a project.
+    #[derive(Debug, Clone)]
+    pub struct QueueServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> QueueServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the queues of a project by name.
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a queue, or changes the given settings and keeps the others.
+        pub async fn put_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/PutQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PutQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the settings and message counts of a queue.
+        pub async fn get_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/GetQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue and all of its messages.
+        pub async fn delete_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/DeleteQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue unless it has messages.
+        pub async fn delete_empty_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteEmptyQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/DeleteEmptyQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteEmptyQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends messages to a queue atomically, and creates the queue if it does not exist.
+        pub async fn post_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PostMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PostMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/PostMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PostMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the next available messages without reserving them.
+        pub async fn peek_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PeekMessagesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/PeekMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PeekMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one message by id. Like every operation that takes a message id, it also accepts the
+        /// SQS message id and the beanstalkd job id.
+        pub async fn get_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetMessageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Message>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/GetMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reserves the next available messages, by priority and then by age, hiding them from other
+        /// consumers.
+        pub async fn reserve_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReserveMessagesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ReserveMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReserveMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges messages, which deletes them.
+        pub async fn ack_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AckMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AckMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/AckMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "AckMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Renews a reservation under a new reservation id.
+        pub async fn touch_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TouchMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TouchMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/TouchMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "TouchMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves the deadline of a reservation.
+        pub async fn extend_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ExtendMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ExtendMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends a reservation and returns the message to its original position.
+        pub async fn release_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ReleaseMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReleaseMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets a reserved message aside. Until it is kicked or deleted, it is not delivered and does not
+        /// expire.
+        pub async fn bury_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BuryMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BuryMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/BuryMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "BuryMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the buried messages of a queue, in the order of their burial.
+        pub async fn list_buried(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBuriedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBuriedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ListBuried",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListBuried"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes one buried or delayed message ready.
+        pub async fn kick_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KickMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/KickMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes buried messages ready, in the order of their burial.
+        pub async fn kick_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KickMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KickMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/KickMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops deliveries to consumers, the queue's worker and subscribers. Posts and acks continue, and
+        /// messages still expire. Replaces an earlier pause.
+        pub async fn pause_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/PauseQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PauseQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the pause of a queue, if it has one.
+        pub async fn resume_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ResumeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ResumeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes all messages of a queue in any state, and forgets its deduplication ids.
+        pub async fn clear_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClearQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClearQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/ClearQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ClearQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves up to 100 messages of a dead letter or error queue back to their source queues, or to
+        /// another queue. Each message is moved atomically, so the request is safe to repeat.
+        pub async fn redrive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/Redrive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "Redrive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies several queue commands atomically.
+        pub async fn transact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.QueueService/Transact",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.QueueService", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The dead letter or error queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// `next` of the previous response.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterSource {
+    /// The queue that they came from. It may have been deleted.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// When the oldest of them became a dead letter.
+    #[prost(uint64, tag = "3")]
+    pub first_at_ms: u64,
+    /// When the newest did.
+    #[prost(uint64, tag = "4")]
+    pub last_at_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CountDeadLettersResponse {
+    /// By name.
+    #[prost(message, repeated, tag = "1")]
+    pub sources: ::prost::alloc::vec::Vec<DeadLetterSource>,
+    /// Messages that were posted directly, or dead-lettered at cluster version 1.
+    #[prost(uint64, tag = "2")]
+    pub without_source: u64,
+    /// Messages that this response counts.
+    #[prost(uint64, tag = "3")]
+    pub examined: u64,
+    /// Messages in the queue.
+    #[prost(uint64, tag = "4")]
+    pub total: u64,
+    /// `previous` of the next request; absent after the last.
+    #[prost(string, optional, tag = "5")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveSkipped {
+    #[prost(enumeration = "RedriveResult", tag = "1")]
+    pub reason: i32,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MoveTask {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "MoveState", tag = "2")]
+    pub state: i32,
+    /// It moves only the dead letters of this queue.
+    #[prost(string, optional, tag = "3")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+    /// Absent if each message returns to its source queue.
+    #[prost(string, optional, tag = "4")]
+    pub to: ::core::option::Option<::prost::alloc::string::String>,
+    /// Messages per second; absent without a limit.
+    #[prost(uint32, optional, tag = "5")]
+    pub rate_per_s: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "6")]
+    pub started_at_ms: u64,
+    /// Messages of all sources in the queue at the start.
+    #[prost(uint64, tag = "7")]
+    pub total: u64,
+    /// Of `total`, those that it has moved, skipped, or left out because of `source`.
+    #[prost(uint64, tag = "8")]
+    pub examined: u64,
+    #[prost(uint64, tag = "9")]
+    pub moved: u64,
+    /// Messages that it could not move. They are still in the queue.
+    #[prost(message, repeated, tag = "10")]
+    pub skipped: ::prost::alloc::vec::Vec<MoveSkipped>,
+    /// It was started through SQS or at cluster version 2. It leaves reserved and buried messages without
+    /// counting them, and fails at any other that it cannot move.
+    #[prost(bool, tag = "11")]
+    pub strict: bool,
+    /// Why it failed.
+    #[prost(enumeration = "RedriveResult", tag = "12")]
+    pub failure: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartMoveRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The dead letter or error queue.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only the dead letters of this queue. Needs cluster version 3.
+    #[prost(string, optional, tag = "3")]
+    pub source: ::core::option::Option<::prost::alloc::string::String>,
+    /// An existing queue that gets the messages. Default: the source queue of each.
+    #[prost(string, optional, tag = "4")]
+    pub to: ::core::option::Option<::prost::alloc::string::String>,
+    /// Messages per second, 1 to 500. Default: no limit.
+    #[prost(uint32, optional, tag = "5")]
+    pub rate_per_s: ::core::option::Option<u32>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMovesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMovesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<MoveTask>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMoveRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Move task id.
+    #[prost(string, tag = "3")]
+    pub move_task: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MoveState {
+    Unspecified = 0,
+    Running = 1,
+    /// It has examined every message. See `skipped` for those that it could not move.
+    Completed = 2,
+    Cancelled = 3,
+    /// It is `strict`, and stopped at a message that has nowhere to go.
+    Failed = 4,
+}
+impl MoveState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MOVE_STATE_UNSPECIFIED",
+            Self::Running => "MOVE_STATE_RUNNING",
+            Self::Completed => "MOVE_STATE_COMPLETED",
+            Self::Cancelled => "MOVE_STATE_CANCELLED",
+            Self::Failed => "MOVE_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MOVE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MOVE_STATE_RUNNING" => Some(Self::Running),
+            "MOVE_STATE_COMPLETED" => Some(Self::Completed),
+            "MOVE_STATE_CANCELLED" => Some(Self::Cancelled),
+            "MOVE_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod dead_letter_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The messages of a dead letter or error queue, which several queues may share.
+    #[derive(Debug, Clone)]
+    pub struct DeadLetterServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> DeadLetterServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DeadLetterServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DeadLetterServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Counts a queue's messages by the queue that they came from. A request examines a limited number;
+        /// add up the responses until one has no `next`.
+        pub async fn count_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.DeadLetterService/CountDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.DeadLetterService", "CountDeadLetters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts a background redrive of the messages that the queue has now. A queue has one running move
+        /// task at most. Also needs `post` on `to`, or else on `source`, or else on all queues.
+        pub async fn start_move(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartMoveRequest>,
+        ) -> std::result::Result<tonic::Response<super::MoveTask>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.DeadLetterService/StartMove",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.DeadLetterService", "StartMove"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the last 10 move tasks of a queue, newest first.
+        pub async fn list_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.DeadLetterService/ListMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.DeadLetterService", "ListMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops a running move task. Moved messages stay moved.
+        pub async fn cancel_move(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelMoveRequest>,
+        ) -> std::result::Result<tonic::Response<super::MoveTask>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.DeadLetterService/CancelMove",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.DeadLetterService", "CancelMove"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 /// Needs no quorum, changes no data, and responds within 10 seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckNodeRequest {}
@@ -4558,6 +7201,425 @@ pub mod egress_service_client {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainQueueRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueExplanation {
+    /// Those that need action come first. Empty if the queue is empty and nothing would hold back a
+    /// new message.
+    #[prost(message, repeated, tag = "1")]
+    pub causes: ::prost::alloc::vec::Vec<WaitCause>,
+    /// Up to 10 messages that hold up their ordering key. Those that need action come first, and then
+    /// the oldest.
+    #[prost(message, repeated, tag = "2")]
+    pub blockers: ::prost::alloc::vec::Vec<BlockingMessage>,
+    /// Whether further ordering keys may be blocked.
+    #[prost(bool, tag = "3")]
+    pub blockers_partial: bool,
+    /// Number of messages that wait for nothing but a consumer, or the end of a pause.
+    #[prost(uint64, tag = "4")]
+    pub available: u64,
+    /// Number of messages that wait for an older one with their ordering key.
+    #[prost(uint64, tag = "5")]
+    pub blocked: u64,
+    /// There are too many to count: `blocked` is a lower bound, and `available` an upper bound.
+    #[prost(bool, tag = "6")]
+    pub blocked_partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitCause {
+    #[prost(enumeration = "WaitKind", tag = "1")]
+    pub kind: i32,
+    /// False for a wait that is part of normal operation.
+    #[prost(bool, tag = "2")]
+    pub needs_action: bool,
+    /// The code package, pool, subscriber or ordering key that it concerns, if any.
+    #[prost(string, tag = "3")]
+    pub subject: ::prost::alloc::string::String,
+    /// What was found, for people. Its wording may change.
+    #[prost(string, tag = "4")]
+    pub detail: ::prost::alloc::string::String,
+    /// What to do, for people, with commands in backticks. Absent if there is nothing to do.
+    #[prost(string, tag = "5")]
+    pub advice: ::prost::alloc::string::String,
+    /// When the queue's pause started, a consumer was last seen, or the subscriber last failed.
+    #[prost(uint64, optional, tag = "6")]
+    pub since_ms: ::core::option::Option<u64>,
+}
+/// The oldest message of an ordering key that has further messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockingMessage {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub ordering_key: ::prost::alloc::string::String,
+    /// `ready` only for a message that was delivered before.
+    #[prost(enumeration = "MessageState", tag = "3")]
+    pub state: i32,
+    /// When its reservation or delay ends. Absent while a task holds it.
+    #[prost(uint64, optional, tag = "4")]
+    pub until_ms: ::core::option::Option<u64>,
+    /// How many times it has been reserved.
+    #[prost(uint32, tag = "5")]
+    pub reserved_count: u32,
+    /// Number of later messages with its key, in any state.
+    #[prost(uint64, tag = "6")]
+    pub behind: u64,
+    /// Whether `behind` is a lower bound.
+    #[prost(bool, tag = "7")]
+    pub behind_partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueueRoutesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueueRoutesResponse {
+    /// What sends messages to the queue. Clients that post directly are not listed.
+    #[prost(message, repeated, tag = "1")]
+    pub inbound: ::prost::alloc::vec::Vec<QueueRoute>,
+    /// Where its messages go.
+    #[prost(message, repeated, tag = "2")]
+    pub outbound: ::prost::alloc::vec::Vec<QueueRoute>,
+    /// Whether `inbound` may lack entries: the project has over 1,000 queues or such entries, or the
+    /// token lacks `read:*`.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueRoute {
+    /// The setting: `route`, `worker`, `subscriber`, `dead_letter`, `error_queue`, `alert`,
+    /// `on_success` or `on_failure`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The queue at the other end, if it is one.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// The code package at the other end, if it is one.
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    /// The method and path of an HTTP route, or the name of a subscriber.
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnblockMessageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Message id.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(enumeration = "UnblockAction", tag = "4")]
+    pub action: i32,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnblockMessageResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WaitKind {
+    Unspecified = 0,
+    QueuePaused = 1,
+    /// Task starts or pushes are paused in the whole cluster.
+    ClusterPaused = 2,
+    /// The worker's code package is paused.
+    CodePaused = 3,
+    /// The worker's code package does not exist.
+    CodeMissing = 4,
+    /// A concurrency limit, rate limit or quota of the worker or the project is reached.
+    Limit = 5,
+    /// No runner may take the worker's tasks.
+    NoRunner = 6,
+    /// The worker's tasks wait for a slot or for memory.
+    RunnersBusy = 7,
+    /// The project's egress settings hold back tasks or pushes.
+    Egress = 8,
+    /// A subscriber has unfinished deliveries, and its last attempt failed.
+    SubscriberFailing = 9,
+    /// A subscriber is at its concurrency or rate limit.
+    SubscriberLimit = 10,
+    /// No consumer has asked for messages recently.
+    NoConsumer = 11,
+    /// Messages wait for older ones with their ordering key; see `blockers`.
+    Blocked = 12,
+    /// The next message is a dead letter, and the queue has no consumer.
+    DeadLetters = 13,
+    /// Messages wait for their turn.
+    Backlog = 14,
+    /// Messages are reserved, or being pushed.
+    InFlight = 15,
+    /// The next delayed message was delivered before.
+    Retrying = 16,
+    Delayed = 17,
+    Buried = 18,
+    /// The token may not read what holds back the worker, or the cluster records no consumers.
+    Unknown = 19,
+}
+impl WaitKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WAIT_KIND_UNSPECIFIED",
+            Self::QueuePaused => "WAIT_KIND_QUEUE_PAUSED",
+            Self::ClusterPaused => "WAIT_KIND_CLUSTER_PAUSED",
+            Self::CodePaused => "WAIT_KIND_CODE_PAUSED",
+            Self::CodeMissing => "WAIT_KIND_CODE_MISSING",
+            Self::Limit => "WAIT_KIND_LIMIT",
+            Self::NoRunner => "WAIT_KIND_NO_RUNNER",
+            Self::RunnersBusy => "WAIT_KIND_RUNNERS_BUSY",
+            Self::Egress => "WAIT_KIND_EGRESS",
+            Self::SubscriberFailing => "WAIT_KIND_SUBSCRIBER_FAILING",
+            Self::SubscriberLimit => "WAIT_KIND_SUBSCRIBER_LIMIT",
+            Self::NoConsumer => "WAIT_KIND_NO_CONSUMER",
+            Self::Blocked => "WAIT_KIND_BLOCKED",
+            Self::DeadLetters => "WAIT_KIND_DEAD_LETTERS",
+            Self::Backlog => "WAIT_KIND_BACKLOG",
+            Self::InFlight => "WAIT_KIND_IN_FLIGHT",
+            Self::Retrying => "WAIT_KIND_RETRYING",
+            Self::Delayed => "WAIT_KIND_DELAYED",
+            Self::Buried => "WAIT_KIND_BURIED",
+            Self::Unknown => "WAIT_KIND_UNKNOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WAIT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "WAIT_KIND_QUEUE_PAUSED" => Some(Self::QueuePaused),
+            "WAIT_KIND_CLUSTER_PAUSED" => Some(Self::ClusterPaused),
+            "WAIT_KIND_CODE_PAUSED" => Some(Self::CodePaused),
+            "WAIT_KIND_CODE_MISSING" => Some(Self::CodeMissing),
+            "WAIT_KIND_LIMIT" => Some(Self::Limit),
+            "WAIT_KIND_NO_RUNNER" => Some(Self::NoRunner),
+            "WAIT_KIND_RUNNERS_BUSY" => Some(Self::RunnersBusy),
+            "WAIT_KIND_EGRESS" => Some(Self::Egress),
+            "WAIT_KIND_SUBSCRIBER_FAILING" => Some(Self::SubscriberFailing),
+            "WAIT_KIND_SUBSCRIBER_LIMIT" => Some(Self::SubscriberLimit),
+            "WAIT_KIND_NO_CONSUMER" => Some(Self::NoConsumer),
+            "WAIT_KIND_BLOCKED" => Some(Self::Blocked),
+            "WAIT_KIND_DEAD_LETTERS" => Some(Self::DeadLetters),
+            "WAIT_KIND_BACKLOG" => Some(Self::Backlog),
+            "WAIT_KIND_IN_FLIGHT" => Some(Self::InFlight),
+            "WAIT_KIND_RETRYING" => Some(Self::Retrying),
+            "WAIT_KIND_DELAYED" => Some(Self::Delayed),
+            "WAIT_KIND_BURIED" => Some(Self::Buried),
+            "WAIT_KIND_UNKNOWN" => Some(Self::Unknown),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UnblockAction {
+    Unspecified = 0,
+    /// Ends its reservation, delay or burial. It stays the first of its ordering key.
+    Release = 1,
+    /// Moves it to the queue's dead letter queue.
+    DeadLetter = 2,
+    Delete = 3,
+}
+impl UnblockAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UNBLOCK_ACTION_UNSPECIFIED",
+            Self::Release => "UNBLOCK_ACTION_RELEASE",
+            Self::DeadLetter => "UNBLOCK_ACTION_DEAD_LETTER",
+            Self::Delete => "UNBLOCK_ACTION_DELETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNBLOCK_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "UNBLOCK_ACTION_RELEASE" => Some(Self::Release),
+            "UNBLOCK_ACTION_DEAD_LETTER" => Some(Self::DeadLetter),
+            "UNBLOCK_ACTION_DELETE" => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod explain_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct ExplainServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ExplainServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ExplainServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ExplainServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Names the causes for which the messages of a queue wait, and what to do about each.
+        pub async fn explain_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExplainQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueExplanation>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ExplainService/ExplainQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.ExplainService", "ExplainQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the settings that send messages to a queue, and those that take them from it.
+        pub async fn list_queue_routes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueueRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueueRoutesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ExplainService/ListQueueRoutes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ExplainService", "ListQueueRoutes"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Releases, dead-letters or deletes a message of a pull queue without its reservation id. Later
+        /// reserved messages of its ordering key are released. A consumer or task that holds one of them
+        /// is not stopped.
+        pub async fn unblock_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnblockMessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnblockMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ExplainService/UnblockMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.ExplainService", "UnblockMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRunnersRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "1")]
@@ -4919,6 +7981,312 @@ pub mod fleet_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.FleetService", "ResumeCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTaskLineageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMessageLineageRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lineage {
+    /// A tree in depth-first order, from the earliest known step.
+    #[prost(message, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<LineageStep>,
+    /// For a message: its latest failed task, the report of its failed push, or the task whose
+    /// `on_failure` posted it. Absent if none is known.
+    #[prost(message, optional, tag = "2")]
+    pub last_error: ::core::option::Option<LineageStep>,
+    /// Steps may be missing besides those counted in `omitted`, because the request reached a limit.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
+    /// Steps that the token may not read were left out.
+    #[prost(bool, tag = "4")]
+    pub restricted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LineageStep {
+    #[prost(enumeration = "LineageKind", tag = "1")]
+    pub kind: i32,
+    /// Id of the task or message.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Name of the code package, queue, task group or subscriber. Empty for an expired task.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The state of the task, message, task group or push. A task or group that is no longer kept is
+    /// `expired`. A message that has left the queue is `processed`, `dead_lettered`, `moved` or `gone`,
+    /// and one that could not be located is `unknown`.
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    /// One line for people, such as the error.
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    /// How it follows from the step before it.
+    #[prost(enumeration = "LineageLink", tag = "6")]
+    pub link: i32,
+    /// Index in `steps` of the step that it follows from.
+    #[prost(uint32, optional, tag = "7")]
+    pub parent: ::core::option::Option<u32>,
+    /// Indentation for display. Tasks and pushes are nested in their message, and members in their
+    /// group.
+    #[prost(uint32, tag = "8")]
+    pub depth: u32,
+    /// When it ended, or else when it was created, posted or dead-lettered.
+    #[prost(uint64, optional, tag = "9")]
+    pub at_ms: ::core::option::Option<u64>,
+    /// It is the task or message of the request.
+    #[prost(bool, tag = "10")]
+    pub requested: bool,
+    /// It failed, and no later try exists.
+    #[prost(bool, tag = "11")]
+    pub failed: bool,
+    /// How many of its retries, tasks, pushes, members or batch messages are not listed.
+    #[prost(uint32, tag = "12")]
+    pub omitted: u32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LineageKind {
+    Unspecified = 0,
+    /// A message in one queue. One that moved has a step for each queue.
+    Message = 1,
+    Task = 2,
+    Group = 3,
+    /// The delivery of a message to one subscriber.
+    Push = 4,
+}
+impl LineageKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LINEAGE_KIND_UNSPECIFIED",
+            Self::Message => "LINEAGE_KIND_MESSAGE",
+            Self::Task => "LINEAGE_KIND_TASK",
+            Self::Group => "LINEAGE_KIND_GROUP",
+            Self::Push => "LINEAGE_KIND_PUSH",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LINEAGE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "LINEAGE_KIND_MESSAGE" => Some(Self::Message),
+            "LINEAGE_KIND_TASK" => Some(Self::Task),
+            "LINEAGE_KIND_GROUP" => Some(Self::Group),
+            "LINEAGE_KIND_PUSH" => Some(Self::Push),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LineageLink {
+    Unspecified = 0,
+    /// No earlier step is known.
+    Start = 1,
+    /// A task or push of a message.
+    Delivery = 2,
+    Retry = 3,
+    OnSuccess = 4,
+    OnFailure = 5,
+    /// Either of those two, after a task that has expired or a batch that failed in part.
+    Chain = 6,
+    Member = 7,
+    Callback = 8,
+    /// The message in its dead-letter queue, or the report of its failed push.
+    DeadLetter = 9,
+    /// The same message in another queue.
+    Moved = 10,
+    /// One of the messages of a task's batch.
+    Batch = 11,
+}
+impl LineageLink {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LINEAGE_LINK_UNSPECIFIED",
+            Self::Start => "LINEAGE_LINK_START",
+            Self::Delivery => "LINEAGE_LINK_DELIVERY",
+            Self::Retry => "LINEAGE_LINK_RETRY",
+            Self::OnSuccess => "LINEAGE_LINK_ON_SUCCESS",
+            Self::OnFailure => "LINEAGE_LINK_ON_FAILURE",
+            Self::Chain => "LINEAGE_LINK_CHAIN",
+            Self::Member => "LINEAGE_LINK_MEMBER",
+            Self::Callback => "LINEAGE_LINK_CALLBACK",
+            Self::DeadLetter => "LINEAGE_LINK_DEAD_LETTER",
+            Self::Moved => "LINEAGE_LINK_MOVED",
+            Self::Batch => "LINEAGE_LINK_BATCH",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LINEAGE_LINK_UNSPECIFIED" => Some(Self::Unspecified),
+            "LINEAGE_LINK_START" => Some(Self::Start),
+            "LINEAGE_LINK_DELIVERY" => Some(Self::Delivery),
+            "LINEAGE_LINK_RETRY" => Some(Self::Retry),
+            "LINEAGE_LINK_ON_SUCCESS" => Some(Self::OnSuccess),
+            "LINEAGE_LINK_ON_FAILURE" => Some(Self::OnFailure),
+            "LINEAGE_LINK_CHAIN" => Some(Self::Chain),
+            "LINEAGE_LINK_MEMBER" => Some(Self::Member),
+            "LINEAGE_LINK_CALLBACK" => Some(Self::Callback),
+            "LINEAGE_LINK_DEAD_LETTER" => Some(Self::DeadLetter),
+            "LINEAGE_LINK_MOVED" => Some(Self::Moved),
+            "LINEAGE_LINK_BATCH" => Some(Self::Batch),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod lineage_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct LineageServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LineageServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LineageServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LineageServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns what led to a task and what followed it, each with its state.
+        pub async fn get_task_lineage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetTaskLineageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Lineage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.LineageService/GetTaskLineage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.LineageService", "GetTaskLineage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns what led to a message and what followed it, also after it has left the queue.
+        pub async fn get_message_lineage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetMessageLineageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Lineage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.LineageService/GetMessageLineage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.LineageService", "GetMessageLineage"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -5833,2243 +9201,6 @@ pub mod project_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.ProjectService", "DeleteProject"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// A receiver of a push queue's messages. A caller who may not manage the queue gets the URL without
-/// its user information and query, and `***` for an HTTP URL's path and for each header value.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Subscriber {
-    /// Unique in the queue, 1 to 255 bytes.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// `<http://`> or `<https://`,> `ironmq:///QUEUE` for a queue, or `ironworker:///CODE` for a code
-    /// package.
-    #[prost(string, tag = "2")]
-    pub url: ::prost::alloc::string::String,
-    /// Added to each HTTP request. Up to 32.
-    #[prost(btree_map = "string, string", tag = "3")]
-    pub headers: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Maximum requests in flight, over all nodes, 1 to 1,000. Default 32. It does not limit the
-    /// running tasks of an `ironworker://` subscriber.
-    #[prost(uint32, optional, tag = "4")]
-    pub concurrency: ::core::option::Option<u32>,
-    /// Maximum attempts per second, over all nodes. Default (0): no limit.
-    #[prost(uint32, tag = "5")]
-    pub rate_per_s: u32,
-    /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
-    #[prost(string, optional, tag = "6")]
-    pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
-    /// A 202 response completes the delivery, without an acknowledgement. Needs cluster version 3.
-    #[prost(bool, tag = "7")]
-    pub delivered_on_202: bool,
-    /// The form of the `webhook-id` header. If it is omitted, a subscriber with a known name keeps its
-    /// form, and a new one gets `unique` from cluster version 3. A response omits `unique`.
-    #[prost(enumeration = "WebhookId", tag = "8")]
-    pub webhook_id: i32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Subscribers {
-    /// 1 to 100 subscribers, with up to 65,536 bytes of names, URLs and headers in total.
-    #[prost(message, repeated, tag = "1")]
-    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
-}
-/// Push settings to change. Omitted settings are unchanged.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PushPatch {
-    /// Replaces all subscribers. Required for a new queue.
-    #[prost(message, optional, tag = "1")]
-    pub replace: ::core::option::Option<Subscribers>,
-    /// Attempts after the first, 0 to 100. 3 for a new queue.
-    #[prost(uint32, optional, tag = "2")]
-    pub retries: ::core::option::Option<u32>,
-    /// Wait before a retry, and time to acknowledge after a 202: 100 to 86,400,000 (1 day). 60,000 for
-    /// a new queue.
-    #[prost(uint64, optional, tag = "3")]
-    pub retries_delay_ms: ::core::option::Option<u64>,
-    /// Exponential backoff: the wait doubles with each retry, up to this. 0, as for a new queue, keeps
-    /// the wait constant.
-    #[prost(uint64, optional, tag = "4")]
-    pub retries_delay_max_ms: ::core::option::Option<u64>,
-    /// Lets a `Retry-After` response header lengthen the wait, up to 1 hour. False for a new queue.
-    #[prost(bool, optional, tag = "5")]
-    pub honor_retry_after: ::core::option::Option<bool>,
-    /// Timeout of one attempt, 100 to 300,000 (5 minutes). 10,000 for a new queue.
-    #[prost(uint64, optional, tag = "6")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Queue that gets a report of each message whose last retry failed. The empty name removes the
-    /// setting.
-    #[prost(string, optional, tag = "7")]
-    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PushSettings {
-    #[prost(message, repeated, tag = "1")]
-    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
-    /// Attempts after the first.
-    #[prost(uint32, tag = "2")]
-    pub retries: u32,
-    /// Wait before a retry, and time to acknowledge after a 202.
-    #[prost(uint64, tag = "3")]
-    pub retries_delay_ms: u64,
-    /// Limit of the exponential backoff; 0 if the wait is constant.
-    #[prost(uint64, tag = "4")]
-    pub retries_delay_max_ms: u64,
-    /// Whether a `Retry-After` response header lengthens the wait.
-    #[prost(bool, tag = "5")]
-    pub honor_retry_after: bool,
-    /// Timeout of one attempt.
-    #[prost(uint64, tag = "6")]
-    pub timeout_ms: u64,
-    /// Absent if the queue has no error queue.
-    #[prost(string, optional, tag = "7")]
-    pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListSubscribersRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "3")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListSubscribersResponse {
-    /// Empty for a pull queue.
-    #[prost(message, repeated, tag = "1")]
-    pub subscribers: ::prost::alloc::vec::Vec<SubscriberState>,
-    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
-    #[prost(string, tag = "2")]
-    pub hint: ::prost::alloc::string::String,
-}
-/// A subscriber and its deliveries. The counts restart when the queue is cleared.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SubscriberState {
-    #[prost(message, optional, tag = "1")]
-    pub subscriber: ::core::option::Option<Subscriber>,
-    /// Unfinished deliveries, including those in flight.
-    #[prost(uint64, tag = "2")]
-    pub waiting: u64,
-    /// Requests in flight.
-    #[prost(uint32, tag = "3")]
-    pub in_flight: u32,
-    /// Successful deliveries.
-    #[prost(uint64, tag = "4")]
-    pub delivered: u64,
-    /// Failed attempts.
-    #[prost(uint64, tag = "5")]
-    pub failures: u64,
-    /// True after 50 failures in a row, until the next success.
-    #[prost(bool, tag = "6")]
-    pub throttled: bool,
-    /// No attempt starts before this time, because of the rate limit, throttling or `Retry-After`.
-    #[prost(uint64, optional, tag = "7")]
-    pub paused_until_ms: ::core::option::Option<u64>,
-    /// Absent if no attempt has failed.
-    #[prost(message, optional, tag = "8")]
-    pub last_failure: ::core::option::Option<PushAttempt>,
-}
-/// The result of one delivery attempt.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PushAttempt {
-    /// When it ended.
-    #[prost(uint64, tag = "1")]
-    pub at_ms: u64,
-    /// HTTP status; 0 without a response.
-    #[prost(uint32, tag = "2")]
-    pub status_code: u32,
-    /// Why it failed. May quote the start of the response, which is `***` for a caller who may not
-    /// manage the queue.
-    #[prost(string, tag = "3")]
-    pub detail: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AddSubscribersRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// 1 to 100 subscribers.
-    #[prost(message, repeated, tag = "3")]
-    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReplaceSubscribersRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// 1 to 100 subscribers.
-    #[prost(message, repeated, tag = "3")]
-    pub subscribers: ::prost::alloc::vec::Vec<Subscriber>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveSubscriberRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// The subscriber's name.
-    #[prost(string, tag = "3")]
-    pub subscriber: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetPushStatusRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "4")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetPushStatusResponse {
-    /// One entry for each current subscriber that the message is meant for.
-    #[prost(message, repeated, tag = "1")]
-    pub subscribers: ::prost::alloc::vec::Vec<PushStatus>,
-    /// Why deliveries cannot start, and how to fix that. Empty otherwise.
-    #[prost(string, tag = "2")]
-    pub hint: ::prost::alloc::string::String,
-}
-/// The status of a message for one subscriber.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PushStatus {
-    /// The subscriber's name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub url: ::prost::alloc::string::String,
-    #[prost(enumeration = "PushState", tag = "3")]
-    pub state: i32,
-    /// Attempts that have a result.
-    #[prost(uint32, tag = "4")]
-    pub tries: u32,
-    #[prost(uint32, tag = "5")]
-    pub retries_remaining: u32,
-    /// Absent before the first result.
-    #[prost(message, optional, tag = "6")]
-    pub last_attempt: ::core::option::Option<PushAttempt>,
-    /// When the next retry is due. Absent unless one is waiting.
-    #[prost(uint64, optional, tag = "7")]
-    pub next_try_at_ms: ::core::option::Option<u64>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum WebhookId {
-    Unspecified = 0,
-    /// Differs for each message, subscriber and cluster. Sent with every request.
-    Unique = 1,
-    /// The message id, which other clusters and subscribers also use. Sent only with a signature.
-    MessageId = 2,
-}
-impl WebhookId {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "WEBHOOK_ID_UNSPECIFIED",
-            Self::Unique => "WEBHOOK_ID_UNIQUE",
-            Self::MessageId => "WEBHOOK_ID_MESSAGE_ID",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "WEBHOOK_ID_UNSPECIFIED" => Some(Self::Unspecified),
-            "WEBHOOK_ID_UNIQUE" => Some(Self::Unique),
-            "WEBHOOK_ID_MESSAGE_ID" => Some(Self::MessageId),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum PushState {
-    Unspecified = 0,
-    /// No attempt was made yet. Also a unicast subscriber that was not needed.
-    Queued = 1,
-    /// A request is in flight, or was answered with 202 and not yet acknowledged.
-    Reserved = 2,
-    /// An attempt failed, and another will follow.
-    Retrying = 3,
-    Delivered = 4,
-    /// The last attempt failed, and there will be no other.
-    Failed = 5,
-}
-impl PushState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "PUSH_STATE_UNSPECIFIED",
-            Self::Queued => "PUSH_STATE_QUEUED",
-            Self::Reserved => "PUSH_STATE_RESERVED",
-            Self::Retrying => "PUSH_STATE_RETRYING",
-            Self::Delivered => "PUSH_STATE_DELIVERED",
-            Self::Failed => "PUSH_STATE_FAILED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "PUSH_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "PUSH_STATE_QUEUED" => Some(Self::Queued),
-            "PUSH_STATE_RESERVED" => Some(Self::Reserved),
-            "PUSH_STATE_RETRYING" => Some(Self::Retrying),
-            "PUSH_STATE_DELIVERED" => Some(Self::Delivered),
-            "PUSH_STATE_FAILED" => Some(Self::Failed),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod push_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// The subscribers of push queues. QueueService.PutQueue creates a push queue.
-    #[derive(Debug, Clone)]
-    pub struct PushServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> PushServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PushServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            PushServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Lists the subscribers of a queue, each with its backlog and its last failure.
-        pub async fn list_subscribers(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListSubscribersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSubscribersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.PushService/ListSubscribers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.PushService", "ListSubscribers"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Adds subscribers to a push queue, and returns all of its subscribers. A subscriber with a known
-        /// name is replaced as a whole, and keeps its waiting deliveries.
-        pub async fn add_subscribers(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AddSubscribersRequest>,
-        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.PushService/AddSubscribers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.PushService", "AddSubscribers"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Replaces all subscribers of a push queue. The waiting deliveries of a subscriber that is not
-        /// named again are dropped.
-        pub async fn replace_subscribers(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReplaceSubscribersRequest>,
-        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.PushService/ReplaceSubscribers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("bessemer.v1.PushService", "ReplaceSubscribers"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Removes a subscriber, drops its waiting deliveries, and returns the remaining subscribers. The
-        /// last subscriber cannot be removed.
-        pub async fn remove_subscriber(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RemoveSubscriberRequest>,
-        ) -> std::result::Result<tonic::Response<super::Subscribers>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.PushService/RemoveSubscriber",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.PushService", "RemoveSubscriber"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the delivery status of one message for each subscriber. It is kept for up to 7 days,
-        /// for the last 1,000 finished messages of a queue and up to 4 MiB per project.
-        pub async fn get_push_status(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetPushStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetPushStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.PushService/GetPushStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.PushService", "GetPushStatus"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListQueuesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// Returns only names after this one, in byte order.
-    #[prost(string, tag = "2")]
-    pub previous: ::prost::alloc::string::String,
-    /// Returns only names that start with this prefix.
-    #[prost(string, tag = "3")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Page size, 1 to 100. Default (0): 30.
-    #[prost(uint32, tag = "4")]
-    pub per_page: u32,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "5")]
-    pub stale: bool,
-    /// Includes each queue's message counts, age, activity and main settings.
-    #[prost(bool, tag = "6")]
-    pub counts: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListQueuesResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub queues: ::prost::alloc::vec::Vec<list_queues_response::Entry>,
-}
-/// Nested message and enum types in `ListQueuesResponse`.
-pub mod list_queues_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Entry {
-        #[prost(string, tag = "1")]
-        pub name: ::prost::alloc::string::String,
-        /// Number of stored messages, in any state. Only with `counts`.
-        #[prost(uint64, optional, tag = "2")]
-        pub size: ::core::option::Option<u64>,
-        /// Number of reserved messages. Only with `counts`.
-        #[prost(uint64, optional, tag = "3")]
-        pub reserved: ::core::option::Option<u64>,
-        /// Number of delayed messages. Only with `counts`.
-        #[prost(uint64, optional, tag = "4")]
-        pub delayed: ::core::option::Option<u64>,
-        /// Number of messages that are not reserved, delayed or buried. Only with `counts`.
-        #[prost(uint64, optional, tag = "5")]
-        pub ready: ::core::option::Option<u64>,
-        /// As in `Queue`. Only with `counts`.
-        #[prost(uint64, optional, tag = "6")]
-        pub oldest_age_ms: ::core::option::Option<u64>,
-        /// Only with `counts`, and from cluster version 2.
-        #[prost(message, optional, tag = "7")]
-        pub activity: ::core::option::Option<super::QueueActivity>,
-        /// Only with `counts`.
-        #[prost(enumeration = "super::QueueType", tag = "8")]
-        pub r#type: i32,
-        /// The queue's dead letter queue, or the error queue of a push queue. Only with `counts`.
-        #[prost(string, optional, tag = "9")]
-        pub dead_letter_queue: ::core::option::Option<::prost::alloc::string::String>,
-        /// The code package of the queue's worker. Only with `counts`.
-        #[prost(string, optional, tag = "10")]
-        pub worker_code: ::core::option::Option<::prost::alloc::string::String>,
-        /// Number of buried messages. Only with `counts`.
-        #[prost(uint64, optional, tag = "11")]
-        pub buried: ::core::option::Option<u64>,
-        /// Whether the queue is paused. Only with `counts`.
-        #[prost(bool, tag = "12")]
-        pub paused: bool,
-        /// Whether it is a FIFO queue. Only with `counts`.
-        #[prost(bool, tag = "13")]
-        pub fifo: bool,
-    }
-}
-/// Queue settings to change. Omitted settings are unchanged.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueuePatch {
-    /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
-    #[prost(uint64, optional, tag = "1")]
-    pub message_timeout_ms: ::core::option::Option<u64>,
-    /// Default message retention, 1,000 to 2,592,000,000 (30 days). 604,800,000 (7 days) for a new
-    /// queue.
-    #[prost(uint64, optional, tag = "2")]
-    pub message_expiration_ms: ::core::option::Option<u64>,
-    /// Cannot be changed later. A new queue is `multicast` if `push` is given, and otherwise `pull`.
-    #[prost(enumeration = "QueueType", tag = "7")]
-    pub r#type: i32,
-    /// Settings of a push queue.
-    #[prost(message, optional, tag = "8")]
-    pub push: ::core::option::Option<PushPatch>,
-    /// Replaces all alerts.
-    #[prost(message, optional, tag = "9")]
-    pub replace_alerts: ::core::option::Option<AlertRules>,
-    /// Every message needs an ordering key. Cannot be changed later. This and the following settings
-    /// need cluster version 2.
-    #[prost(bool, optional, tag = "10")]
-    pub fifo: ::core::option::Option<bool>,
-    /// A message without a deduplication id gets the SHA-256 of its body. Only for a FIFO queue.
-    #[prost(bool, optional, tag = "11")]
-    pub content_based_deduplication: ::core::option::Option<bool>,
-    /// Among which messages a deduplication id is compared. `queue` for a new queue.
-    #[prost(enumeration = "DeduplicationScope", tag = "12")]
-    pub deduplication_scope: i32,
-    /// Delay of messages that have none of their own, 0 to 604,800,000 (7 days). 0 for a new queue.
-    #[prost(uint64, optional, tag = "13")]
-    pub delay_ms: ::core::option::Option<u64>,
-    /// New messages without an `expiration_ms` never expire. Setting `message_expiration_ms` alone
-    /// turns it off.
-    #[prost(bool, optional, tag = "14")]
-    pub never_expire: ::core::option::Option<bool>,
-    /// Maximum size of a message with its attributes, 1 to 1,048,576, which is that of a new queue.
-    #[prost(uint32, optional, tag = "15")]
-    pub message_bytes_max: ::core::option::Option<u32>,
-    /// Tags to add or replace; others stay. A queue has up to 50, with names of 1 to 512 bytes and
-    /// values of up to 1,024.
-    #[prost(btree_map = "string, string", tag = "16")]
-    pub tags: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Names of tags to remove. Unknown names are skipped.
-    #[prost(string, repeated, tag = "17")]
-    pub remove_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A message that was released or timed out goes behind the ready messages of its priority, not
-    /// back to its position. The order within an ordering key holds. An SQS receive from a FIFO queue
-    /// always has this effect. No effect on a push queue. Needs cluster version 3.
-    #[prost(bool, optional, tag = "18")]
-    pub rotate_returned: ::core::option::Option<bool>,
-    #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
-    pub dead_letter_change: ::core::option::Option<queue_patch::DeadLetterChange>,
-    #[prost(oneof = "queue_patch::WorkerChange", tags = "5, 6")]
-    pub worker_change: ::core::option::Option<queue_patch::WorkerChange>,
-}
-/// Nested message and enum types in `QueuePatch`.
-pub mod queue_patch {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum DeadLetterChange {
-        /// Moves messages that were reserved too often to another queue. In JSON, null removes the
-        /// setting.
-        #[prost(message, tag = "3")]
-        DeadLetter(super::DeadLetterPatch),
-        /// True removes the dead letter setting.
-        #[prost(bool, tag = "4")]
-        DeadLetterRemoved(bool),
-    }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum WorkerChange {
-        /// Runs a task for each message. In JSON, null removes the setting.
-        #[prost(message, tag = "5")]
-        Worker(super::QueueWorker),
-        /// True removes the worker.
-        #[prost(bool, tag = "6")]
-        WorkerRemoved(bool),
-    }
-}
-/// Dead letter settings to change.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeadLetterPatch {
-    /// Name of the dead letter queue. Required when first set; otherwise unchanged if omitted.
-    #[prost(string, optional, tag = "1")]
-    pub queue: ::core::option::Option<::prost::alloc::string::String>,
-    /// Number of reservations after which an unacknowledged message is moved, 1 to 1,000. Default 10
-    /// when first set.
-    #[prost(uint32, optional, tag = "2")]
-    pub max_reservations: ::core::option::Option<u32>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PutQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "3")]
-    pub settings: ::core::option::Option<QueuePatch>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "3")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeadLetter {
-    /// Name of the dead letter queue.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// Number of reservations after which an unacknowledged message is moved.
-    #[prost(uint32, tag = "2")]
-    pub max_reservations: u32,
-}
-/// Runs a task for each message as soon as a slot is free, with the body as its payload. If the task
-/// completes, the message is acknowledged. Otherwise it becomes available again after a delay, and
-/// the run counts as one reservation.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueWorker {
-    /// Name of the code package to run.
-    #[prost(string, tag = "1")]
-    pub code: ::prost::alloc::string::String,
-    /// Runner pool for the tasks, 1 to 64 bytes. Default: the code package's, or `default`.
-    #[prost(string, tag = "2")]
-    pub pool: ::prost::alloc::string::String,
-    /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default: the code package's,
-    /// or 1 hour.
-    #[prost(uint64, optional, tag = "3")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event. Needs
-    /// cluster version 3.
-    #[prost(uint32, optional, tag = "4")]
-    pub batch: ::core::option::Option<u32>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Queue {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(enumeration = "QueueType", tag = "11")]
-    pub r#type: i32,
-    /// Default reservation (visibility) timeout.
-    #[prost(uint64, tag = "2")]
-    pub message_timeout_ms: u64,
-    /// Default message retention, unless `never_expire` is set.
-    #[prost(uint64, tag = "3")]
-    pub message_expiration_ms: u64,
-    /// New messages without an `expiration_ms` never expire.
-    #[prost(bool, tag = "17")]
-    pub never_expire: bool,
-    /// Delay of messages that have none of their own. Absent if 0.
-    #[prost(uint64, tag = "18")]
-    pub delay_ms: u64,
-    /// Maximum size of a message with its attributes. Absent if it is 1,048,576.
-    #[prost(uint32, optional, tag = "19")]
-    pub message_bytes_max: ::core::option::Option<u32>,
-    /// Every message needs an ordering key.
-    #[prost(bool, tag = "20")]
-    pub fifo: bool,
-    /// A message without a deduplication id gets the SHA-256 of its body.
-    #[prost(bool, tag = "21")]
-    pub content_based_deduplication: bool,
-    /// Only for a FIFO queue.
-    #[prost(enumeration = "DeduplicationScope", tag = "22")]
-    pub deduplication_scope: i32,
-    /// A message that was released or timed out goes behind the ready messages of its priority.
-    #[prost(bool, tag = "27")]
-    pub rotate_returned: bool,
-    /// Returned only by GetQueue.
-    #[prost(btree_map = "string, string", tag = "23")]
-    pub tags: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Whether deliveries are stopped. Returned only by GetQueue.
-    #[prost(bool, tag = "24")]
-    pub paused: bool,
-    /// When the pause ends. Absent if it lasts until the queue is resumed. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "25")]
-    pub paused_until_ms: ::core::option::Option<u64>,
-    /// Absent if the queue has no dead letter queue.
-    #[prost(message, optional, tag = "4")]
-    pub dead_letter: ::core::option::Option<DeadLetter>,
-    /// Absent if the queue has no worker.
-    #[prost(message, optional, tag = "10")]
-    pub worker: ::core::option::Option<QueueWorker>,
-    /// Absent for a pull queue.
-    #[prost(message, optional, tag = "12")]
-    pub push: ::core::option::Option<PushSettings>,
-    #[prost(message, repeated, tag = "13")]
-    pub alerts: ::prost::alloc::vec::Vec<Alert>,
-    /// Whether the request created the queue. Returned only by PutQueue.
-    #[prost(bool, optional, tag = "5")]
-    pub created: ::core::option::Option<bool>,
-    /// Number of stored messages, in any state. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "6")]
-    pub size: ::core::option::Option<u64>,
-    /// Number of reserved messages. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "7")]
-    pub reserved: ::core::option::Option<u64>,
-    /// Number of delayed messages. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "8")]
-    pub delayed: ::core::option::Option<u64>,
-    /// Number of buried messages. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "26")]
-    pub buried: ::core::option::Option<u64>,
-    /// Number of messages ever posted. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "9")]
-    pub total: ::core::option::Option<u64>,
-    /// Number of messages that are not reserved, delayed or buried. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "14")]
-    pub ready: ::core::option::Option<u64>,
-    /// How long the oldest message that waits for a consumer or subscriber has been available.
-    /// Messages that are reserved, delayed, buried, being pushed or in a push retry delay do not wait.
-    /// Absent if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
-    #[prost(uint64, optional, tag = "15")]
-    pub oldest_age_ms: ::core::option::Option<u64>,
-    /// Returned only by GetQueue, and from cluster version 2.
-    #[prost(message, optional, tag = "16")]
-    pub activity: ::core::option::Option<QueueActivity>,
-}
-/// What has happened to the messages of a queue since it was created.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QueueActivity {
-    /// New messages. Dead letters and redriven messages that were moved here are not new.
-    #[prost(uint64, tag = "1")]
-    pub posted: u64,
-    /// Messages that were acknowledged, or pushed to all of their subscribers.
-    #[prost(uint64, tag = "2")]
-    pub acked: u64,
-    /// Reservations after a release or a timeout, and push attempts after the first.
-    #[prost(uint64, tag = "3")]
-    pub redelivered: u64,
-    /// Messages that reached their retention limit.
-    #[prost(uint64, tag = "4")]
-    pub expired: u64,
-    /// Messages that were moved to the dead letter queue or reported in the error queue.
-    #[prost(uint64, tag = "5")]
-    pub dead_lettered: u64,
-    /// Push attempts that succeeded.
-    #[prost(uint64, tag = "6")]
-    pub push_delivered: u64,
-    /// Push attempts that failed.
-    #[prost(uint64, tag = "7")]
-    pub push_failed: u64,
-    /// Estimated posts in the last 60 seconds.
-    #[prost(uint64, tag = "8")]
-    pub posted_per_minute: u64,
-    /// Estimated acks in the last 60 seconds.
-    #[prost(uint64, tag = "9")]
-    pub acked_per_minute: u64,
-    /// Messages that were not stored, because they repeated a deduplication id.
-    #[prost(uint64, tag = "10")]
-    pub deduplicated: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-/// Reserved, delayed and buried messages count too.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteEmptyQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteQueueResponse {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NewMessage {
-    /// The message body.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub body: ::prost::bytes::Bytes,
-    /// Delay before the message becomes available, up to 604,800,000 (7 days). Default (0): the
-    /// queue's `delay_ms`.
-    #[prost(uint64, tag = "2")]
-    pub delay_ms: u64,
-    /// Retention of this message, 1,000 to 2,592,000,000 (30 days). Default: the queue's
-    /// `message_expiration_ms`.
-    #[prost(uint64, optional, tag = "3")]
-    pub expiration_ms: ::core::option::Option<u64>,
-    /// The message is not delivered until every older message with this key is gone. 1 to 128 bytes.
-    /// Required in a FIFO queue.
-    #[prost(string, optional, tag = "4")]
-    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
-    /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
-    /// digits, underscores, hyphens and dots. Letters outside ASCII need cluster version 3.
-    #[prost(btree_map = "string, message", tag = "5")]
-    pub attributes: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        MessageAttribute,
-    >,
-    /// Up to 5 headers for the requests to HTTP subscribers.
-    #[prost(btree_map = "string, string", tag = "6")]
-    pub push_headers: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// W3C trace context of this message. Default: the request's `traceparent` header or metadata.
-    /// Ignored at cluster version 1.
-    #[prost(string, tag = "7")]
-    pub traceparent: ::prost::alloc::string::String,
-    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
-    #[prost(string, tag = "8")]
-    pub tracestate: ::prost::alloc::string::String,
-    /// Lower numbers are delivered first. Default 1,024. This and the following fields need cluster
-    /// version 2.
-    #[prost(uint32, optional, tag = "9")]
-    pub priority: ::core::option::Option<u32>,
-    /// For 5 minutes after the first message with this id, another one in this queue is not stored,
-    /// and gets the id of the first. 1 to 128 bytes.
-    #[prost(string, optional, tag = "10")]
-    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Reservation timeout of this message, for reserves that give none: 1,000 to 86,400,000 (1 day).
-    /// Default: the queue's `message_timeout_ms`.
-    #[prost(uint64, optional, tag = "11")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// The message never expires. Not allowed with `expiration_ms`.
-    #[prost(bool, tag = "12")]
-    pub never_expire: bool,
-}
-/// A typed value that travels with a message.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MessageAttribute {
-    /// `String`, `Number` or `Binary`, optionally with a label, as in `Number.int`. Default `String`.
-    #[prost(string, tag = "1")]
-    pub r#type: ::prost::alloc::string::String,
-    /// UTF-8 for a `String`, a decimal number as text for a `Number`, and any bytes for `Binary`.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub value: ::prost::bytes::Bytes,
-}
-/// What is known of a message besides its id, body and delivery count.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MessageMetadata {
-    #[prost(btree_map = "string, message", tag = "1")]
-    pub attributes: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        MessageAttribute,
-    >,
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub push_headers: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// When the message was posted. Absent if that was at cluster version 1.
-    #[prost(uint64, optional, tag = "3")]
-    pub posted_at_ms: ::core::option::Option<u64>,
-    /// When it was first reserved or pushed, since its post or its last redrive.
-    #[prost(uint64, optional, tag = "4")]
-    pub first_delivered_at_ms: ::core::option::Option<u64>,
-    /// Why it is in a dead letter or error queue. Absent for other messages.
-    #[prost(message, optional, tag = "5")]
-    pub dead_letter: ::core::option::Option<DeadLetterOrigin>,
-    /// The W3C trace context that it was posted with, if any.
-    #[prost(string, optional, tag = "6")]
-    pub traceparent: ::core::option::Option<::prost::alloc::string::String>,
-    /// W3C vendor data of `traceparent`, if any.
-    #[prost(string, optional, tag = "7")]
-    pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
-    /// Lower numbers are delivered first. Absent if it is the default, 1,024.
-    #[prost(uint32, optional, tag = "8")]
-    pub priority: ::core::option::Option<u32>,
-    /// Absent if it has none.
-    #[prost(string, optional, tag = "9")]
-    pub deduplication_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Its own reservation timeout, if it has one.
-    #[prost(uint64, optional, tag = "10")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Returned only by GetMessage and ListBuried.
-    #[prost(enumeration = "MessageState", tag = "11")]
-    pub state: i32,
-    /// Absent if it has none. Returned only by GetMessage and ListBuried.
-    #[prost(string, optional, tag = "12")]
-    pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
-    /// Absent if it never expires, or is buried. Returned only by GetMessage.
-    #[prost(uint64, optional, tag = "13")]
-    pub expires_at_ms: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeadLetterOrigin {
-    /// The source queue.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(enumeration = "DeadLetterReason", tag = "2")]
-    pub reason: i32,
-    /// When the message arrived in this queue.
-    #[prost(uint64, tag = "3")]
-    pub at_ms: u64,
-    /// For a failed push: the id of the message in the source queue.
-    #[prost(string, optional, tag = "4")]
-    pub source_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// For a failed push: the names of the subscribers that it did not reach.
-    #[prost(string, repeated, tag = "5")]
-    pub subscribers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PostMessagesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// 1 to 1,000 messages.
-    #[prost(message, repeated, tag = "3")]
-    pub messages: ::prost::alloc::vec::Vec<NewMessage>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PostMessagesResponse {
-    /// Message ids, in the order of the request. A duplicate has the id of the earlier message.
-    #[prost(string, repeated, tag = "1")]
-    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Message {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The message body. Absent if an idempotent retry returns a message that has since been deleted.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub body: ::core::option::Option<::prost::bytes::Bytes>,
-    /// How many times the message has been reserved.
-    #[prost(uint32, tag = "3")]
-    pub reserved_count: u32,
-    /// Needed to ack, touch, extend, release or bury the message. Returned only by a reserve.
-    #[prost(string, optional, tag = "4")]
-    pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "5")]
-    pub metadata: ::core::option::Option<MessageMetadata>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Messages {
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<Message>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PeekMessagesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Maximum number of messages, 1 to 100. Default (0): 1. Fewer are returned if their bodies exceed
-    /// 1 MiB.
-    #[prost(uint32, tag = "3")]
-    pub count: u32,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "4")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "4")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReserveMessagesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Maximum number of messages, 1 to 100. Default 1. Fewer are returned if their bodies exceed 1
-    /// MiB. The reserves of a transaction share both limits.
-    #[prost(uint32, optional, tag = "3")]
-    pub count: ::core::option::Option<u32>,
-    /// Reservation timeout, 1,000 to 86,400,000 (1 day). Default: the message's `timeout_ms`, or else
-    /// the queue's `message_timeout_ms`.
-    #[prost(uint64, optional, tag = "4")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Long poll: how long to wait for the first message, 0 to 30,000. Default 0. Not allowed in a
-    /// transaction.
-    #[prost(uint64, tag = "5")]
-    pub wait_ms: u64,
-    /// Deletes the messages instead of reserving them (at-most-once delivery).
-    #[prost(bool, tag = "6")]
-    pub delete: bool,
-    #[prost(string, tag = "7")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-/// Identifies a message to acknowledge.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Handle {
-    /// Message id.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// Required if the message is reserved.
-    #[prost(string, optional, tag = "2")]
-    pub reservation_id: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AckMessagesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// 0 to 100 messages, deleted atomically. Messages that no longer exist are skipped; if none
-    /// exists, the request is rejected.
-    #[prost(message, repeated, tag = "3")]
-    pub messages: ::prost::alloc::vec::Vec<Handle>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AckMessagesResponse {
-    /// Number of messages deleted.
-    #[prost(uint32, tag = "1")]
-    pub deleted: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TouchMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Id of the current reservation.
-    #[prost(string, tag = "4")]
-    pub reservation_id: ::prost::alloc::string::String,
-    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
-    /// `message_timeout_ms`.
-    #[prost(uint64, optional, tag = "5")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    #[prost(string, tag = "6")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TouchMessageResponse {
-    /// The new reservation id. The previous one is no longer valid.
-    #[prost(string, tag = "1")]
-    pub reservation_id: ::prost::alloc::string::String,
-}
-/// Unlike a touch, an extension keeps the reservation id and does not count as a delivery.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ExtendMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Id of the current reservation.
-    #[prost(string, tag = "4")]
-    pub reservation_id: ::prost::alloc::string::String,
-    /// New timeout, counted from now: 1,000 to 86,400,000 (1 day). Default: the queue's
-    /// `message_timeout_ms`.
-    #[prost(uint64, optional, tag = "5")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    #[prost(string, tag = "6")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ExtendMessageResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Id of the current reservation.
-    #[prost(string, tag = "4")]
-    pub reservation_id: ::prost::alloc::string::String,
-    /// Delay before the message becomes available again, 0 to 604,800,000 (7 days). Default 0.
-    #[prost(uint64, tag = "5")]
-    pub delay_ms: u64,
-    #[prost(string, tag = "6")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseMessageResponse {}
-/// A buried message keeps blocking later messages with its ordering key.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BuryMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// Id of the current reservation.
-    #[prost(string, tag = "4")]
-    pub reservation_id: ::prost::alloc::string::String,
-    /// Priority of the message from now on. Default: unchanged.
-    #[prost(uint32, optional, tag = "5")]
-    pub priority: ::core::option::Option<u32>,
-    #[prost(string, tag = "6")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BuryMessageResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListBuriedRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// The `next` of the page before.
-    #[prost(string, tag = "3")]
-    pub previous: ::prost::alloc::string::String,
-    /// Page size, 1 to 100. Default (0): 30. Fewer are returned if their bodies exceed 1 MiB.
-    #[prost(uint32, tag = "4")]
-    pub per_page: u32,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "5")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListBuriedResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<Message>,
-    /// Set if more follow: send it as `previous`.
-    #[prost(string, optional, tag = "2")]
-    pub next: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KickMessageRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Message id.
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KickMessageResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KickMessagesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Maximum number of messages, 1 to 1,000. Default 1.
-    #[prost(uint32, optional, tag = "3")]
-    pub count: ::core::option::Option<u32>,
-    /// Kicks delayed messages instead, in the order in which they are due.
-    #[prost(bool, tag = "4")]
-    pub delayed: bool,
-    #[prost(string, tag = "5")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KickMessagesResponse {
-    /// Number of messages that became ready.
-    #[prost(uint32, tag = "1")]
-    pub kicked: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// Length of the pause, from 1 to 4,294,967,295,000. Default: until the queue is resumed.
-    #[prost(uint64, optional, tag = "3")]
-    pub duration_ms: ::core::option::Option<u64>,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseQueueResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ResumeQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ResumeQueueResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClearQueueRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClearQueueResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RedriveRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// The dead letter or error queue.
-    #[prost(string, tag = "2")]
-    pub queue: ::prost::alloc::string::String,
-    /// The messages to move. Default: all, oldest first.
-    #[prost(message, optional, tag = "3")]
-    pub only: ::core::option::Option<MessageIds>,
-    /// An existing queue that gets the messages. Default: the source queue of each.
-    #[prost(string, optional, tag = "4")]
-    pub to: ::core::option::Option<::prost::alloc::string::String>,
-    /// Reports what would happen, and changes nothing.
-    #[prost(bool, tag = "5")]
-    pub dry_run: bool,
-    /// `next` of the previous response. Not allowed with `ids`.
-    #[prost(string, tag = "6")]
-    pub cursor: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MessageIds {
-    /// Only these messages, up to 100. An empty list selects none.
-    #[prost(string, repeated, tag = "1")]
-    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RedriveResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub messages: ::prost::alloc::vec::Vec<redrive_response::Entry>,
-    /// `cursor` of the next request; absent after the last. Messages that arrive after the first
-    /// request are left out.
-    #[prost(string, optional, tag = "2")]
-    pub next: ::core::option::Option<::prost::alloc::string::String>,
-    /// Number of messages in the queue before this request.
-    #[prost(uint64, tag = "3")]
-    pub size: u64,
-}
-/// Nested message and enum types in `RedriveResponse`.
-pub mod redrive_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Entry {
-        /// The id in the dead letter or error queue.
-        #[prost(string, tag = "1")]
-        pub id: ::prost::alloc::string::String,
-        #[prost(enumeration = "super::RedriveResult", tag = "2")]
-        pub result: i32,
-        /// The target queue, if one is known.
-        #[prost(string, optional, tag = "3")]
-        pub to: ::core::option::Option<::prost::alloc::string::String>,
-    }
-}
-/// One command of a transaction: set exactly one field. Omit its `project` and `idempotency_key`,
-/// which belong to the transaction.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactCommand {
-    #[prost(oneof = "transact_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
-    pub command: ::core::option::Option<transact_command::Command>,
-}
-/// Nested message and enum types in `TransactCommand`.
-pub mod transact_command {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Command {
-        #[prost(message, tag = "1")]
-        PutQueue(super::PutQueueRequest),
-        #[prost(message, tag = "2")]
-        DeleteQueue(super::DeleteQueueRequest),
-        #[prost(message, tag = "3")]
-        Clear(super::ClearQueueRequest),
-        #[prost(message, tag = "4")]
-        Post(super::PostMessagesRequest),
-        #[prost(message, tag = "5")]
-        Reserve(super::ReserveMessagesRequest),
-        #[prost(message, tag = "6")]
-        Ack(super::AckMessagesRequest),
-        #[prost(message, tag = "7")]
-        Touch(super::TouchMessageRequest),
-        #[prost(message, tag = "8")]
-        Release(super::ReleaseMessageRequest),
-        #[prost(message, tag = "9")]
-        Extend(super::ExtendMessageRequest),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// 1 to 100 commands. Unlike with a single reserve, messages reserved here are not released if the
-    /// response is lost; their reservations time out. Retry with the same idempotency key to get the
-    /// same messages.
-    #[prost(message, repeated, tag = "2")]
-    pub commands: ::prost::alloc::vec::Vec<TransactCommand>,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-/// The result of one command, in the field of the same name.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactOutcome {
-    #[prost(oneof = "transact_outcome::Outcome", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
-    pub outcome: ::core::option::Option<transact_outcome::Outcome>,
-}
-/// Nested message and enum types in `TransactOutcome`.
-pub mod transact_outcome {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Outcome {
-        #[prost(message, tag = "1")]
-        PutQueue(super::Queue),
-        #[prost(message, tag = "2")]
-        DeleteQueue(super::DeleteQueueResponse),
-        #[prost(message, tag = "3")]
-        Clear(super::ClearQueueResponse),
-        #[prost(message, tag = "4")]
-        Post(super::PostMessagesResponse),
-        #[prost(message, tag = "5")]
-        Reserve(super::Messages),
-        #[prost(message, tag = "6")]
-        Ack(super::AckMessagesResponse),
-        #[prost(message, tag = "7")]
-        Touch(super::TouchMessageResponse),
-        #[prost(message, tag = "8")]
-        Release(super::ReleaseMessageResponse),
-        #[prost(message, tag = "9")]
-        Extend(super::ExtendMessageResponse),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactResponse {
-    /// One result per command, in order.
-    #[prost(message, repeated, tag = "1")]
-    pub outcomes: ::prost::alloc::vec::Vec<TransactOutcome>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum DeduplicationScope {
-    Unspecified = 0,
-    /// All messages of the queue.
-    Queue = 1,
-    /// The messages with the same ordering key. Only for a FIFO queue.
-    OrderingKey = 2,
-}
-impl DeduplicationScope {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "DEDUPLICATION_SCOPE_UNSPECIFIED",
-            Self::Queue => "DEDUPLICATION_SCOPE_QUEUE",
-            Self::OrderingKey => "DEDUPLICATION_SCOPE_ORDERING_KEY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "DEDUPLICATION_SCOPE_UNSPECIFIED" => Some(Self::Unspecified),
-            "DEDUPLICATION_SCOPE_QUEUE" => Some(Self::Queue),
-            "DEDUPLICATION_SCOPE_ORDERING_KEY" => Some(Self::OrderingKey),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum QueueType {
-    Unspecified = 0,
-    /// Consumers reserve its messages.
-    Pull = 1,
-    /// Each message is pushed to one subscriber.
-    Unicast = 2,
-    /// Each message is pushed to every subscriber.
-    Multicast = 3,
-}
-impl QueueType {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "QUEUE_TYPE_UNSPECIFIED",
-            Self::Pull => "QUEUE_TYPE_PULL",
-            Self::Unicast => "QUEUE_TYPE_UNICAST",
-            Self::Multicast => "QUEUE_TYPE_MULTICAST",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "QUEUE_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
-            "QUEUE_TYPE_PULL" => Some(Self::Pull),
-            "QUEUE_TYPE_UNICAST" => Some(Self::Unicast),
-            "QUEUE_TYPE_MULTICAST" => Some(Self::Multicast),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum MessageState {
-    Unspecified = 0,
-    /// It waits for a consumer, or for an older message with its ordering key.
-    Ready = 1,
-    Delayed = 2,
-    /// A consumer holds it, or it is being pushed.
-    Reserved = 3,
-    Buried = 4,
-    /// Its push failed, and the error queue has a report of it.
-    Failed = 5,
-}
-impl MessageState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "MESSAGE_STATE_UNSPECIFIED",
-            Self::Ready => "MESSAGE_STATE_READY",
-            Self::Delayed => "MESSAGE_STATE_DELAYED",
-            Self::Reserved => "MESSAGE_STATE_RESERVED",
-            Self::Buried => "MESSAGE_STATE_BURIED",
-            Self::Failed => "MESSAGE_STATE_FAILED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "MESSAGE_STATE_READY" => Some(Self::Ready),
-            "MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
-            "MESSAGE_STATE_RESERVED" => Some(Self::Reserved),
-            "MESSAGE_STATE_BURIED" => Some(Self::Buried),
-            "MESSAGE_STATE_FAILED" => Some(Self::Failed),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum DeadLetterReason {
-    Unspecified = 0,
-    /// The message was reserved `max_reservations` times.
-    MaxReservations = 1,
-    /// The message reports a push whose last retry failed.
-    PushFailed = 2,
-    /// The queue's worker reported a permanent failure.
-    NoRetry = 3,
-}
-impl DeadLetterReason {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "DEAD_LETTER_REASON_UNSPECIFIED",
-            Self::MaxReservations => "DEAD_LETTER_REASON_MAX_RESERVATIONS",
-            Self::PushFailed => "DEAD_LETTER_REASON_PUSH_FAILED",
-            Self::NoRetry => "DEAD_LETTER_REASON_NO_RETRY",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "DEAD_LETTER_REASON_UNSPECIFIED" => Some(Self::Unspecified),
-            "DEAD_LETTER_REASON_MAX_RESERVATIONS" => Some(Self::MaxReservations),
-            "DEAD_LETTER_REASON_PUSH_FAILED" => Some(Self::PushFailed),
-            "DEAD_LETTER_REASON_NO_RETRY" => Some(Self::NoRetry),
-            _ => None,
-        }
-    }
-}
-/// Unless a message was moved, nothing about it changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RedriveResult {
-    Unspecified = 0,
-    /// It was moved; in a dry run, it would be.
-    Moved = 1,
-    /// It is not in the queue.
-    Missing = 2,
-    /// A consumer holds it, or in a FIFO queue an older message with its ordering key is still there.
-    Reserved = 3,
-    /// It has no recorded source queue, so it needs `to`.
-    NoSource = 4,
-    /// Its target queue does not exist.
-    TargetMissing = 5,
-    /// None of the subscribers that it failed for is subscribed any more.
-    SubscribersMissing = 6,
-    /// The caller may not post to its source queue.
-    Forbidden = 7,
-}
-impl RedriveResult {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "REDRIVE_RESULT_UNSPECIFIED",
-            Self::Moved => "REDRIVE_RESULT_MOVED",
-            Self::Missing => "REDRIVE_RESULT_MISSING",
-            Self::Reserved => "REDRIVE_RESULT_RESERVED",
-            Self::NoSource => "REDRIVE_RESULT_NO_SOURCE",
-            Self::TargetMissing => "REDRIVE_RESULT_TARGET_MISSING",
-            Self::SubscribersMissing => "REDRIVE_RESULT_SUBSCRIBERS_MISSING",
-            Self::Forbidden => "REDRIVE_RESULT_FORBIDDEN",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "REDRIVE_RESULT_UNSPECIFIED" => Some(Self::Unspecified),
-            "REDRIVE_RESULT_MOVED" => Some(Self::Moved),
-            "REDRIVE_RESULT_MISSING" => Some(Self::Missing),
-            "REDRIVE_RESULT_RESERVED" => Some(Self::Reserved),
-            "REDRIVE_RESULT_NO_SOURCE" => Some(Self::NoSource),
-            "REDRIVE_RESULT_TARGET_MISSING" => Some(Self::TargetMissing),
-            "REDRIVE_RESULT_SUBSCRIBERS_MISSING" => Some(Self::SubscribersMissing),
-            "REDRIVE_RESULT_FORBIDDEN" => Some(Self::Forbidden),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod queue_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// The queues and messages of a project.
-    #[derive(Debug, Clone)]
-    pub struct QueueServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> QueueServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> QueueServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Lists the queues of a project by name.
-        pub async fn list_queues(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ListQueues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListQueues"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates a queue, or changes the given settings and keeps the others.
-        pub async fn put_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PutQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/PutQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PutQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the settings and message counts of a queue.
-        pub async fn get_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/GetQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a queue and all of its messages.
-        pub async fn delete_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/DeleteQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a queue unless it has messages.
-        pub async fn delete_empty_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteEmptyQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/DeleteEmptyQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "DeleteEmptyQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Appends messages to a queue atomically, and creates the queue if it does not exist.
-        pub async fn post_messages(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PostMessagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PostMessagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/PostMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PostMessages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the next available messages without reserving them.
-        pub async fn peek_messages(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PeekMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/PeekMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PeekMessages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns one message by id.
-        pub async fn get_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetMessageRequest>,
-        ) -> std::result::Result<tonic::Response<super::Message>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/GetMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "GetMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Reserves the next available messages, by priority and then by age, hiding them from other
-        /// consumers.
-        pub async fn reserve_messages(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReserveMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::Messages>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ReserveMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReserveMessages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges messages, which deletes them.
-        pub async fn ack_messages(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AckMessagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AckMessagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/AckMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "AckMessages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Renews a reservation under a new reservation id.
-        pub async fn touch_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TouchMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TouchMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/TouchMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "TouchMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Moves the deadline of a reservation.
-        pub async fn extend_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ExtendMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ExtendMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ExtendMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ends a reservation and returns the message to its original position.
-        pub async fn release_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReleaseMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ReleaseMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ReleaseMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Sets a reserved message aside. Until it is kicked or deleted, it is not delivered and does not
-        /// expire.
-        pub async fn bury_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BuryMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BuryMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/BuryMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "BuryMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the buried messages of a queue, in the order of their burial.
-        pub async fn list_buried(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListBuriedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBuriedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ListBuried",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ListBuried"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes one buried or delayed message ready.
-        pub async fn kick_message(
-            &mut self,
-            request: impl tonic::IntoRequest<super::KickMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::KickMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/KickMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessage"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes buried messages ready, in the order of their burial.
-        pub async fn kick_messages(
-            &mut self,
-            request: impl tonic::IntoRequest<super::KickMessagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::KickMessagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/KickMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "KickMessages"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Stops deliveries to consumers, the queue's worker and subscribers. Posts and acks continue, and
-        /// messages still expire. Replaces an earlier pause.
-        pub async fn pause_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PauseQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PauseQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/PauseQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "PauseQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ends the pause of a queue, if it has one.
-        pub async fn resume_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ResumeQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResumeQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ResumeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ResumeQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes all messages of a queue in any state, and forgets its deduplication ids.
-        pub async fn clear_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ClearQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClearQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/ClearQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "ClearQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Moves up to 100 messages of a dead letter or error queue back to their source queues, or to
-        /// another queue. Each message is moved atomically, so the request is safe to repeat.
-        pub async fn redrive(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RedriveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RedriveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/Redrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "Redrive"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Applies several queue commands atomically.
-        pub async fn transact(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.QueueService/Transact",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.QueueService", "Transact"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -9244,6 +10375,188 @@ pub mod runner_service_client {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchMessagesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only messages with this text in the body, an attribute's name or value, the ordering key or the
+    /// deduplication id. Up to 256 bytes. It is literal, and ignores the case of ASCII letters.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// Only messages in this state. Here, `ready` excludes `blocked`. Ready messages are listed by
+    /// priority, delayed ones by due time and buried ones in the order of their burial. Any other list
+    /// is in the order of arrival.
+    #[prost(enumeration = "MessageState", tag = "4")]
+    pub state: i32,
+    /// Only dead letters and push error reports from this queue.
+    #[prost(string, tag = "5")]
+    pub source: ::prost::alloc::string::String,
+    /// Only messages with exactly this ordering key.
+    #[prost(string, tag = "6")]
+    pub ordering_key: ::prost::alloc::string::String,
+    /// The `next` of the page before, which must have had the same filters.
+    #[prost(string, tag = "7")]
+    pub previous: ::prost::alloc::string::String,
+    /// Page size, 1 to 100. Default (0): 30. Fewer are returned if their bodies exceed 1 MiB.
+    #[prost(uint32, tag = "8")]
+    pub per_page: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "9")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchMessagesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<FoundMessage>,
+    /// Set if the search is not complete: send it as `previous`, to any node.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of messages that this request examined.
+    #[prost(uint64, tag = "3")]
+    pub examined: u64,
+    /// A whole search that started now would examine at most this many.
+    #[prost(uint64, tag = "4")]
+    pub total: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FoundMessage {
+    #[prost(message, optional, tag = "1")]
+    pub message: ::core::option::Option<Message>,
+    /// When its delay or its reservation ends. Absent while a task holds it or it is being pushed.
+    #[prost(uint64, optional, tag = "2")]
+    pub until_ms: ::core::option::Option<u64>,
+    /// The first match of `text`.
+    #[prost(message, optional, tag = "3")]
+    pub excerpt: ::core::option::Option<Excerpt>,
+}
+/// A match and its surroundings. Bytes that are not UTF-8 appear as U+FFFD.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Excerpt {
+    /// Where it is: `body`, `ordering_key`, `deduplication_id`, or `attributes.` and a name.
+    #[prost(string, tag = "1")]
+    pub field: ::prost::alloc::string::String,
+    /// Starts with an ellipsis if it was shortened.
+    #[prost(string, tag = "2")]
+    pub before: ::prost::alloc::string::String,
+    /// The match, as it is stored.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// Ends with an ellipsis if it was shortened.
+    #[prost(string, tag = "4")]
+    pub after: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod search_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Scans that change nothing.
+    #[derive(Debug, Clone)]
+    pub struct SearchServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> SearchServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SearchServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SearchServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the messages of a queue that pass all given filters, without reserving them. A request
+        /// does a bounded amount of work, so a page can be short or empty: the search is complete only
+        /// when `next` is absent. Messages that arrive after the first request are left out.
+        pub async fn search_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.SearchService/SearchMessages",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.SearchService", "SearchMessages"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewTask {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
@@ -9407,6 +10720,20 @@ pub struct Task {
     /// The memory that its revision declares, in MiB.
     #[prost(uint32, optional, tag = "32")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// For a queue worker's task, the id of its message, or of the first one of its batch.
+    #[prost(string, optional, tag = "33")]
+    pub message_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// The first 200 bytes of the payload as text, then `…` if it is longer; of a batch, its first
+    /// message. Returned only by ListTasks with `preview` or `search`.
+    #[prost(string, optional, tag = "40")]
+    pub payload_preview: ::core::option::Option<::prost::alloc::string::String>,
+    /// Where the `search` of ListTasks matched: in `payload`, `label`, `key` or `unique`.
+    #[prost(message, optional, tag = "41")]
+    pub excerpt: ::core::option::Option<Excerpt>,
+    /// A failed task's `message` as one line: the reason, and the exception or else the last output.
+    /// Omitted if it equals `message`.
+    #[prost(string, tag = "42")]
+    pub summary: ::prost::alloc::string::String,
     /// The key whose limits and turns it shares, if any.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
@@ -9635,6 +10962,20 @@ pub struct ListTasksRequest {
     /// time of a request whose filters match few tasks.
     #[prost(uint32, tag = "14")]
     pub examine_max: u32,
+    /// Returns only tasks whose payload, label, key or unique value contains this text, of up to 256
+    /// bytes. It is literal, and ignores ASCII case. One request then examines at most 2,000 tasks.
+    #[prost(string, tag = "15")]
+    pub search: ::prost::alloc::string::String,
+    /// Returns only tasks that ended at or after this time.
+    #[prost(uint64, optional, tag = "16")]
+    pub ended_from_ms: ::core::option::Option<u64>,
+    /// Returns only tasks that ended at or before this time.
+    #[prost(uint64, optional, tag = "17")]
+    pub ended_to_ms: ::core::option::Option<u64>,
+    /// Adds `payload_preview` to each task. With this or `search`, a page ends once 4 MiB of payloads
+    /// have been read.
+    #[prost(bool, tag = "18")]
+    pub preview: bool,
     /// Returns only tasks with this key.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
@@ -9648,6 +10989,11 @@ pub struct ListTasksResponse {
     /// so even a short or empty page can have a next one.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of tasks that this request examined; for a scoped token, only those that it may read.
+    /// Present with `search`, `preview`, `ended_from_ms` or `ended_to_ms`. A node of release 0.2.0
+    /// ignores those four, and omits this.
+    #[prost(uint32, optional, tag = "3")]
+    pub examined: ::core::option::Option<u32>,
 }
 /// A task has failed if its state is `error` or `timed_out`. One request examines at most 2,000
 /// tasks, newest first. The filters are those of ListTasks.
@@ -9683,6 +11029,12 @@ pub struct ListTaskFailuresRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "10")]
     pub stale: bool,
+    /// Counts only tasks that ended at or after this time.
+    #[prost(uint64, optional, tag = "11")]
+    pub ended_from_ms: ::core::option::Option<u64>,
+    /// Counts only tasks that ended at or before this time.
+    #[prost(uint64, optional, tag = "12")]
+    pub ended_to_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTaskFailuresResponse {
@@ -9732,6 +11084,9 @@ pub struct TaskFailureGroup {
     /// is none.
     #[prost(string, tag = "9")]
     pub last_line: ::prost::alloc::string::String,
+    /// `message` as one line: the reason, and the exception or else the last output.
+    #[prost(string, tag = "10")]
+    pub summary: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTaskRequest {
@@ -9852,6 +11207,53 @@ pub struct RetryTaskResponse {
     /// Nothing changed: `id` is an unfinished try of the task, or has the same unique value.
     #[prost(bool, tag = "2")]
     pub existed: bool,
+}
+/// Skips a task that has not ended, has been retried, belongs to a queue's worker, has an unfinished
+/// task with its unique value, or no longer exists. So a repeated request retries nothing twice.
+/// A scoped token needs `manage` and `invoke` for the code package of every task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BulkRetryTasksRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 1,000 task ids.
+    #[prost(string, repeated, tag = "2")]
+    pub tasks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Runner pool of the new tasks. Default: as for RetryTask. Requires cluster version 3.
+    #[prost(string, tag = "3")]
+    pub pool: ::prost::alloc::string::String,
+    /// Not needed. With or without it, a repeated request counts earlier retries as skipped.
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// Skips a task that has ended or no longer exists. A scoped token needs `manage` for the code
+/// package of every task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BulkCancelTasksRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 1,000 task ids.
+    #[prost(string, repeated, tag = "2")]
+    pub tasks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Skips tasks that are running. One that starts at the very moment of the request may be stopped.
+    #[prost(bool, tag = "3")]
+    pub keep_running: bool,
+    /// Not needed. With or without it, a repeated request counts tasks that have ended as skipped.
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+/// A bulk action is not atomic. An id that occurs several times counts once.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BulkTasksResponse {
+    /// Number of tasks that were retried or cancelled.
+    #[prost(uint32, tag = "1")]
+    pub changed: u32,
+    /// Number of tasks to which the action does not apply.
+    #[prost(uint32, tag = "2")]
+    pub skipped: u32,
+    /// The ids that are left if an error, such as a full quota, stopped the action after it had changed
+    /// some tasks. Send them again, which either continues or returns the error.
+    #[prost(string, repeated, tag = "3")]
+    pub remaining: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProgressRequest {
@@ -10326,6 +11728,56 @@ pub mod task_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "RetryTask"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Retries several tasks that have ended, and records that in the audit log.
+        pub async fn bulk_retry_tasks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BulkRetryTasksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BulkTasksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/BulkRetryTasks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "BulkRetryTasks"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels several tasks, and records that in the audit log.
+        pub async fn bulk_cancel_tasks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BulkCancelTasksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BulkTasksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TaskService/BulkCancelTasks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TaskService", "BulkCancelTasks"));
             self.inner.unary(req, path, codec).await
         }
         /// Records the progress of a running task.
@@ -11426,6 +12878,175 @@ pub mod secret_service_client {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignIn {
+    /// The target of its `sign_in` record in the audit log.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The provider's permanent id of the person.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// Display name and email address, as the provider reported them.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// When the person signed in.
+    #[prost(uint64, tag = "4")]
+    pub created_at_ms: u64,
+    /// When the sign-in expires.
+    #[prost(uint64, tag = "5")]
+    pub expires_at_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSignInsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSignInsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub sign_ins: ::prost::alloc::vec::Vec<SignIn>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSignInsRequest {
+    /// The provider's id of the person, 1 to 255 bytes.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSignInsResponse {
+    /// How many sign-ins the person had just before.
+    #[prost(uint32, tag = "1")]
+    pub ended: u32,
+}
+/// Generated client implementations.
+pub mod sign_in_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct SignInServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> SignInServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SignInServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SignInServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists all unexpired sign-ins through the identity provider, newest first.
+        pub async fn list_sign_ins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSignInsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSignInsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.SignInService/ListSignIns",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.SignInService", "ListSignIns"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends all sign-ins of a person, on every node. The provider decides whether they can sign in again.
+        pub async fn end_sign_ins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndSignInsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EndSignInsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.SignInService/EndSignIns",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.SignInService", "EndSignIns"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetStatsRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -11631,6 +13252,112 @@ pub struct CodeStats {
     #[prost(message, repeated, tag = "13")]
     pub days: ::prost::alloc::vec::Vec<UsageDay>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQueueStatsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Default `hour`.
+    #[prost(enumeration = "StatsRange", tag = "3")]
+    pub range: i32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueHistory {
+    /// The time of the read.
+    #[prost(uint64, tag = "1")]
+    pub now_ms: u64,
+    /// Length of each step.
+    #[prost(uint64, tag = "2")]
+    pub step_ms: u64,
+    /// One for each step, oldest first. The last step has not ended yet.
+    #[prost(message, repeated, tag = "3")]
+    pub points: ::prost::alloc::vec::Vec<QueueStatsPoint>,
+    /// Set if the cluster was upgraded to version 3 within the range. Earlier steps are omitted.
+    #[prost(uint64, optional, tag = "4")]
+    pub recorded_since_ms: ::core::option::Option<u64>,
+}
+/// What happened to a queue in one step, and its size at the end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueStatsPoint {
+    /// Start of the step.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// New messages, without those that were moved here.
+    #[prost(uint64, tag = "2")]
+    pub posted: u64,
+    /// Messages that were acknowledged, or pushed to all of their subscribers.
+    #[prost(uint64, tag = "3")]
+    pub acked: u64,
+    /// Deliveries after the first.
+    #[prost(uint64, tag = "4")]
+    pub redelivered: u64,
+    /// Messages that reached their retention limit.
+    #[prost(uint64, tag = "5")]
+    pub expired: u64,
+    /// Messages that were moved to the dead letter queue or reported in the error queue.
+    #[prost(uint64, tag = "6")]
+    pub dead_lettered: u64,
+    /// Push attempts that succeeded.
+    #[prost(uint64, tag = "7")]
+    pub push_delivered: u64,
+    /// Push attempts that failed.
+    #[prost(uint64, tag = "8")]
+    pub push_failed: u64,
+    /// Messages in any state at the end of the step.
+    #[prost(uint64, tag = "9")]
+    pub messages: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListConsumersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListConsumersResponse {
+    /// The last consumer and those of the day before its last poll, newest first; at most 32.
+    #[prost(message, repeated, tag = "1")]
+    pub consumers: ::prost::alloc::vec::Vec<QueueConsumer>,
+    /// The time of the read.
+    #[prost(uint64, tag = "2")]
+    pub now_ms: u64,
+    /// The queue's creation, or the later upgrade to cluster version 3. Earlier polls are unknown.
+    #[prost(uint64, tag = "3")]
+    pub recorded_since_ms: u64,
+    /// The list is full, so there may be more consumers.
+    #[prost(bool, tag = "4")]
+    pub truncated: bool,
+}
+/// The clients that share a credential, a protocol and an address.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueConsumer {
+    /// As in the audit log, such as `token:ID` or `access_key:ID`; `task` for any task.
+    #[prost(string, tag = "1")]
+    pub actor: ::prost::alloc::string::String,
+    /// Name of the credential, or of the task's code package. May be empty.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// `native` (/v1), `grpc`, `ironmq`, `sqs` or `beanstalkd`.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// The client's IP address. Empty if unknown.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// Its last poll. It can lag by 30 seconds.
+    #[prost(uint64, tag = "5")]
+    pub last_seen_at_ms: u64,
+    /// Whether that is less than 90 seconds ago.
+    #[prost(bool, tag = "6")]
+    pub active: bool,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum StatsRange {
@@ -11812,6 +13539,54 @@ pub mod stats_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.StatsService", "GetCodeStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the throughput and backlog of a queue over the last hour or day.
+        pub async fn get_queue_stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQueueStatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueHistory>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StatsService/GetQueueStats",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StatsService", "GetQueueStats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the clients that asked a queue for messages, on any node, even if they got none. A scoped
+        /// token needs `read:*` to see their ids, names and addresses.
+        pub async fn list_consumers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListConsumersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.StatsService/ListConsumers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.StatsService", "ListConsumers"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -12367,6 +14142,9 @@ pub struct TaskGroupMember {
     /// True if the group did not keep its result. GetTaskResult has it while the task is retained.
     #[prost(bool, tag = "8")]
     pub result_dropped: bool,
+    /// `message` in one line, with the exception's own line if it quotes a stack trace.
+    #[prost(string, tag = "9")]
+    pub summary: ::prost::alloc::string::String,
 }
 /// In COMPLETE, FAILED and CANCELLED, the group has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

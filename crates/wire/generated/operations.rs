@@ -383,226 +383,6 @@ impl Operation for CancelTasksRequest {
 impl Unary for CancelTasksRequest {}
 impl Routed for CancelTasksRequest {}
 
-impl Operation for CheckNodeRequest {
-    type Response = NodeChecks;
-    const SPEC: Spec = Spec { name: "check_node", rpc: "/bessemer.v1.DoctorService/CheckNode", route: Some(Route { method: "GET", path: "/v1/doctor", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for CheckNodeRequest {}
-impl Routed for CheckNodeRequest {}
-
-impl Operation for AssignEgressRequest {
-    type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for AssignEgressRequest {}
-impl Routed for AssignEgressRequest {}
-
-impl Operation for ReleaseEgressRequest {
-    type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "release_egress", rpc: "/bessemer.v1.EgressService/ReleaseEgress", route: Some(Route { method: "POST", path: "/v1/egress/release", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for ReleaseEgressRequest {}
-impl Routed for ReleaseEgressRequest {}
-
-impl Operation for MoveEgressRequest {
-    type Response = MoveEgressResponse;
-    const SPEC: Spec = Spec { name: "move_egress", rpc: "/bessemer.v1.EgressService/MoveEgress", route: Some(Route { method: "POST", path: "/v1/egress/move", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
-}
-impl Unary for MoveEgressRequest {}
-impl Routed for MoveEgressRequest {}
-
-impl Operation for ListEgressRequest {
-    type Response = ListEgressResponse;
-    const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListEgressRequest {}
-impl Routed for ListEgressRequest {}
-
-impl Operation for GetProjectEgressRequest {
-    type Response = ProjectEgress;
-    const SPEC: Spec = Spec { name: "get_project_egress", rpc: "/bessemer.v1.EgressService/GetProjectEgress", route: Some(Route { method: "GET", path: "/v1/projects/{project}/egress", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for GetProjectEgressRequest {}
-impl Routed for GetProjectEgressRequest {}
-
-impl Operation for SetEgressRulesRequest {
-    type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "set_egress_rules", rpc: "/bessemer.v1.EgressService/SetEgressRules", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/egress/rules", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-}
-impl Unary for SetEgressRulesRequest {}
-impl Routed for SetEgressRulesRequest {}
-
-impl Operation for VerifyEgressRequest {
-    type Response = VerifyEgressResponse;
-    const SPEC: Spec = Spec { name: "verify_egress", rpc: "/bessemer.v1.EgressService/VerifyEgress", route: Some(Route { method: "POST", path: "/v1/egress/verify", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for VerifyEgressRequest {}
-impl Routed for VerifyEgressRequest {}
-
-impl Operation for ListRunnersRequest {
-    type Response = ListRunnersResponse;
-    const SPEC: Spec = Spec { name: "list_runners", rpc: "/bessemer.v1.FleetService/ListRunners", route: Some(Route { method: "GET", path: "/v1/runners", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListRunnersRequest {}
-impl Routed for ListRunnersRequest {}
-
-impl Operation for GetRunnerRequest {
-    type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for GetRunnerRequest {}
-impl Routed for GetRunnerRequest {}
-
-impl Operation for DrainRunnerRequest {
-    type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "drain_runner", rpc: "/bessemer.v1.FleetService/DrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/drain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for DrainRunnerRequest {}
-impl Routed for DrainRunnerRequest {}
-
-impl Operation for UndrainRunnerRequest {
-    type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "undrain_runner", rpc: "/bessemer.v1.FleetService/UndrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/undrain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for UndrainRunnerRequest {}
-impl Routed for UndrainRunnerRequest {}
-
-impl Operation for PauseClusterRequest {
-    type Response = ClusterPause;
-    const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for PauseClusterRequest {}
-impl Routed for PauseClusterRequest {}
-
-impl Operation for ResumeClusterRequest {
-    type Response = ClusterPause;
-    const SPEC: Spec = Spec { name: "resume_cluster", rpc: "/bessemer.v1.FleetService/ResumeCluster", route: Some(Route { method: "POST", path: "/v1/cluster/resume", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-}
-impl Unary for ResumeClusterRequest {}
-impl Routed for ResumeClusterRequest {}
-
-impl Operation for ListPoolsRequest {
-    type Response = ListPoolsResponse;
-    const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListPoolsRequest {}
-impl Routed for ListPoolsRequest {}
-
-impl Operation for GetPoolDemandRequest {
-    type Response = PoolDemand;
-    const SPEC: Spec = Spec { name: "pool_demand", rpc: "/bessemer.v1.PoolService/GetPoolDemand", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/demand", status: 200 }), action: Action::Scale, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for GetPoolDemandRequest {}
-impl Routed for GetPoolDemandRequest {}
-
-impl Operation for PutPoolRequest {
-    type Response = PutPoolResponse;
-    const SPEC: Spec = Spec { name: "put_pool", rpc: "/bessemer.v1.PoolService/PutPool", route: Some(Route { method: "PUT", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for PutPoolRequest {}
-impl Routed for PutPoolRequest {}
-
-impl Operation for DeletePoolRequest {
-    type Response = DeletePoolResponse;
-    const SPEC: Spec = Spec { name: "delete_pool", rpc: "/bessemer.v1.PoolService/DeletePool", route: Some(Route { method: "DELETE", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for DeletePoolRequest {}
-impl Routed for DeletePoolRequest {}
-
-impl Operation for GetPoolTokenRequest {
-    type Response = PoolToken;
-    const SPEC: Spec = Spec { name: "pool_token", rpc: "/bessemer.v1.PoolService/GetPoolToken", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/token", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for GetPoolTokenRequest {}
-impl Routed for GetPoolTokenRequest {}
-
-impl Operation for CreateProjectRequest {
-    type Response = Project;
-    const SPEC: Spec = Spec { name: "create_project", rpc: "/bessemer.v1.ProjectService/CreateProject", route: Some(Route { method: "POST", path: "/v1/projects", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for CreateProjectRequest {}
-impl Routed for CreateProjectRequest {}
-
-impl Operation for ListProjectsRequest {
-    type Response = ListProjectsResponse;
-    const SPEC: Spec = Spec { name: "list_projects", rpc: "/bessemer.v1.ProjectService/ListProjects", route: Some(Route { method: "GET", path: "/v1/projects", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListProjectsRequest {}
-impl Routed for ListProjectsRequest {}
-
-impl Operation for GetProjectRequest {
-    type Response = Project;
-    const SPEC: Spec = Spec { name: "get_project", rpc: "/bessemer.v1.ProjectService/GetProject", route: Some(Route { method: "GET", path: "/v1/projects/{project}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for GetProjectRequest {}
-impl Routed for GetProjectRequest {}
-
-impl Operation for UpdateProjectRequest {
-    type Response = Project;
-    const SPEC: Spec = Spec { name: "update_quota", rpc: "/bessemer.v1.ProjectService/UpdateProject", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for UpdateProjectRequest {}
-impl Routed for UpdateProjectRequest {}
-
-impl Operation for SetShareRequest {
-    type Response = SetShareResponse;
-    const SPEC: Spec = Spec { name: "set_share", rpc: "/bessemer.v1.ProjectService/SetShare", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/share", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for SetShareRequest {}
-impl Routed for SetShareRequest {}
-
-impl Operation for PutLoginRequest {
-    type Response = PutLoginResponse;
-    const SPEC: Spec = Spec { name: "put_login", rpc: "/bessemer.v1.ProjectService/PutLogin", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for PutLoginRequest {}
-impl Routed for PutLoginRequest {}
-
-impl Operation for ListLoginsRequest {
-    type Response = ListLoginsResponse;
-    const SPEC: Spec = Spec { name: "list_logins", rpc: "/bessemer.v1.ProjectService/ListLogins", route: Some(Route { method: "GET", path: "/v1/projects/{project}/registries", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListLoginsRequest {}
-impl Routed for ListLoginsRequest {}
-
-impl Operation for DeleteLoginRequest {
-    type Response = DeleteLoginResponse;
-    const SPEC: Spec = Spec { name: "delete_login", rpc: "/bessemer.v1.ProjectService/DeleteLogin", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for DeleteLoginRequest {}
-impl Routed for DeleteLoginRequest {}
-
-impl Operation for DeleteProjectRequest {
-    type Response = DeleteProjectResponse;
-    const SPEC: Spec = Spec { name: "delete_project", rpc: "/bessemer.v1.ProjectService/DeleteProject", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for DeleteProjectRequest {}
-impl Routed for DeleteProjectRequest {}
-
 impl Operation for ListSubscribersRequest {
     type Response = ListSubscribersResponse;
     const SPEC: Spec = Spec { name: "list_subscribers", rpc: "/bessemer.v1.PushService/ListSubscribers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -845,6 +625,306 @@ impl Operation for TransactRequest {
 impl Unary for TransactRequest {}
 impl Routed for TransactRequest {}
 
+impl Operation for CountDeadLettersRequest {
+    type Response = CountDeadLettersResponse;
+    const SPEC: Spec = Spec { name: "count_dead_letters", rpc: "/bessemer.v1.DeadLetterService/CountDeadLetters", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/dead-letters", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for CountDeadLettersRequest {}
+impl Routed for CountDeadLettersRequest {}
+
+impl Operation for StartMoveRequest {
+    type Response = MoveTask;
+    const SPEC: Spec = Spec { name: "start_move", rpc: "/bessemer.v1.DeadLetterService/StartMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves", status: 201 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for StartMoveRequest {}
+impl Routed for StartMoveRequest {}
+
+impl Operation for ListMovesRequest {
+    type Response = ListMovesResponse;
+    const SPEC: Spec = Spec { name: "list_moves", rpc: "/bessemer.v1.DeadLetterService/ListMoves", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/moves", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListMovesRequest {}
+impl Routed for ListMovesRequest {}
+
+impl Operation for CancelMoveRequest {
+    type Response = MoveTask;
+    const SPEC: Spec = Spec { name: "cancel_move", rpc: "/bessemer.v1.DeadLetterService/CancelMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves/{move_task}/cancel", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CancelMoveRequest {}
+impl Routed for CancelMoveRequest {}
+
+impl Operation for CheckNodeRequest {
+    type Response = NodeChecks;
+    const SPEC: Spec = Spec { name: "check_node", rpc: "/bessemer.v1.DoctorService/CheckNode", route: Some(Route { method: "GET", path: "/v1/doctor", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for CheckNodeRequest {}
+impl Routed for CheckNodeRequest {}
+
+impl Operation for AssignEgressRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for AssignEgressRequest {}
+impl Routed for AssignEgressRequest {}
+
+impl Operation for ReleaseEgressRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "release_egress", rpc: "/bessemer.v1.EgressService/ReleaseEgress", route: Some(Route { method: "POST", path: "/v1/egress/release", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for ReleaseEgressRequest {}
+impl Routed for ReleaseEgressRequest {}
+
+impl Operation for MoveEgressRequest {
+    type Response = MoveEgressResponse;
+    const SPEC: Spec = Spec { name: "move_egress", rpc: "/bessemer.v1.EgressService/MoveEgress", route: Some(Route { method: "POST", path: "/v1/egress/move", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+}
+impl Unary for MoveEgressRequest {}
+impl Routed for MoveEgressRequest {}
+
+impl Operation for ListEgressRequest {
+    type Response = ListEgressResponse;
+    const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListEgressRequest {}
+impl Routed for ListEgressRequest {}
+
+impl Operation for GetProjectEgressRequest {
+    type Response = ProjectEgress;
+    const SPEC: Spec = Spec { name: "get_project_egress", rpc: "/bessemer.v1.EgressService/GetProjectEgress", route: Some(Route { method: "GET", path: "/v1/projects/{project}/egress", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetProjectEgressRequest {}
+impl Routed for GetProjectEgressRequest {}
+
+impl Operation for SetEgressRulesRequest {
+    type Response = EgressChange;
+    const SPEC: Spec = Spec { name: "set_egress_rules", rpc: "/bessemer.v1.EgressService/SetEgressRules", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/egress/rules", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for SetEgressRulesRequest {}
+impl Routed for SetEgressRulesRequest {}
+
+impl Operation for VerifyEgressRequest {
+    type Response = VerifyEgressResponse;
+    const SPEC: Spec = Spec { name: "verify_egress", rpc: "/bessemer.v1.EgressService/VerifyEgress", route: Some(Route { method: "POST", path: "/v1/egress/verify", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for VerifyEgressRequest {}
+impl Routed for VerifyEgressRequest {}
+
+impl Operation for ExplainQueueRequest {
+    type Response = QueueExplanation;
+    const SPEC: Spec = Spec { name: "explain_queue", rpc: "/bessemer.v1.ExplainService/ExplainQueue", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/explanation", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ExplainQueueRequest {}
+impl Routed for ExplainQueueRequest {}
+
+impl Operation for ListQueueRoutesRequest {
+    type Response = ListQueueRoutesResponse;
+    const SPEC: Spec = Spec { name: "list_queue_routes", rpc: "/bessemer.v1.ExplainService/ListQueueRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/routes", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+}
+impl Unary for ListQueueRoutesRequest {}
+impl Routed for ListQueueRoutesRequest {}
+
+impl Operation for UnblockMessageRequest {
+    type Response = UnblockMessageResponse;
+    const SPEC: Spec = Spec { name: "unblock", rpc: "/bessemer.v1.ExplainService/UnblockMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/unblock", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for UnblockMessageRequest {}
+impl Routed for UnblockMessageRequest {}
+
+impl Operation for ListRunnersRequest {
+    type Response = ListRunnersResponse;
+    const SPEC: Spec = Spec { name: "list_runners", rpc: "/bessemer.v1.FleetService/ListRunners", route: Some(Route { method: "GET", path: "/v1/runners", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListRunnersRequest {}
+impl Routed for ListRunnersRequest {}
+
+impl Operation for GetRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetRunnerRequest {}
+impl Routed for GetRunnerRequest {}
+
+impl Operation for DrainRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "drain_runner", rpc: "/bessemer.v1.FleetService/DrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/drain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for DrainRunnerRequest {}
+impl Routed for DrainRunnerRequest {}
+
+impl Operation for UndrainRunnerRequest {
+    type Response = RunnerInfo;
+    const SPEC: Spec = Spec { name: "undrain_runner", rpc: "/bessemer.v1.FleetService/UndrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/undrain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for UndrainRunnerRequest {}
+impl Routed for UndrainRunnerRequest {}
+
+impl Operation for PauseClusterRequest {
+    type Response = ClusterPause;
+    const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for PauseClusterRequest {}
+impl Routed for PauseClusterRequest {}
+
+impl Operation for ResumeClusterRequest {
+    type Response = ClusterPause;
+    const SPEC: Spec = Spec { name: "resume_cluster", rpc: "/bessemer.v1.FleetService/ResumeCluster", route: Some(Route { method: "POST", path: "/v1/cluster/resume", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+}
+impl Unary for ResumeClusterRequest {}
+impl Routed for ResumeClusterRequest {}
+
+impl Operation for GetTaskLineageRequest {
+    type Response = Lineage;
+    const SPEC: Spec = Spec { name: "get_task_lineage", rpc: "/bessemer.v1.LineageService/GetTaskLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/lineage", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetTaskLineageRequest {}
+impl Routed for GetTaskLineageRequest {}
+
+impl Operation for GetMessageLineageRequest {
+    type Response = Lineage;
+    const SPEC: Spec = Spec { name: "get_message_lineage", rpc: "/bessemer.v1.LineageService/GetMessageLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/lineage", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetMessageLineageRequest {}
+impl Routed for GetMessageLineageRequest {}
+
+impl Operation for ListPoolsRequest {
+    type Response = ListPoolsResponse;
+    const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListPoolsRequest {}
+impl Routed for ListPoolsRequest {}
+
+impl Operation for GetPoolDemandRequest {
+    type Response = PoolDemand;
+    const SPEC: Spec = Spec { name: "pool_demand", rpc: "/bessemer.v1.PoolService/GetPoolDemand", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/demand", status: 200 }), action: Action::Scale, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetPoolDemandRequest {}
+impl Routed for GetPoolDemandRequest {}
+
+impl Operation for PutPoolRequest {
+    type Response = PutPoolResponse;
+    const SPEC: Spec = Spec { name: "put_pool", rpc: "/bessemer.v1.PoolService/PutPool", route: Some(Route { method: "PUT", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for PutPoolRequest {}
+impl Routed for PutPoolRequest {}
+
+impl Operation for DeletePoolRequest {
+    type Response = DeletePoolResponse;
+    const SPEC: Spec = Spec { name: "delete_pool", rpc: "/bessemer.v1.PoolService/DeletePool", route: Some(Route { method: "DELETE", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for DeletePoolRequest {}
+impl Routed for DeletePoolRequest {}
+
+impl Operation for GetPoolTokenRequest {
+    type Response = PoolToken;
+    const SPEC: Spec = Spec { name: "pool_token", rpc: "/bessemer.v1.PoolService/GetPoolToken", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/token", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetPoolTokenRequest {}
+impl Routed for GetPoolTokenRequest {}
+
+impl Operation for CreateProjectRequest {
+    type Response = Project;
+    const SPEC: Spec = Spec { name: "create_project", rpc: "/bessemer.v1.ProjectService/CreateProject", route: Some(Route { method: "POST", path: "/v1/projects", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CreateProjectRequest {}
+impl Routed for CreateProjectRequest {}
+
+impl Operation for ListProjectsRequest {
+    type Response = ListProjectsResponse;
+    const SPEC: Spec = Spec { name: "list_projects", rpc: "/bessemer.v1.ProjectService/ListProjects", route: Some(Route { method: "GET", path: "/v1/projects", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListProjectsRequest {}
+impl Routed for ListProjectsRequest {}
+
+impl Operation for GetProjectRequest {
+    type Response = Project;
+    const SPEC: Spec = Spec { name: "get_project", rpc: "/bessemer.v1.ProjectService/GetProject", route: Some(Route { method: "GET", path: "/v1/projects/{project}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetProjectRequest {}
+impl Routed for GetProjectRequest {}
+
+impl Operation for UpdateProjectRequest {
+    type Response = Project;
+    const SPEC: Spec = Spec { name: "update_quota", rpc: "/bessemer.v1.ProjectService/UpdateProject", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for UpdateProjectRequest {}
+impl Routed for UpdateProjectRequest {}
+
+impl Operation for SetShareRequest {
+    type Response = SetShareResponse;
+    const SPEC: Spec = Spec { name: "set_share", rpc: "/bessemer.v1.ProjectService/SetShare", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/share", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for SetShareRequest {}
+impl Routed for SetShareRequest {}
+
+impl Operation for PutLoginRequest {
+    type Response = PutLoginResponse;
+    const SPEC: Spec = Spec { name: "put_login", rpc: "/bessemer.v1.ProjectService/PutLogin", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutLoginRequest {}
+impl Routed for PutLoginRequest {}
+
+impl Operation for ListLoginsRequest {
+    type Response = ListLoginsResponse;
+    const SPEC: Spec = Spec { name: "list_logins", rpc: "/bessemer.v1.ProjectService/ListLogins", route: Some(Route { method: "GET", path: "/v1/projects/{project}/registries", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListLoginsRequest {}
+impl Routed for ListLoginsRequest {}
+
+impl Operation for DeleteLoginRequest {
+    type Response = DeleteLoginResponse;
+    const SPEC: Spec = Spec { name: "delete_login", rpc: "/bessemer.v1.ProjectService/DeleteLogin", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteLoginRequest {}
+impl Routed for DeleteLoginRequest {}
+
+impl Operation for DeleteProjectRequest {
+    type Response = DeleteProjectResponse;
+    const SPEC: Spec = Spec { name: "delete_project", rpc: "/bessemer.v1.ProjectService/DeleteProject", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteProjectRequest {}
+impl Routed for DeleteProjectRequest {}
+
 impl Operation for PutRouteRequest {
     type Response = HttpRoute;
     const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -913,6 +993,15 @@ impl Operation for RunnerReportRequest {
     const SPEC: Spec = Spec { name: "runner_report", rpc: "/bessemer.v1.RunnerService/Report", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
 }
 impl Unary for RunnerReportRequest {}
+
+impl Operation for SearchMessagesRequest {
+    type Response = SearchMessagesResponse;
+    const SPEC: Spec = Spec { name: "search_messages", rpc: "/bessemer.v1.SearchService/SearchMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/search", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for SearchMessagesRequest {}
+impl Routed for SearchMessagesRequest {}
 
 impl Operation for SubmitTasksRequest {
     type Response = SubmitTasksResponse;
@@ -1010,6 +1099,24 @@ impl Operation for RetryTaskRequest {
 }
 impl Unary for RetryTaskRequest {}
 impl Routed for RetryTaskRequest {}
+
+impl Operation for BulkRetryTasksRequest {
+    type Response = BulkTasksResponse;
+    const SPEC: Spec = Spec { name: "retry_tasks", rpc: "/bessemer.v1.TaskService/BulkRetryTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-retries", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for BulkRetryTasksRequest {}
+impl Routed for BulkRetryTasksRequest {}
+
+impl Operation for BulkCancelTasksRequest {
+    type Response = BulkTasksResponse;
+    const SPEC: Spec = Spec { name: "cancel_tasks", rpc: "/bessemer.v1.TaskService/BulkCancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-cancellations", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for BulkCancelTasksRequest {}
+impl Routed for BulkCancelTasksRequest {}
 
 impl Operation for SetProgressRequest {
     type Response = SetProgressResponse;
@@ -1152,6 +1259,20 @@ impl Operation for RotateEncryptionKeyRequest {
 impl Unary for RotateEncryptionKeyRequest {}
 impl Routed for RotateEncryptionKeyRequest {}
 
+impl Operation for ListSignInsRequest {
+    type Response = ListSignInsResponse;
+    const SPEC: Spec = Spec { name: "list_sign_ins", rpc: "/bessemer.v1.SignInService/ListSignIns", route: Some(Route { method: "GET", path: "/v1/cluster/sign-ins", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListSignInsRequest {}
+impl Routed for ListSignInsRequest {}
+
+impl Operation for EndSignInsRequest {
+    type Response = EndSignInsResponse;
+    const SPEC: Spec = Spec { name: "end_sign_ins", rpc: "/bessemer.v1.SignInService/EndSignIns", route: Some(Route { method: "POST", path: "/v1/cluster/sign-ins/end", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+}
+impl Unary for EndSignInsRequest {}
+impl Routed for EndSignInsRequest {}
+
 impl Operation for GetStatsRequest {
     type Response = ProjectStats;
     const SPEC: Spec = Spec { name: "get_stats", rpc: "/bessemer.v1.StatsService/GetStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
@@ -1178,6 +1299,24 @@ impl Operation for GetCodeStatsRequest {
 }
 impl Unary for GetCodeStatsRequest {}
 impl Routed for GetCodeStatsRequest {}
+
+impl Operation for GetQueueStatsRequest {
+    type Response = QueueHistory;
+    const SPEC: Spec = Spec { name: "get_queue_stats", rpc: "/bessemer.v1.StatsService/GetQueueStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/stats", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetQueueStatsRequest {}
+impl Routed for GetQueueStatsRequest {}
+
+impl Operation for ListConsumersRequest {
+    type Response = ListConsumersResponse;
+    const SPEC: Spec = Spec { name: "list_consumers", rpc: "/bessemer.v1.StatsService/ListConsumers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/consumers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListConsumersRequest {}
+impl Routed for ListConsumersRequest {}
 
 impl Operation for ProduceRequest {
     type Response = ProduceResponse;
@@ -1276,6 +1415,9 @@ object!(crate::v1::AccessKey, self:
     4 Field::new("secret"), &self.secret, &mut self.secret;
     5 Field { omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
     6 Field::new("account"), &self.account, &mut self.account;
+    7 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    8 Field::new("last_used_at_ms"), &self.last_used_at_ms, &mut self.last_used_at_ms;
+    9 Field::new("unused_since_ms"), &self.unused_since_ms, &mut self.unused_since_ms;
 );
 object!(crate::v1::AckMessagesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1398,6 +1540,32 @@ object!(crate::v1::BackupStatus, self:
     6 Field::new("running"), &self.running, &mut self.running;
     7 Field { omit_empty: true, ..Field::new("recipients") }, &self.recipients, &mut self.recipients;
 );
+object!(crate::v1::BlockingMessage, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
+    2 Field { words: MessageState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    3 Field::new("until_ms"), &self.until_ms, &mut self.until_ms;
+    4 Field::new("reserved_count"), &self.reserved_count, &mut self.reserved_count;
+    5 Field::new("behind"), &self.behind, &mut self.behind;
+    6 Field::new("behind_partial"), &self.behind_partial, &mut self.behind_partial;
+);
+object!(crate::v1::BulkCancelTasksRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
+    2 Field::new("keep_running"), &self.keep_running, &mut self.keep_running;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::BulkRetryTasksRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
+    2 Field::new("pool"), &self.pool, &mut self.pool;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::BulkTasksResponse, self:
+    0 Field::new("changed"), &self.changed, &mut self.changed;
+    1 Field::new("skipped"), &self.skipped, &mut self.skipped;
+    2 Field::new("remaining"), &self.remaining, &mut self.remaining;
+);
 object!(crate::v1::BuryMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -1407,6 +1575,12 @@ object!(crate::v1::BuryMessageRequest, self:
     5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::BuryMessageResponse);
+object!(crate::v1::CancelMoveRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("move_task") }, &self.move_task, &mut self.move_task;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::CancelScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -1564,6 +1738,19 @@ object!(crate::v1::CodeStats, self:
     12 Field::new("wait_ms_p99"), &self.wait_ms_p99, &mut self.wait_ms_p99;
     13 Field::new("days"), &self.days, &mut self.days;
 );
+object!(crate::v1::CountDeadLettersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::CountDeadLettersResponse, self:
+    0 Field::new("sources"), &self.sources, &mut self.sources;
+    1 Field::new("without_source"), &self.without_source, &mut self.without_source;
+    2 Field::new("examined"), &self.examined, &mut self.examined;
+    3 Field::new("total"), &self.total, &mut self.total;
+    4 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::CreateAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
@@ -1629,6 +1816,12 @@ object!(crate::v1::DeadLetterOrigin, self:
 object!(crate::v1::DeadLetterPatch, self:
     0 Field::new("queue"), &self.queue, &mut self.queue;
     1 Field::new("max_reservations"), &self.max_reservations, &mut self.max_reservations;
+);
+object!(crate::v1::DeadLetterSource, self:
+    0 Field::new("queue"), &self.queue, &mut self.queue;
+    1 Field::new("count"), &self.count, &mut self.count;
+    2 Field::new("first_at_ms"), &self.first_at_ms, &mut self.first_at_ms;
+    3 Field::new("last_at_ms"), &self.last_at_ms, &mut self.last_at_ms;
 );
 object!(crate::v1::DeleteApplicationRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1750,6 +1943,23 @@ object!(crate::v1::EgressVerification, self:
     2 Field::new("seen"), &self.seen, &mut self.seen;
     3 Field::new("detail"), &self.detail, &mut self.detail;
 );
+object!(crate::v1::EndSignInsRequest, self:
+    0 Field { required: true, ..Field::new("subject") }, &self.subject, &mut self.subject;
+);
+object!(crate::v1::EndSignInsResponse, self:
+    0 Field::new("ended"), &self.ended, &mut self.ended;
+);
+object!(crate::v1::Excerpt, self:
+    0 Field::new("field"), &self.field, &mut self.field;
+    1 Field::new("before"), &self.before, &mut self.before;
+    2 Field::new("text"), &self.text, &mut self.text;
+    3 Field::new("after"), &self.after, &mut self.after;
+);
+object!(crate::v1::ExplainQueueRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::ExplainTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
@@ -1781,6 +1991,28 @@ object!(crate::v1::FollowLogRequest, self:
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field { place: Place::Query, ..Field::new("from") }, &self.from, &mut self.from;
 );
+object!(crate::v1::FoundMessage, self:
+    0 Field::new("id"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.message.get_or_insert_default().get_mut(0);
+    1 Field { base64_key: Some("body_base64"), ..Field::new("body") }, self.message.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.message.get_or_insert_default().get_mut(1);
+    2 Field::new("reserved_count"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.message.get_or_insert_default().get_mut(2);
+    3 Field::new("reservation_id"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.message.get_or_insert_default().get_mut(3);
+    4 Field { omit_empty: true, ..Field::new("attributes") }, self.message.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.message.get_or_insert_default().get_mut(4);
+    5 Field { omit_empty: true, ..Field::new("push_headers") }, self.message.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.message.get_or_insert_default().get_mut(5);
+    6 Field::new("posted_at_ms"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.message.get_or_insert_default().get_mut(6);
+    7 Field::new("first_delivered_at_ms"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.message.get_or_insert_default().get_mut(7);
+    8 Field::new("dead_letter"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.message.get_or_insert_default().get_mut(8);
+    9 Field::new("traceparent"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.message.get_or_insert_default().get_mut(9);
+    10 Field::new("tracestate"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.message.get_or_insert_default().get_mut(10);
+    11 Field::new("priority"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.message.get_or_insert_default().get_mut(11);
+    12 Field::new("deduplication_id"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.message.get_or_insert_default().get_mut(12);
+    13 Field::new("timeout_ms"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.message.get_or_insert_default().get_mut(13);
+    14 Field { words: MessageState::WORDS, ..Field::new("state") }, self.message.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.message.get_or_insert_default().get_mut(14);
+    15 Field::new("ordering_key"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.message.get_or_insert_default().get_mut(15);
+    16 Field::new("expires_at_ms"), self.message.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.message.get_or_insert_default().get_mut(16);
+    17 Field { omit_empty: true, ..Field::new("blocked") }, self.message.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.message.get_or_insert_default().get_mut(17);
+    18 Field::new("until_ms"), &self.until_ms, &mut self.until_ms;
+    19 Field::new("excerpt"), &self.excerpt, &mut self.excerpt;
+);
 object!(crate::v1::GetBackupStatusRequest);
 object!(crate::v1::GetCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1798,6 +2030,12 @@ object!(crate::v1::GetInvocationRequest, self:
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { place: Place::Path, ..Field::new("invocation") }, &self.invocation, &mut self.invocation;
     3 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
+);
+object!(crate::v1::GetMessageLineageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1841,6 +2079,12 @@ object!(crate::v1::GetQueueRequest, self:
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetQueueStatsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, words: StatsRange::WORDS, ..Field::new("range") }, &self.range, &mut self.range;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GetRunnerRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
     1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
@@ -1862,6 +2106,11 @@ object!(crate::v1::GetTaskGroupRequest, self:
     1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
     2 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
     3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::GetTaskLineageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
 object!(crate::v1::GetTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1955,6 +2204,26 @@ object!(crate::v1::KickMessagesResponse, self:
 object!(crate::v1::LeaveRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
 );
+object!(crate::v1::Lineage, self:
+    0 Field::new("steps"), &self.steps, &mut self.steps;
+    1 Field::new("last_error"), &self.last_error, &mut self.last_error;
+    2 Field::new("partial"), &self.partial, &mut self.partial;
+    3 Field::new("restricted"), &self.restricted, &mut self.restricted;
+);
+object!(crate::v1::LineageStep, self:
+    0 Field { words: LineageKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    1 Field { omit_empty: true, ..Field::new("id") }, &self.id, &mut self.id;
+    2 Field::new("name"), &self.name, &mut self.name;
+    3 Field::new("state"), &self.state, &mut self.state;
+    4 Field { omit_empty: true, ..Field::new("detail") }, &self.detail, &mut self.detail;
+    5 Field { words: LineageLink::WORDS, ..Field::new("link") }, &self.link, &mut self.link;
+    6 Field::new("parent"), &self.parent, &mut self.parent;
+    7 Field::new("depth"), &self.depth, &mut self.depth;
+    8 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    9 Field { omit_empty: true, ..Field::new("requested") }, &self.requested, &mut self.requested;
+    10 Field { omit_empty: true, ..Field::new("failed") }, &self.failed, &mut self.failed;
+    11 Field { omit_empty: true, ..Field::new("omitted") }, &self.omitted, &mut self.omitted;
+);
 object!(crate::v1::ListAccessKeysRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -2031,6 +2300,17 @@ object!(crate::v1::ListCodesResponse, self:
     0 Field::new("codes"), &self.codes, &mut self.codes;
     1 Field::new("next"), &self.next, &mut self.next;
 );
+object!(crate::v1::ListConsumersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListConsumersResponse, self:
+    0 Field::new("consumers"), &self.consumers, &mut self.consumers;
+    1 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
+    2 Field::new("recorded_since_ms"), &self.recorded_since_ms, &mut self.recorded_since_ms;
+    3 Field::new("truncated"), &self.truncated, &mut self.truncated;
+);
 object!(crate::v1::ListEgressRequest, self:
     0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
@@ -2048,6 +2328,14 @@ object!(crate::v1::ListLoginsRequest, self:
 );
 object!(crate::v1::ListLoginsResponse, self:
     0 Field::new("registries"), &self.registries, &mut self.registries;
+);
+object!(crate::v1::ListMovesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListMovesResponse, self:
+    0 Field::new("moves"), &self.moves, &mut self.moves;
 );
 object!(crate::v1::ListOperatorTokensRequest);
 object!(crate::v1::ListPoolsRequest, self:
@@ -2070,6 +2358,15 @@ object!(crate::v1::ListProjectsRequest, self:
 );
 object!(crate::v1::ListProjectsResponse, self:
     0 Field::new("projects"), &self.projects, &mut self.projects;
+);
+object!(crate::v1::ListQueueRoutesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+);
+object!(crate::v1::ListQueueRoutesResponse, self:
+    0 Field::new("inbound"), &self.inbound, &mut self.inbound;
+    1 Field::new("outbound"), &self.outbound, &mut self.outbound;
+    2 Field::new("partial"), &self.partial, &mut self.partial;
 );
 object!(crate::v1::ListQueuesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2096,6 +2393,8 @@ object!(list_queues_response::Entry, self:
     10 Field::new("buried"), &self.buried, &mut self.buried;
     11 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
     12 Field { omit_empty: true, ..Field::new("fifo") }, &self.fifo, &mut self.fifo;
+    13 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
+    14 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
 );
 object!(crate::v1::ListRevisionsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2140,6 +2439,10 @@ object!(crate::v1::ListSecretsRequest, self:
 object!(crate::v1::ListSecretsResponse, self:
     0 Field::new("secrets"), &self.secrets, &mut self.secrets;
 );
+object!(crate::v1::ListSignInsRequest);
+object!(crate::v1::ListSignInsResponse, self:
+    0 Field::new("sign_ins"), &self.sign_ins, &mut self.sign_ins;
+);
 object!(crate::v1::ListSubscribersRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -2160,6 +2463,8 @@ object!(crate::v1::ListTaskFailuresRequest, self:
     7 Field { place: Place::Query, ..Field::new("to_ms") }, &self.to_ms, &mut self.to_ms;
     8 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
     9 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    10 Field { place: Place::Query, ..Field::new("ended_from_ms") }, &self.ended_from_ms, &mut self.ended_from_ms;
+    11 Field { place: Place::Query, ..Field::new("ended_to_ms") }, &self.ended_to_ms, &mut self.ended_to_ms;
 );
 object!(crate::v1::ListTaskFailuresResponse, self:
     0 Field::new("groups"), &self.groups, &mut self.groups;
@@ -2206,11 +2511,16 @@ object!(crate::v1::ListTasksRequest, self:
     11 Field { place: Place::Query, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
     12 Field { place: Place::Query, ..Field::new("not_retried") }, &self.not_retried, &mut self.not_retried;
     13 Field { place: Place::Query, ..Field::new("examine_max") }, &self.examine_max, &mut self.examine_max;
-    14 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+    14 Field { place: Place::Query, ..Field::new("search") }, &self.search, &mut self.search;
+    15 Field { place: Place::Query, ..Field::new("ended_from_ms") }, &self.ended_from_ms, &mut self.ended_from_ms;
+    16 Field { place: Place::Query, ..Field::new("ended_to_ms") }, &self.ended_to_ms, &mut self.ended_to_ms;
+    17 Field { place: Place::Query, ..Field::new("preview") }, &self.preview, &mut self.preview;
+    18 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
 );
 object!(crate::v1::ListTasksResponse, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
     1 Field::new("next"), &self.next, &mut self.next;
+    2 Field::new("examined"), &self.examined, &mut self.examined;
 );
 object!(crate::v1::ListTokensRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2268,6 +2578,7 @@ object!(crate::v1::Message, self:
     14 Field { words: MessageState::WORDS, ..Field::new("state") }, self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.metadata.get_or_insert_default().get_mut(10);
     15 Field::new("ordering_key"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.metadata.get_or_insert_default().get_mut(11);
     16 Field::new("expires_at_ms"), self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.metadata.get_or_insert_default().get_mut(12);
+    17 Field { omit_empty: true, ..Field::new("blocked") }, self.metadata.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.metadata.get_or_insert_default().get_mut(13);
 );
 object!(crate::v1::MessageAttribute, self:
     0 Field::new("type"), &self.r#type, &mut self.r#type;
@@ -2290,6 +2601,7 @@ object!(crate::v1::MessageMetadata, self:
     10 Field { words: MessageState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
     11 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
     12 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    13 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
 );
 object!(crate::v1::Messages, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -2303,6 +2615,24 @@ object!(crate::v1::MoveEgressResponse, self:
     0 Field::new("holder"), &self.holder, &mut self.holder;
     1 Field::new("moving_to"), &self.moving_to, &mut self.moving_to;
     2 Field::new("warnings"), &self.warnings, &mut self.warnings;
+);
+object!(crate::v1::MoveSkipped, self:
+    0 Field { words: RedriveResult::WORDS, ..Field::new("reason") }, &self.reason, &mut self.reason;
+    1 Field::new("count"), &self.count, &mut self.count;
+);
+object!(crate::v1::MoveTask, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { words: MoveState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    2 Field::new("source"), &self.source, &mut self.source;
+    3 Field::new("to"), &self.to, &mut self.to;
+    4 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
+    5 Field::new("started_at_ms"), &self.started_at_ms, &mut self.started_at_ms;
+    6 Field::new("total"), &self.total, &mut self.total;
+    7 Field::new("examined"), &self.examined, &mut self.examined;
+    8 Field::new("moved"), &self.moved, &mut self.moved;
+    9 Field::new("skipped"), &self.skipped, &mut self.skipped;
+    10 Field::new("strict"), &self.strict, &mut self.strict;
+    11 Field { words: RedriveResult::WORDS, ..Field::new("failure") }, &self.failure, &mut self.failure;
 );
 object!(crate::v1::NewMessage, self:
     0 Field { base64_key: Some("body_base64"), required: true, ..Field::new("body") }, &self.body, &mut self.body;
@@ -2639,8 +2969,10 @@ object!(crate::v1::Queue, self:
     22 Field::new("buried"), &self.buried, &mut self.buried;
     23 Field::new("total"), &self.total, &mut self.total;
     24 Field::new("ready"), &self.ready, &mut self.ready;
-    25 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
-    26 Field::new("activity"), &self.activity, &mut self.activity;
+    25 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
+    26 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
+    27 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    28 Field::new("activity"), &self.activity, &mut self.activity;
 );
 object!(crate::v1::QueueActivity, self:
     0 Field::new("posted"), &self.posted, &mut self.posted;
@@ -2653,6 +2985,28 @@ object!(crate::v1::QueueActivity, self:
     7 Field::new("posted_per_minute"), &self.posted_per_minute, &mut self.posted_per_minute;
     8 Field::new("acked_per_minute"), &self.acked_per_minute, &mut self.acked_per_minute;
     9 Field::new("deduplicated"), &self.deduplicated, &mut self.deduplicated;
+);
+object!(crate::v1::QueueConsumer, self:
+    0 Field::new("actor"), &self.actor, &mut self.actor;
+    1 Field::new("name"), &self.name, &mut self.name;
+    2 Field::new("protocol"), &self.protocol, &mut self.protocol;
+    3 Field::new("address"), &self.address, &mut self.address;
+    4 Field::new("last_seen_at_ms"), &self.last_seen_at_ms, &mut self.last_seen_at_ms;
+    5 Field::new("active"), &self.active, &mut self.active;
+);
+object!(crate::v1::QueueExplanation, self:
+    0 Field::new("causes"), &self.causes, &mut self.causes;
+    1 Field::new("blockers"), &self.blockers, &mut self.blockers;
+    2 Field::new("blockers_partial"), &self.blockers_partial, &mut self.blockers_partial;
+    3 Field::new("available"), &self.available, &mut self.available;
+    4 Field::new("blocked"), &self.blocked, &mut self.blocked;
+    5 Field::new("blocked_partial"), &self.blocked_partial, &mut self.blocked_partial;
+);
+object!(crate::v1::QueueHistory, self:
+    0 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
+    1 Field::new("step_ms"), &self.step_ms, &mut self.step_ms;
+    2 Field::new("points"), &self.points, &mut self.points;
+    3 Field::new("recorded_since_ms"), &self.recorded_since_ms, &mut self.recorded_since_ms;
 );
 object!(crate::v1::QueuePatch, self:
     0 Field::new("message_timeout_ms"), &self.message_timeout_ms, &mut self.message_timeout_ms;
@@ -2673,6 +3027,23 @@ object!(crate::v1::QueuePatch, self:
     15 Field::new("tags"), &self.tags, &mut self.tags;
     16 Field { items_max: 50, ..Field::new("remove_tags") }, &self.remove_tags, &mut self.remove_tags;
     17 Field::new("rotate_returned"), &self.rotate_returned, &mut self.rotate_returned;
+);
+object!(crate::v1::QueueRoute, self:
+    0 Field::new("kind"), &self.kind, &mut self.kind;
+    1 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
+    3 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
+);
+object!(crate::v1::QueueStatsPoint, self:
+    0 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    1 Field::new("posted"), &self.posted, &mut self.posted;
+    2 Field::new("acked"), &self.acked, &mut self.acked;
+    3 Field::new("redelivered"), &self.redelivered, &mut self.redelivered;
+    4 Field::new("expired"), &self.expired, &mut self.expired;
+    5 Field::new("dead_lettered"), &self.dead_lettered, &mut self.dead_lettered;
+    6 Field::new("push_delivered"), &self.push_delivered, &mut self.push_delivered;
+    7 Field::new("push_failed"), &self.push_failed, &mut self.push_failed;
+    8 Field::new("messages"), &self.messages, &mut self.messages;
 );
 object!(crate::v1::QueueWorker, self:
     0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2717,11 +3088,13 @@ object!(crate::v1::RedriveRequest, self:
     3 Field::new("to"), &self.to, &mut self.to;
     4 Field::new("dry_run"), &self.dry_run, &mut self.dry_run;
     5 Field::new("cursor"), &self.cursor, &mut self.cursor;
+    6 Field::new("source"), &self.source, &mut self.source;
 );
 object!(crate::v1::RedriveResponse, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
     1 Field::new("next"), &self.next, &mut self.next;
     2 Field::new("size"), &self.size, &mut self.size;
+    3 Field { omit_empty: true, ..Field::new("other_sources") }, &self.other_sources, &mut self.other_sources;
 );
 object!(redrive_response::Entry, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2964,6 +3337,23 @@ object!(crate::v1::SealTaskGroupRequest, self:
     1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::SearchMessagesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Query, ..Field::new("text") }, &self.text, &mut self.text;
+    3 Field { place: Place::Query, words: MessageState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    4 Field { place: Place::Query, ..Field::new("source") }, &self.source, &mut self.source;
+    5 Field { place: Place::Query, ..Field::new("ordering_key") }, &self.ordering_key, &mut self.ordering_key;
+    6 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    7 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
+    8 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::SearchMessagesResponse, self:
+    0 Field::new("messages"), &self.messages, &mut self.messages;
+    1 Field::new("next"), &self.next, &mut self.next;
+    2 Field::new("examined"), &self.examined, &mut self.examined;
+    3 Field::new("total"), &self.total, &mut self.total;
+);
 object!(crate::v1::Secret, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
@@ -3009,9 +3399,24 @@ object!(crate::v1::Share, self:
     0 Field { absent_as_null: true, ..Field::new("running_max") }, &self.running_max, &mut self.running_max;
     1 Field::new("weight"), &self.weight, &mut self.weight;
 );
+object!(crate::v1::SignIn, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field::new("subject"), &self.subject, &mut self.subject;
+    2 Field::new("name"), &self.name, &mut self.name;
+    3 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    4 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+);
 object!(crate::v1::Spent, self:
     0 Field { words: TaskPart::WORDS, ..Field::new("part") }, &self.part, &mut self.part;
     1 Field::new("ms"), &self.ms, &mut self.ms;
+);
+object!(crate::v1::StartMoveRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field::new("source"), &self.source, &mut self.source;
+    3 Field::new("to"), &self.to, &mut self.to;
+    4 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
+    5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::StatsLevels, self:
     0 Field::new("queues"), &self.queues, &mut self.queues;
@@ -3109,9 +3514,13 @@ object!(crate::v1::Task, self:
     29 Field { omit_empty: true, ..Field::new("no_retry") }, &self.no_retry, &mut self.no_retry;
     30 Field::new("retry_after_ms"), &self.retry_after_ms, &mut self.retry_after_ms;
     31 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
-    32 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
-    33 Field::new("group"), &self.group, &mut self.group;
-    34 Field::new("group_index"), &self.group_index, &mut self.group_index;
+    32 Field::new("message_id"), &self.message_id, &mut self.message_id;
+    33 Field::new("payload_preview"), &self.payload_preview, &mut self.payload_preview;
+    34 Field::new("excerpt"), &self.excerpt, &mut self.excerpt;
+    35 Field { omit_empty: true, ..Field::new("summary") }, &self.summary, &mut self.summary;
+    36 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+    37 Field::new("group"), &self.group, &mut self.group;
+    38 Field::new("group_index"), &self.group_index, &mut self.group_index;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -3132,6 +3541,7 @@ object!(crate::v1::TaskFailureGroup, self:
     6 Field::new("last_at_ms"), &self.last_at_ms, &mut self.last_at_ms;
     7 Field::new("example_task"), &self.example_task, &mut self.example_task;
     8 Field::new("last_line"), &self.last_line, &mut self.last_line;
+    9 Field::new("summary"), &self.summary, &mut self.summary;
 );
 object!(crate::v1::TaskGroup, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -3159,6 +3569,7 @@ object!(crate::v1::TaskGroupMember, self:
     5 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
     6 Field { base64_key: Some("result_base64"), ..Field::new("result") }, &self.result, &mut self.result;
     7 Field { omit_empty: true, ..Field::new("result_dropped") }, &self.result_dropped, &mut self.result_dropped;
+    8 Field { omit_empty: true, ..Field::new("summary") }, &self.summary, &mut self.summary;
 );
 object!(crate::v1::TaskPatch, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -3182,6 +3593,9 @@ object!(crate::v1::Token, self:
     3 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
     4 Field::new("token"), &self.token, &mut self.token;
     5 Field { omit_empty: true, ..Field::new("allow") }, &self.allow, &mut self.allow;
+    6 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    7 Field::new("last_used_at_ms"), &self.last_used_at_ms, &mut self.last_used_at_ms;
+    8 Field::new("unused_since_ms"), &self.unused_since_ms, &mut self.unused_since_ms;
 );
 object!(crate::v1::TouchMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3231,6 +3645,14 @@ object!(crate::v1::UnassignedEgressAddress, self:
     0 Field::new("address"), &self.address, &mut self.address;
     1 Field::new("runners"), &self.runners, &mut self.runners;
 );
+object!(crate::v1::UnblockMessageRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
+    2 Field { place: Place::Path, ..Field::new("message") }, &self.message, &mut self.message;
+    3 Field { words: UnblockAction::WORDS, required: true, ..Field::new("action") }, &self.action, &mut self.action;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::UnblockMessageResponse);
 object!(crate::v1::UndrainRunnerRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
 );
@@ -3310,11 +3732,19 @@ object!(crate::v1::VerifyEgressResponse, self:
     0 Field::new("verified"), &self.verified, &mut self.verified;
     1 Field::new("checks"), &self.checks, &mut self.checks;
 );
+object!(crate::v1::WaitCause, self:
+    0 Field { words: WaitKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    1 Field::new("needs_action"), &self.needs_action, &mut self.needs_action;
+    2 Field { omit_empty: true, ..Field::new("subject") }, &self.subject, &mut self.subject;
+    3 Field::new("detail"), &self.detail, &mut self.detail;
+    4 Field { omit_empty: true, ..Field::new("advice") }, &self.advice, &mut self.advice;
+    5 Field::new("since_ms"), &self.since_ms, &mut self.since_ms;
+);
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
 impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
-impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry"]; }
+impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry", "manual"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
 impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
 impl Word for EgressFormat { const WORDS: &[&str] = &["json", "text"]; }
@@ -3325,7 +3755,10 @@ impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
 impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
-impl Word for MessageState { const WORDS: &[&str] = &["ready", "delayed", "reserved", "buried", "failed"]; }
+impl Word for LineageKind { const WORDS: &[&str] = &["message", "task", "group", "push"]; }
+impl Word for LineageLink { const WORDS: &[&str] = &["start", "delivery", "retry", "on_success", "on_failure", "chain", "member", "callback", "dead_letter", "moved", "batch"]; }
+impl Word for MessageState { const WORDS: &[&str] = &["ready", "delayed", "reserved", "buried", "failed", "blocked"]; }
+impl Word for MoveState { const WORDS: &[&str] = &["running", "completed", "cancelled", "failed"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
 impl Word for PushState { const WORDS: &[&str] = &["queued", "reserved", "retrying", "delivered", "failed"]; }
@@ -3340,6 +3773,8 @@ impl Word for TaskGroupMemberState { const WORDS: &[&str] = &["pending", "comple
 impl Word for TaskGroupState { const WORDS: &[&str] = &["open", "sealed", "complete", "failed", "cancelled"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
+impl Word for UnblockAction { const WORDS: &[&str] = &["release", "dead_letter", "delete"]; }
+impl Word for WaitKind { const WORDS: &[&str] = &["queue_paused", "cluster_paused", "code_paused", "code_missing", "limit", "no_runner", "runners_busy", "egress", "subscriber_failing", "subscriber_limit", "no_consumer", "blocked", "dead_letters", "backlog", "in_flight", "retrying", "delayed", "buried", "unknown"]; }
 impl Word for WebhookId { const WORDS: &[&str] = &["unique", "message_id"]; }
 
 /// Every operation.
@@ -3388,34 +3823,6 @@ pub const SPECS: &[Spec] = &[
     SetCodeLimitsRequest::SPEC,
     ListCodeKeysRequest::SPEC,
     CancelTasksRequest::SPEC,
-    CheckNodeRequest::SPEC,
-    AssignEgressRequest::SPEC,
-    ReleaseEgressRequest::SPEC,
-    MoveEgressRequest::SPEC,
-    ListEgressRequest::SPEC,
-    GetProjectEgressRequest::SPEC,
-    SetEgressRulesRequest::SPEC,
-    VerifyEgressRequest::SPEC,
-    ListRunnersRequest::SPEC,
-    GetRunnerRequest::SPEC,
-    DrainRunnerRequest::SPEC,
-    UndrainRunnerRequest::SPEC,
-    PauseClusterRequest::SPEC,
-    ResumeClusterRequest::SPEC,
-    ListPoolsRequest::SPEC,
-    GetPoolDemandRequest::SPEC,
-    PutPoolRequest::SPEC,
-    DeletePoolRequest::SPEC,
-    GetPoolTokenRequest::SPEC,
-    CreateProjectRequest::SPEC,
-    ListProjectsRequest::SPEC,
-    GetProjectRequest::SPEC,
-    UpdateProjectRequest::SPEC,
-    SetShareRequest::SPEC,
-    PutLoginRequest::SPEC,
-    ListLoginsRequest::SPEC,
-    DeleteLoginRequest::SPEC,
-    DeleteProjectRequest::SPEC,
     ListSubscribersRequest::SPEC,
     AddSubscribersRequest::SPEC,
     ReplaceSubscribersRequest::SPEC,
@@ -3443,6 +3850,43 @@ pub const SPECS: &[Spec] = &[
     ClearQueueRequest::SPEC,
     RedriveRequest::SPEC,
     TransactRequest::SPEC,
+    CountDeadLettersRequest::SPEC,
+    StartMoveRequest::SPEC,
+    ListMovesRequest::SPEC,
+    CancelMoveRequest::SPEC,
+    CheckNodeRequest::SPEC,
+    AssignEgressRequest::SPEC,
+    ReleaseEgressRequest::SPEC,
+    MoveEgressRequest::SPEC,
+    ListEgressRequest::SPEC,
+    GetProjectEgressRequest::SPEC,
+    SetEgressRulesRequest::SPEC,
+    VerifyEgressRequest::SPEC,
+    ExplainQueueRequest::SPEC,
+    ListQueueRoutesRequest::SPEC,
+    UnblockMessageRequest::SPEC,
+    ListRunnersRequest::SPEC,
+    GetRunnerRequest::SPEC,
+    DrainRunnerRequest::SPEC,
+    UndrainRunnerRequest::SPEC,
+    PauseClusterRequest::SPEC,
+    ResumeClusterRequest::SPEC,
+    GetTaskLineageRequest::SPEC,
+    GetMessageLineageRequest::SPEC,
+    ListPoolsRequest::SPEC,
+    GetPoolDemandRequest::SPEC,
+    PutPoolRequest::SPEC,
+    DeletePoolRequest::SPEC,
+    GetPoolTokenRequest::SPEC,
+    CreateProjectRequest::SPEC,
+    ListProjectsRequest::SPEC,
+    GetProjectRequest::SPEC,
+    UpdateProjectRequest::SPEC,
+    SetShareRequest::SPEC,
+    PutLoginRequest::SPEC,
+    ListLoginsRequest::SPEC,
+    DeleteLoginRequest::SPEC,
+    DeleteProjectRequest::SPEC,
     PutRouteRequest::SPEC,
     ListRoutesRequest::SPEC,
     DeleteRouteRequest::SPEC,
@@ -3453,6 +3897,7 @@ pub const SPECS: &[Spec] = &[
     GetWarmPlanRequest::SPEC,
     RunnerPackageRequest::SPEC,
     RunnerReportRequest::SPEC,
+    SearchMessagesRequest::SPEC,
     SubmitTasksRequest::SPEC,
     ListTasksRequest::SPEC,
     ListTaskFailuresRequest::SPEC,
@@ -3464,6 +3909,8 @@ pub const SPECS: &[Spec] = &[
     GetInvocationRequest::SPEC,
     CancelTaskRequest::SPEC,
     RetryTaskRequest::SPEC,
+    BulkRetryTasksRequest::SPEC,
+    BulkCancelTasksRequest::SPEC,
     SetProgressRequest::SPEC,
     CreateSchedulesRequest::SPEC,
     ListSchedulesRequest::SPEC,
@@ -3480,9 +3927,13 @@ pub const SPECS: &[Spec] = &[
     ListSecretsRequest::SPEC,
     DeleteSecretRequest::SPEC,
     RotateEncryptionKeyRequest::SPEC,
+    ListSignInsRequest::SPEC,
+    EndSignInsRequest::SPEC,
     GetStatsRequest::SPEC,
     ListUsageRequest::SPEC,
     GetCodeStatsRequest::SPEC,
+    GetQueueStatsRequest::SPEC,
+    ListConsumersRequest::SPEC,
     ProduceRequest::SPEC,
     ConsumeRequest::SPEC,
     UploadCodeRequest::SPEC,
@@ -3543,34 +3994,6 @@ macro_rules! with_operations {
             SetCodeLimitsRequest,
             ListCodeKeysRequest,
             CancelTasksRequest,
-            CheckNodeRequest,
-            AssignEgressRequest,
-            ReleaseEgressRequest,
-            MoveEgressRequest,
-            ListEgressRequest,
-            GetProjectEgressRequest,
-            SetEgressRulesRequest,
-            VerifyEgressRequest,
-            ListRunnersRequest,
-            GetRunnerRequest,
-            DrainRunnerRequest,
-            UndrainRunnerRequest,
-            PauseClusterRequest,
-            ResumeClusterRequest,
-            ListPoolsRequest,
-            GetPoolDemandRequest,
-            PutPoolRequest,
-            DeletePoolRequest,
-            GetPoolTokenRequest,
-            CreateProjectRequest,
-            ListProjectsRequest,
-            GetProjectRequest,
-            UpdateProjectRequest,
-            SetShareRequest,
-            PutLoginRequest,
-            ListLoginsRequest,
-            DeleteLoginRequest,
-            DeleteProjectRequest,
             ListSubscribersRequest,
             AddSubscribersRequest,
             ReplaceSubscribersRequest,
@@ -3598,9 +4021,47 @@ macro_rules! with_operations {
             ClearQueueRequest,
             RedriveRequest,
             TransactRequest,
+            CountDeadLettersRequest,
+            StartMoveRequest,
+            ListMovesRequest,
+            CancelMoveRequest,
+            CheckNodeRequest,
+            AssignEgressRequest,
+            ReleaseEgressRequest,
+            MoveEgressRequest,
+            ListEgressRequest,
+            GetProjectEgressRequest,
+            SetEgressRulesRequest,
+            VerifyEgressRequest,
+            ExplainQueueRequest,
+            ListQueueRoutesRequest,
+            UnblockMessageRequest,
+            ListRunnersRequest,
+            GetRunnerRequest,
+            DrainRunnerRequest,
+            UndrainRunnerRequest,
+            PauseClusterRequest,
+            ResumeClusterRequest,
+            GetTaskLineageRequest,
+            GetMessageLineageRequest,
+            ListPoolsRequest,
+            GetPoolDemandRequest,
+            PutPoolRequest,
+            DeletePoolRequest,
+            GetPoolTokenRequest,
+            CreateProjectRequest,
+            ListProjectsRequest,
+            GetProjectRequest,
+            UpdateProjectRequest,
+            SetShareRequest,
+            PutLoginRequest,
+            ListLoginsRequest,
+            DeleteLoginRequest,
+            DeleteProjectRequest,
             PutRouteRequest,
             ListRoutesRequest,
             DeleteRouteRequest,
+            SearchMessagesRequest,
             SubmitTasksRequest,
             ListTasksRequest,
             ListTaskFailuresRequest,
@@ -3608,6 +4069,8 @@ macro_rules! with_operations {
             ExplainTaskRequest,
             CancelTaskRequest,
             RetryTaskRequest,
+            BulkRetryTasksRequest,
+            BulkCancelTasksRequest,
             SetProgressRequest,
             CreateSchedulesRequest,
             ListSchedulesRequest,
@@ -3624,9 +4087,13 @@ macro_rules! with_operations {
             ListSecretsRequest,
             DeleteSecretRequest,
             RotateEncryptionKeyRequest,
+            ListSignInsRequest,
+            EndSignInsRequest,
             GetStatsRequest,
             ListUsageRequest,
             GetCodeStatsRequest,
+            GetQueueStatsRequest,
+            ListConsumersRequest,
             CreateTaskGroupRequest,
             ListTaskGroupsRequest,
             GetTaskGroupRequest,

@@ -51,6 +51,13 @@ export interface TaskBatch {
   failed: number;
 }
 
+export interface Excerpt {
+  field: string;
+  before: string;
+  text: string;
+  after: string;
+}
+
 export interface Task {
   id: string;
   code: string;
@@ -85,6 +92,10 @@ export interface Task {
   no_retry?: boolean;
   retry_after_ms?: number;
   memory_mib?: number;
+  message_id?: string;
+  payload_preview?: string;
+  excerpt?: Excerpt;
+  summary?: string;
   key?: string;
   group?: string;
   group_index?: number;
@@ -164,6 +175,7 @@ export interface TaskGroupMember {
   result?: string;
   result_base64?: string;
   result_dropped?: boolean;
+  summary?: string;
 }
 
 export interface ListTaskGroupMembersResponse {
@@ -253,6 +265,8 @@ export interface Queue {
   buried?: number;
   total?: number;
   ready?: number;
+  blocked?: number;
+  blocked_partial?: boolean;
   oldest_age_ms?: number;
   activity?: QueueActivity;
 }
@@ -332,7 +346,7 @@ export interface MessageAttributeOutput {
 
 export interface DeadLetterOrigin {
   queue: string;
-  reason?: "max_reservations" | "push_failed" | "no_retry";
+  reason?: "max_reservations" | "push_failed" | "no_retry" | "manual";
   at_ms: number;
   source_id?: string;
   subscribers?: Array<string>;
@@ -354,9 +368,10 @@ export interface Message {
   priority?: number;
   deduplication_id?: string;
   timeout_ms?: number;
-  state?: "ready" | "delayed" | "reserved" | "buried" | "failed";
+  state?: "ready" | "delayed" | "reserved" | "buried" | "failed" | "blocked";
   ordering_key?: string;
   expires_at_ms?: number;
+  blocked?: boolean;
 }
 
 export interface Messages {

@@ -27,7 +27,7 @@ pub async fn of_message(
     let request = GetMessageLineageRequest { queue, message, ..Default::default() };
     print(&session.call(request).await?, json);
     if !json {
-        eprintln!("a redrive erases the dead letter and the delivery count; see `bessemer audit`");
+        eprintln!("note: redrives are not shown here; `bessemer audit` lists them");
     }
     Ok(())
 }

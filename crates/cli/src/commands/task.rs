@@ -11,8 +11,7 @@ use std::time::Duration;
 use bessemer_model::work::End;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse,
-    Task, TaskState,
+    ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse, Task, TaskState,
 };
 
 use super::code::Priority;

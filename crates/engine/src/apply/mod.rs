@@ -86,8 +86,8 @@ fn apply_command(
             RoutingCommand::Redrive { queue, moves } => {
                 queue::redrive::apply(state, project, &queue, &moves)
             }
-            RoutingCommand::StartMove { queue, target, per_second } => {
-                queue::moves::start(state, project, queue, target, per_second)
+            RoutingCommand::StartMove { queue, target, per_second, mode } => {
+                queue::moves::start(state, project, queue, target, per_second, mode)
             }
             RoutingCommand::StepMove { queue, id } => {
                 queue::moves::step(state, project, &queue, id)

@@ -5,6 +5,7 @@ use std::fs;
 
 use bessemer_engine::read;
 use bessemer_model::Millis;
+use bessemer_seam::kv::Table;
 
 use crate::transcripts::stories;
 use crate::world::World;
@@ -92,8 +93,8 @@ fn deleting_each_object_or_its_project_leaves_no_row() {
 /// Covers new kinds of rows without a change here, because each has a transcript.
 #[test]
 fn no_transcript_leaves_a_row_of_a_deleted_project() {
-    // Those above, runners, operators, pools, egress settings, and the audit log.
-    const SHARED: [&str; 12] = ["&", "L", "k", "n", "r", "N", "o", "p", "m", "a", "e", "f"];
+    // Those above, runners, operators, sign-ins, pools, egress settings, and the audit log.
+    const SHARED: [&str; 13] = ["&", "@", "L", "k", "n", "r", "N", "o", "p", "m", "a", "e", "f"];
     let mut leaks = Vec::new();
     for path in stories() {
         for (number, story) in fs::read_to_string(&path).unwrap().split("\n\n").enumerate() {
@@ -113,7 +114,11 @@ fn no_transcript_leaves_a_row_of_a_deleted_project() {
             pass(&mut world, LONG);
             let rows = world.rows();
             let mut kinds = rows.split(", ").filter_map(|count| count.split_once(' '));
-            if kinds.any(|(kind, _)| !SHARED.contains(&kind)) {
+            // Sign-ins share their tag with the index of tasks by message.
+            let dump = world.engine.kv().dump();
+            let indexed =
+                dump.iter().any(|(table, key, _)| *table == Table::Index && key[0] == b'@');
+            if indexed || kinds.any(|(kind, _)| !SHARED.contains(&kind)) {
                 leaks.push(format!("{}, story {number}: {rows}", path.display()));
             }
         }

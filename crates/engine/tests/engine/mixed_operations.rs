@@ -80,12 +80,6 @@ impl MixedOperations {
 
     /// Learns ids from the outcome of a request.
     pub fn hear(&mut self, request: &Request, outcome: &Outcome) {
-        // A client retries a receive whose response was lost.
-        if matches!(request.command, Command::Queue(QueueCommand::Receive { attempt: Some(_), .. }))
-            && self.chance.one_in(3)
-        {
-            self.planned.push_back(request.command.clone());
-        }
         if let Some(project) = PROJECTS.iter().position(|id| *id == request.project.as_str()) {
             self.basic.project = project;
             self.basic.hear(&request.command, outcome);

@@ -43,5 +43,5 @@ fn the_upgrade_indexes_packages_in_steps() {
         assert_eq!(world.say(&format!("package 1 zip{number}")), format!("k{number}"));
     }
     pass(&mut world, Millis::from_secs(7_200));
-    assert_eq!(world.rows(), "L 1, P 1, n 1, w 1");
+    assert_eq!(world.rows(), "L 1, P 1, n 2, w 1");
 }

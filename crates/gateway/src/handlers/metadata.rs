@@ -61,6 +61,7 @@ fn shown_origin(origin: DeadLetterOrigin) -> v1::DeadLetterOrigin {
         DeadLetterReason::MaxReservations => {
             (v1::DeadLetterReason::MaxReservations, None, Vec::new())
         }
+        DeadLetterReason::Manual => (v1::DeadLetterReason::Manual, None, Vec::new()),
         DeadLetterReason::NoRetry => (v1::DeadLetterReason::NoRetry, None, Vec::new()),
         DeadLetterReason::PushFailed { source, subscribers } => {
             (v1::DeadLetterReason::PushFailed, Some(source), subscribers)

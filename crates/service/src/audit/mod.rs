@@ -6,6 +6,7 @@
 
 mod describe;
 mod queues;
+mod tasks;
 
 use std::cmp::Reverse;
 use std::fmt::Display;
@@ -176,7 +177,7 @@ impl Service {
         let request = Request {
             project: ProjectId::new(bounded(project.as_str())),
             retry: None,
-            origin: Some(Box::new(Origin { attempt: None, audit })),
+            origin: Some(Box::new(Origin::new(None, audit, consensus.cluster().version))),
             command: Command::Security(SecurityCommand::Record),
         };
         Box::pin(async move {

@@ -61,6 +61,13 @@ class TaskBatch(TypedDict):
     failed: int
 
 
+class Excerpt(TypedDict):
+    field: str
+    before: str
+    text: str
+    after: str
+
+
 class Task(TypedDict):
     id: str
     code: str
@@ -97,6 +104,10 @@ class Task(TypedDict):
     no_retry: NotRequired[bool]
     retry_after_ms: NotRequired[int]
     memory_mib: NotRequired[int]
+    message_id: NotRequired[str]
+    payload_preview: NotRequired[str]
+    excerpt: NotRequired[Excerpt]
+    summary: NotRequired[str]
     key: NotRequired[str]
     group: NotRequired[str]
     group_index: NotRequired[int]
@@ -180,6 +191,7 @@ class TaskGroupMember(TypedDict):
     result: NotRequired[str]
     result_base64: NotRequired[str]
     result_dropped: NotRequired[bool]
+    summary: NotRequired[str]
 
 
 class ListTaskGroupMembersResponse(TypedDict):
@@ -269,6 +281,8 @@ class Queue(TypedDict):
     buried: NotRequired[int]
     total: NotRequired[int]
     ready: NotRequired[int]
+    blocked: NotRequired[int]
+    blocked_partial: NotRequired[bool]
     oldest_age_ms: NotRequired[int]
     activity: NotRequired[QueueActivity]
 
@@ -348,7 +362,9 @@ class MessageAttributeOutput(TypedDict):
 
 class DeadLetterOrigin(TypedDict):
     queue: str
-    reason: NotRequired[Literal["max_reservations", "push_failed", "no_retry"]]
+    reason: NotRequired[Literal[
+        "max_reservations", "push_failed", "no_retry", "manual"
+    ]]
     at_ms: int
     source_id: NotRequired[str]
     subscribers: NotRequired[list[str]]
@@ -371,10 +387,11 @@ class Message(TypedDict):
     deduplication_id: NotRequired[str]
     timeout_ms: NotRequired[int]
     state: NotRequired[Literal[
-        "ready", "delayed", "reserved", "buried", "failed"
+        "ready", "delayed", "reserved", "buried", "failed", "blocked"
     ]]
     ordering_key: NotRequired[str]
     expires_at_ms: NotRequired[int]
+    blocked: NotRequired[bool]
 
 
 class Messages(TypedDict):

@@ -11,7 +11,7 @@ use bessemer_model::MessageRef;
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
+    ListMovesRequest, MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
 };
 use serde::Serialize;
 
@@ -96,6 +96,10 @@ pub(super) async fn run(
         let RedriveArgs { to, rate: rate_per_s, .. } = args;
         let request = StartMoveRequest { queue, source, to, rate_per_s, ..Default::default() };
         return super::moves::start(session, request, json).await;
+    }
+    if source.is_some() {
+        // Fails on a node of 0.2.0, which would ignore `source` and move every message.
+        session.call(ListMovesRequest { queue: queue.clone(), ..Default::default() }).await?;
     }
     let mut summary = Summary { dry_run: args.dry_run, ..Summary::default() };
     let mut progress = Progress::new();
