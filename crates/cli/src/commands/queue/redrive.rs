@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::hints;
 use crate::client::session::Session;
 use crate::commands::output::{escaped, escaped_json, print};
-use crate::exit::{Exit, code_of, ended};
+use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Attempts for a page whose outcome stays unknown. Repeating one moves no message twice.
 const ATTEMPTS_MAX: u32 = 3;
@@ -99,7 +99,12 @@ pub(super) async fn run(
     }
     if source.is_some() {
         // Fails on a node of 0.2.0, which would ignore `source` and move every message.
-        session.call(ListMovesRequest { queue: queue.clone(), ..Default::default() }).await?;
+        let probe = ListMovesRequest { queue: queue.clone(), ..Default::default() };
+        if let Err(error) = session.call(probe).await
+            && !has_code(&error, "Forbidden")
+        {
+            return Err(error);
+        }
     }
     let mut summary = Summary { dry_run: args.dry_run, ..Summary::default() };
     let mut progress = Progress::new();
