@@ -104,6 +104,8 @@ async fn polls_of_a_missing_queue_are_not_reported_and_do_not_delay_later_ones()
     let world = start();
     assert!(!poll(&world, Caller::admin(), "later").await);
     assert_eq!(pass(&world, 2).await, 0);
+    // Between two rounds of the reporter, or it would report during the poll.
+    tokio::time::sleep(Duration::from_millis(500)).await;
     world.node.post(&world.project, "later", &["a"]);
     assert!(poll(&world, Caller::admin(), "later").await);
     assert_eq!((pass(&world, 2).await, active(&world, "later").await), (1, 1));
