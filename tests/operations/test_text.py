@@ -58,10 +58,15 @@ class TextTest(ProjectTest):
         self.ok(self.call("POST", f"{self.v1}/tokens", {"role": "reader", "name": text}))
         self.put_code("fails", 'cat "$PAYLOAD_FILE"; echo .; exit 1')
         self.ended(self.output("task", "submit", "fails", text).strip())
-        for command, rows in [("queue peek q", 1), ("token list", 2), ("task list", 1)]:
+        for command, rows, expected in [
+            ("queue peek q", 1, escaped),
+            ("token list", 2, escaped),
+            ("task list", 1, r"exit code 1: second\x07\u{2028}."),
+        ]:
             shown = self.output(*command.split())
             self.assertEqual(len(shown.splitlines()), 1 + rows, shown)
-            self.assertIn(escaped, shown)
+            self.assertIn(expected, shown)
+            self.assertNotIn("\x1b", shown)
         self.assertEqual(self.take(), [text])
 
     def test_metric_labels_are_escaped(self):
