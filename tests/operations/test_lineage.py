@@ -82,7 +82,6 @@ class LineageTest(ProjectTest):
         self.put_code("charge", "true")
         self.output("queue", "redrive", "dead")
         found = self.lineage(f"queues/dead/messages/{letter}", "payments processed")
-        self.assertIn("redrive", self.bessemer("queue", "lineage", "payments", letter).stderr)
         self.assertEqual(outline(found)[3:], [*expected[3:5], "2 delivery charge complete"])
         self.assertFalse(any(step.get("failed") for step in found["steps"]))
 
@@ -90,6 +89,17 @@ class LineageTest(ProjectTest):
         self.api("PUT", "queues/dead", {})
         for path in (f"tasks/{task}", f"queues/dead/messages/{letter}"):
             self.assertEqual(self.call("GET", f"{self.v1}/{path}/lineage").status, 404)
+
+    def test_a_redriven_message_says_so_and_keeps_its_last_error(self) -> None:
+        self.put_code("charge", "echo declined; exit 1", retry_delay_ms=1)
+        self.api("PUT", "queues/payments", {"worker": {"code": "charge"}, **DEAD})
+        self.api("PUT", "queues/manual", {})
+        [order] = self.post("payments", "4711")
+        self.lineage(f"queues/payments/messages/{order}", "dead ready")
+        self.output("queue", "redrive", "dead", "--to", "manual")
+        text = self.output("queue", "lineage", "manual", order)
+        self.assertIn("It was redriven to this queue", text)
+        self.assertRegex(text, "last error: task charge .*: declined")
 
     def test_a_group_lists_its_failed_member_with_its_retry(self) -> None:
         self.put_code("thumb", "! grep -q bad", retries=1)

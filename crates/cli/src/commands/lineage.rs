@@ -26,9 +26,6 @@ pub async fn of_message(
 ) -> anyhow::Result<()> {
     let request = GetMessageLineageRequest { queue, message, ..Default::default() };
     print(&session.call(request).await?, json);
-    if !json {
-        eprintln!("note: redrives are not shown here; `bessemer audit` lists them");
-    }
     Ok(())
 }
 

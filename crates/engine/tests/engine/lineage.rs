@@ -21,8 +21,9 @@ pub fn words(world: &mut World, of: &str) -> String {
         let what = match step.subject {
             Subject::Task(task) => world.name_of('t', task.id.0),
             Subject::ExpiredTask(id) => format!("{} expired", world.name_of('t', id.0)),
-            Subject::Message(queue, id, Presence::Present(_)) => {
-                format!("{} in {queue}", world.message_name(id))
+            Subject::Message(queue, id, Presence::Present(it)) => {
+                let how = if it.is_redriven { "redriven to" } else { "in" };
+                format!("{} {how} {queue}", world.message_name(id))
             }
             Subject::Message(queue, id, presence) => {
                 format!("{} {presence:?} {queue}", world.message_name(id))
@@ -55,6 +56,32 @@ fn tasks_from_before_the_upgrade_are_found_or_the_lineage_is_partial() {
         assert!(world.say("lineage t1").starts_with("Start m1 in q, Delivery t1!"));
         assert_eq!(world.say("lineage q m2"), "Start m2 in q");
     }
+}
+
+#[test]
+fn a_redriven_message_keeps_its_failed_tasks() {
+    let mut world = World::new();
+    say_all(&mut world, "code job | put q worker=job dead=d/2 | join a 1 | post q x");
+    say_all(&mut world, "work q@a/1 | report t1.1@a/1 error retry=never | redrive d m1>q");
+    for queue in ["q", "d"] {
+        let found = world.say(&format!("lineage {queue} m1"));
+        assert_eq!(found, "Start m1 redriven to q, Delivery t1!*");
+    }
+    say_all(&mut world, "work q@a/1 | report t2.1@a/1 error retry=never");
+    let dead = "Start m1 DeadLettered q, Delivery t1, Delivery t2!*, DeadLetter m1 in d";
+    assert_eq!(world.say("lineage d m1"), dead);
+    say_all(&mut world, "post other y | redrive d m1>other");
+    let moved = "Start m1 Moved q, Delivery t1, Delivery t2!*, Moved m1 redriven to other";
+    assert_eq!(world.say("lineage other m1"), moved);
+}
+
+#[test]
+fn a_dead_letter_of_cluster_version_1_is_not_called_redriven() {
+    let mut world = World::empty();
+    say_all(&mut world, "init 1 | project | put q dead=d/1 | post q x | reserve q 1");
+    pass(&mut world, Millis::from_secs(61));
+    say_all(&mut world, "reserve q 1");
+    assert_eq!(world.say("lineage d m1"), "Start m1 in d");
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn message(presence: &Presence) -> LineageStep {
     }
 }
 
-fn present(Present { status, origin, report }: &Present) -> LineageStep {
+fn present(Present { status, origin, report, is_redriven }: &Present) -> LineageStep {
     let state = match status.stage {
         Stage::Ready => "ready",
         Stage::Blocked => "blocked",
@@ -144,10 +144,14 @@ fn present(Present { status, origin, report }: &Present) -> LineageStep {
         Some(DeadLetterReason::MaxReservations) => "It reached the limit of deliveries",
         Some(DeadLetterReason::NoRetry) => "The worker reported a permanent failure",
         Some(DeadLetterReason::Manual) => "It was dead-lettered on request",
+        None if *is_redriven => "It was redriven to this queue",
         Some(DeadLetterReason::PushFailed { .. }) | None => "",
     };
     let rest = match report {
         Some(body) => reported_failures(body),
+        None if *is_redriven => {
+            counted(status.reserved_count, "delivery since", "deliveries since")
+        }
         None => counted(status.reserved_count, "delivery", "deliveries"),
     };
     let at = origin.as_ref().map(|origin| origin.at).or(status.posted_at);

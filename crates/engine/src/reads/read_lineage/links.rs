@@ -247,7 +247,10 @@ impl<'a> Links<'a> {
         let origin = row.details.dead_letter.as_deref().cloned();
         let report = origin.as_ref().and_then(reported).map(|_| body(self.view, id)).transpose()?;
         let status = MessageStatus::new(&queue, &row);
-        Ok(Some((name.clone(), Present { status, origin, report })))
+        // Every other move records an origin, except at cluster version 1, which has no post times.
+        let is_redriven =
+            row.moved_from.is_some() && origin.is_none() && row.details.posted_at.is_some();
+        Ok(Some((name.clone(), Present { status, origin, report, is_redriven })))
     }
 
     /// Empty for a pull queue, and once the status is no longer kept.

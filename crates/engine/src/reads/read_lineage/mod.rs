@@ -77,6 +77,8 @@ pub struct Present {
     pub origin: Option<DeadLetterOrigin>,
     /// Its body, if it is the report of a failed push.
     pub report: Option<Vec<u8>>,
+    /// A redrive brought it to this queue, and restarted its count of deliveries.
+    pub is_redriven: bool,
 }
 
 /// How a step follows from its parent.
