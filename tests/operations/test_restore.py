@@ -101,13 +101,14 @@ class RestoreUnderLoadTest(RecoveryTest):
         self.assertEqual(peers, [node.peer for node in self.nodes])
 
         for project, load in loads.items():
+            # Before the token's first use, which changes the token list in the background.
+            self.assertEqual(self.definitions(joiner, project), kept[project])
             found = self.consume_all(joiner, project, "work", token=tokens[project])
             expected = acknowledged[project] - load.consumed
             self.assertGreater(len(expected), 50)
             self.assertEqual(
                 {id: found.get(id) for id in expected}, {id: load.posted[id] for id in expected}
             )
-            self.assertEqual(self.definitions(joiner, project), kept[project])
             [fresh] = self.post(joiner, project, "work", "new")
             self.assertGreater(int(fresh), max(map(int, load.posted)))
 

@@ -65,10 +65,11 @@ class LeaseTest(ClusterTest):
             node.start()
         self.wait_ready()
         self.assertEqual(self.cli("cluster", "settings", *settings).returncode, 0)
-        token = self.create_project()
+        self.create_project()
         script = self.directory / "wait.sh"
         script.write_text("sleep 100\n")
-        self.cli("code", "upload", "wait", str(script), "--project", "p", token=token)
+        # As the admin: the use of a project token adds a log entry that is not a renewal.
+        self.cli("code", "upload", "wait", str(script), "--project", "p", status=0)
         tasks = {"tasks": [{"code": "wait"}]}
         (self.task,) = self.ok(runner.call("POST", "/v1/projects/p/tasks", tasks))["ids"]
         wait_until(
