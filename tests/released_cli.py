@@ -2,7 +2,8 @@
 
 The same commands run against both servers. Each must have the same exit code, and every field of
 the released server's JSON must be there with the same type. In the other direction, this CLI's
-`doctor` examines a released server, and its `backup create` writes what the release can verify.
+`doctor` examines a released server, its `backup create` writes what the release can verify, and
+its bulk actions fall back or refuse.
 """
 
 import argparse
@@ -141,6 +142,31 @@ def operator_failures(cli, server, directory):
     return [done for done in results if done.returncode != 0]
 
 
+def bulk_failures(cli: pathlib.Path, server: pathlib.Path, directory: pathlib.Path) -> list[str]:
+    """A released server has no bulk retry, and would ignore the source of a redrive."""
+
+    def run(command: str, status: int | None = 0) -> subprocess.CompletedProcess[str]:
+        return clusters.execute(cli, *command.split(), "--dir", directory, status=status)
+
+    with clusters.Cluster(server, directory, nodes=1, fresh=True):
+        run("code upload job --command true")
+        run("code pause job")
+        for _ in range(2):
+            run(f"task cancel {run('task submit job').stdout}")
+        retries = [run("task retry --all --state cancelled").stdout for _ in range(2)]
+        waiting = json.loads(run("task list --state waiting --json").stdout)["tasks"]
+        run("queue create jobs")
+        run("queue post dead letter")
+        redrive = run("queue redrive dead --source jobs --to jobs", status=None)
+        left = json.loads(run("queue info dead --json").stdout)["size"]
+    failures = []
+    if retries != ["retried 2 tasks\n", "retried 0 tasks\n"] or len(waiting) != 2:
+        failures.append(f"task retry --all created {len(waiting)} tasks: {retries}")
+    if redrive.returncode != 1 or "too old" not in redrive.stderr or left != 1:
+        failures.append(f"redrive --source left {left} messages: {redrive}")
+    return failures
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     for option in ("--released", "--binary", "--dir"):
@@ -162,6 +188,7 @@ def main():
             print(f"FAILED {command}: {', '.join(differences)}")
     print(f"released CLI: {failures} of {len(old)} commands failed")
     others = operator_failures(options.binary, options.released, options.dir / "operator")
+    others += bulk_failures(options.binary, options.released, options.dir / "bulk")
     for failure in others:
         print(f"FAILED against the released server: {failure}")
     sys.exit(1 if failures or others else 0)

@@ -4,10 +4,10 @@ import json
 from typing import Any
 
 from testkit import ProjectTest, free_ports, wait_until
-from testkit.receiver import ALLOW_LOOPBACK
+from testkit.receiver import ALLOW_LOOPBACK, Receiver, hang
 
 
-class ExplainTest(ProjectTest):
+class QueueTest(ProjectTest):
     config = {**ALLOW_LOOPBACK, "runner_slots": 2}
 
     def api(self, method: str, path: str, body: Any = None) -> Any:
@@ -28,6 +28,14 @@ class ExplainTest(ProjectTest):
 
     def scoped(self, *allow: str) -> str:
         return self.api("POST", "tokens", {"name": "scoped", "allow": allow})["token"]
+
+
+class ExplainTest(QueueTest):
+    def test_attention_notes_the_scope_of_the_token(self) -> None:
+        note = self.bessemer("attention", token=self.scoped("read:q")).stderr
+        self.assertIn("only part of the project", note)
+        for token in self.token, self.scoped("read:*"):
+            self.assertEqual(self.bessemer("attention", token=token).stderr, "")
 
     def test_a_blocked_group_is_named_and_unblocked(self) -> None:
         self.api("PUT", "queues/q", {"fifo": True})
@@ -142,3 +150,60 @@ class ExplainTest(ProjectTest):
         outbound = ["out worker - w -", "out dead_letter dead - -"]
         self.assertEqual(routes(), inbound + outbound)
         self.assertEqual(routes(token=self.scoped("read:q")), outbound)
+
+
+class Capacity(QueueTest):
+    config = {**QueueTest.config, "task_memory_total_bytes": 2000 << 20}
+
+    def feed_worker(self, command: str = "true", **settings: Any) -> None:
+        self.put_code("w", command, **settings)
+        self.api("PUT", "queues/q", {"worker": {"code": "w"}})
+        self.addCleanup(self.call, "DELETE", f"{self.v1}/queues/q")
+        self.post(2)
+
+    def feed_subscriber(self, **settings: Any) -> None:
+        url = self.enterContext(Receiver()).script("/", hang, hang)
+        self.api(
+            "PUT", "queues/q", {"push": {"subscribers": [{"name": "s", "url": url, **settings}]}}
+        )
+        self.addCleanup(self.call, "DELETE", f"{self.v1}/queues/q")
+        self.post(2)
+
+    def test_the_limit_of_the_project(self) -> None:
+        self.cli("project", "share", self.project, "--running-max", "0", status=0)
+        self.feed_worker()
+        self.wait_for("limit", "The project is at its concurrency limit of 0")
+
+    def test_the_limit_of_a_subscriber(self) -> None:
+        self.feed_subscriber(concurrency=1)
+        self.wait_for("subscriber_limit", "Subscriber s is at its concurrency limit of 1")
+
+    def test_a_missing_egress_address(self) -> None:
+        body = {"addresses": ["203.0.113.10"]}
+        self.ok(self.node.call("POST", "/v1/egress/assign", {"project": self.project, **body}))
+        self.ok(self.node.call("POST", "/v1/egress/release", body))
+        for feed in self.feed_worker, self.feed_subscriber:
+            feed()
+            self.wait_for("egress", "must use an egress address, and has none")
+            self.api("DELETE", "queues/q")
+
+    def test_an_image_without_a_container_runner(self) -> None:
+        self.addCleanup(self.cli, "cluster", "settings", "--image-fallback", "true")
+        self.cli("cluster", "settings", "--image-fallback", "false", status=0)
+        self.feed_worker(image="app:1")
+        self.wait_for("no_runner", "app:1 needs a container runner")
+
+    def test_memory_that_no_runner_has_or_has_free(self) -> None:
+        self.feed_worker(memory_mib=2001)
+        self.wait_for("no_runner", "2001 MiB fits no runner")
+        self.put_code("w", "sleep 600", memory_mib=1500)
+        self.wait_for("runners_busy", "waits for 1500 MiB of memory")
+        self.bessemer("code", "pause", "w")
+        self.bessemer("task", "cancel", "--all", "--state", "preparing,running")
+
+    def test_a_drained_runner(self) -> None:
+        wait_until("the node's runner", 30, lambda: "node-1" in self.cli("runner", "list").stdout)
+        self.addCleanup(self.cli, "runner", "undrain", "node-1")
+        self.cli("runner", "drain", "node-1", status=0)
+        self.feed_worker()
+        self.wait_for("no_runner", "Drained runners in pool default: 1 of 1")

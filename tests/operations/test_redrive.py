@@ -88,6 +88,9 @@ class RedriveTest(ProjectTest):
         self.redrive("--source", "a", "--dry-run")
         done = self.redrive("--source", "a").stdout
         self.assertEqual(done, "moved 3 messages to a\nignored 6002 messages of other sources\n")
+        ordinary = self.bessemer("queue", "dead-letters", "a")
+        self.assertNotIn("3", ordinary.stdout)
+        self.assertIn("holds 3 messages, and none is recorded as a dead letter", ordinary.stderr)
         self.redrive("--source", "b", "--background")
         self.assertEqual(self.move("wait"), "completed: moved 2 messages\n")
         self.assertEqual([self.size(queue) for queue in ("a", "b", "dead")], [3, 2, 6000])

@@ -44,6 +44,13 @@ class TaskTest(ProjectTest):
 
 
 class Search(TaskTest):
+    def test_an_empty_result_names_a_missing_code_package(self) -> None:
+        self.call("PUT", "/codes/job", {"command": "true"})
+        for verb in ["list"], ["failures"], ["retry", "--all"], ["cancel", "--all"]:
+            note = self.bessemer("task", *verb, "--code", "jbo").stderr
+            self.assertIn('code package "jbo" does not exist', note)
+            self.assertNotIn("not exist", self.bessemer("task", *verb, "--code", "job").stderr)
+
     def test_text_is_literal_and_stays_text(self) -> None:
         ids = self.submit(payload="x" + "é" * 500 + "\x1b[2J Order.4711")
         for field in "label", "key", "unique":

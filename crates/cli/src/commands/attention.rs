@@ -1,11 +1,12 @@
 //! `bessemer attention`: the queues, code packages, schedules and quotas that need attention.
 
 use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::ListAttentionRequest;
+use bessemer_wire::v1::{GetProjectRequest, ListAttentionRequest};
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::Access;
+use crate::exit::has_code;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&["attention", "attention --project shop --json"]))]
@@ -15,7 +16,8 @@ pub struct AttentionArgs {
 }
 
 pub async fn run(AttentionArgs { access }: AttentionArgs) -> anyhow::Result<()> {
-    let found = access.target()?.session()?.call(ListAttentionRequest::default()).await?;
+    let mut session = access.target()?.session()?;
+    let found = session.call(ListAttentionRequest::default()).await?;
     let rows = found.items.iter().map(|item| {
         let age_secs = or_dash(item.age_ms.map(|ms| ms / 1000));
         row![dash_if_empty(item.kind().word()), item.subject, item.count, age_secs, item.detail]
@@ -28,6 +30,11 @@ pub async fn run(AttentionArgs { access }: AttentionArgs) -> anyhow::Result<()> 
     show(access.json, &found, text);
     if found.partial {
         eprintln!("the list may be incomplete: the project is large, or has many items of a kind");
+    }
+    // Reading the project needs `read:*`, as the whole list does.
+    let project = session.call(GetProjectRequest::default()).await;
+    if project.is_err_and(|error| has_code(&error, "Forbidden")) {
+        eprintln!("this scoped token sees only part of the project; the whole list needs `read:*`");
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use bessemer_wire::v1::{
     CountDeadLettersRequest, CountDeadLettersResponse, DeadLetterSource, GetQueueRequest,
 };
 
-use super::redrive::Progress;
+use super::redrive::{Progress, messages};
 use crate::client::session::Session;
 use crate::commands::output::{moment, row, show, table};
 
@@ -38,10 +38,15 @@ pub(super) async fn run(session: &mut Session, queue: String, json: bool) -> any
     let rows = all.sources.iter().map(|one| {
         row![one.queue, one.count, moment(Some(one.first_at_ms)), moment(Some(one.last_at_ms))]
     });
-    let rest = (all.without_source > 0).then(|| row!["-", all.without_source, "-", "-"]);
+    let rest = (all.without_source > 0 && !all.sources.is_empty())
+        .then(|| row!["-", all.without_source, "-", "-"]);
     show(json, &all, table(["source", "count", "first", "last"], rows.chain(rest)));
     // An empty table for a source queue must not read as "it has no dead letters".
     if all.sources.is_empty() {
+        if all.without_source > 0 {
+            let held = messages(all.without_source);
+            eprintln!("this queue holds {held}, and none is recorded as a dead letter");
+        }
         let found = session.call(GetQueueRequest { queue, ..Default::default() }).await?;
         let errors = found.push.and_then(|push| push.error_queue);
         if let Some(target) = found.dead_letter.map(|it| it.queue).or(errors) {

@@ -10,7 +10,9 @@ use bessemer_wire::v1::{
     ListTasksRequest, RetryTaskRequest, TaskState,
 };
 
-use super::search::{Content, EndTimes, Filters, last_try, matching, require_filters};
+use super::search::{
+    Content, EndTimes, Filters, hint_missing_code, last_try, matching, require_filters,
+};
 use crate::client::access::Target;
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
@@ -163,6 +165,9 @@ impl Bulk {
         let mut session = target.session()?;
         // Cancelling goes from the newest, so that a freed slot starts no other listed task.
         let mut ids = all_ids(&mut session, request.clone()).await?;
+        if ids.is_empty() {
+            hint_missing_code(&mut session, &request.code).await;
+        }
         let (verb, done, others) = match self {
             Bulk::Retry { .. } => {
                 ids.reverse();

@@ -9,8 +9,8 @@ use std::time::SystemTime;
 
 use bessemer_wire::reflect::Word;
 use bessemer_wire::v1::{
-    GetTaskRequest, ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest,
-    ListTasksResponse, Task, TaskFailureGroup, TaskState,
+    GetCodeRequest, GetTaskRequest, ListTaskFailuresRequest, ListTaskFailuresResponse,
+    ListTasksRequest, ListTasksResponse, Task, TaskFailureGroup, TaskState,
 };
 use clap::builder::NonEmptyStringValueParser;
 use jiff::tz::TimeZone;
@@ -19,7 +19,7 @@ use jiff::{Span, Timestamp};
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
 use crate::commands::output::{dash_if_empty, hint_more, moment, row, show, table};
-use crate::exit::{Exit, code_of, ended};
+use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Characters of a message or a log line in the table of failures.
 const CELL_BYTES_MAX: usize = 80;
@@ -169,6 +169,17 @@ pub(super) async fn require_filters(
     Ok(())
 }
 
+/// For a `--code` that selected nothing. It is no error, because tasks outlive their code package.
+pub(super) async fn hint_missing_code(session: &mut Session, code: &str) {
+    if code.is_empty() {
+        return;
+    }
+    let request = GetCodeRequest { code: code.into(), ..Default::default() };
+    if session.call(request).await.is_err_and(|error| has_code(&error, "CodeMissing")) {
+        eprintln!("code package {code:?} does not exist; see `bessemer code list`");
+    }
+}
+
 fn has_end_times(request: &ListTasksRequest) -> bool {
     request.ended_from_ms.or(request.ended_to_ms).is_some()
 }
@@ -212,6 +223,9 @@ pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::
         fill(session, ListTasksRequest { previous, per_page, ..request.clone() }).await
     });
     let Page { entries: tasks, next } = page.await?;
+    if tasks.is_empty() {
+        hint_missing_code(session, &request.code).await;
+    }
     let rows = tasks.iter().map(|task| {
         let (created, message) =
             (moment(Some(task.created_at_ms)), headline(&task.summary, &task.message));
@@ -266,6 +280,9 @@ pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> 
         }
         let Some(next) = page.next else { break };
         request.previous = next;
+    }
+    if groups.is_empty() {
+        hint_missing_code(session, &request.code).await;
     }
     let mut groups: Vec<TaskFailureGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| Reverse((group.count, group.last_at_ms)));
