@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 
 import rig
 from seed import Shop
+from testkit import wait_until
 
 LOOKS = {
     "light": {"color_scheme": "light"},
@@ -22,9 +23,13 @@ LOOKS = {
 def views(shop: Shop) -> dict[str, str]:
     """The path of each view, by the name of its files."""
 
-    def task(query: str) -> str:
-        return shop.api("GET", f"tasks?{query}")["tasks"][0]["id"]
+    def first(path: str, field: str) -> str:
+        return wait_until(path, rig.WAIT_S, lambda: shop.api("GET", path)[field])[0]["id"]
 
+    def task(query: str) -> str:
+        return first(f"tasks?{query}", "tasks")
+
+    letter = first("queues/orders-dead/search?source=refunds", "messages")
     below_project = {
         "overview": "",
         "overview-15m": "?range=15m",
@@ -38,12 +43,17 @@ def views(shop: Shop) -> dict[str, str]:
         "queue-settings": "/queues/orders/settings",
         "queue-search": "/queues/shipments/messages?q=1",
         "queue-routes": "/queues/orders/routes",
+        "queue-activity": "/queues/orders/activity",
+        "queue-buried": "/queues/shipments/buried",
+        "queue-sources": "/queues/orders-dead/dead-letters",
+        "queue-letter": f"/queues/orders-dead/messages/{letter}",
         "queue-fifo": "/queues/ledger.fifo",
         "queue-blocked": "/queues/ledger.fifo/messages?state=blocked",
         "task-search": "/tasks?search=order",
         "tasks": "/tasks",
         "task-failures": "/tasks/failures",
         "task-failed": f"/tasks/{task('code=charge-card&state=error')}",
+        "task-lineage": f"/tasks/{task('code=check-return')}",
         "task-report": f"/tasks/{task('code=sales-report')}",
         "task-groups": "/tasks/groups",
         "task-group": "/tasks/groups/spring-catalog",
@@ -88,6 +98,7 @@ def main() -> None:
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("--load-secs", type=int, default=180, help="900 fills the shortest charts")
     parser.add_argument("--only", default="", help="a regular expression for the views' names")
+    parser.add_argument("--look", action="append", choices=LOOKS, help="default: all")
     options = parser.parse_args()
     options.folder.mkdir(parents=True, exist_ok=True)
     nodes = rig.nodes()
@@ -96,7 +107,7 @@ def main() -> None:
     shop.load(max(options.load_secs, 10))
     paths = {name: path for name, path in views(shop).items() if re.search(options.only, name)}
     token = nodes.api("POST", "/v1/cluster/tokens", {"name": "on-call"})["token"]
-    for look in LOOKS:
+    for look in options.look or LOOKS:
         shoot(nodes.url(), token, paths, look, options.folder)
 
 

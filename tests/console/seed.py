@@ -57,6 +57,7 @@ class Shop:
         self.create_queues()
         self.create_code()
         self.create_keys_and_groups()
+        self.create_refunds()
         for name, role in (("admins", "owner"), ("deploy-ci", "member"), ("support", "reader")):
             self.api("POST", "tokens", {"name": name, "role": role})
         self.api(
@@ -74,7 +75,10 @@ class Shop:
         push = {"subscribers": subscribers, "retries": 20, "retries_delay_ms": 60_000}
         self.api("PUT", "queues/order-events", {"push": push})
         self.post("shipments", 340)
-        self.api("POST", "queues/shipments/reservations", {"count": 12})
+        held = self.api("POST", "queues/shipments/reservations", {"count": 12})["messages"][0]
+        self.cli(
+            "queue", "bury", "shipments", held["id"], "--reservation-id", held["reservation_id"]
+        )
         self.post("emails", 25, delay_ms=7_200_000)
         self.api("PUT", "queues/ledger.fifo", {"fifo": True, "content_based_deduplication": True})
         self.post("ledger.fifo", 40, ordering_key="cus_48213")
@@ -112,6 +116,16 @@ class Shop:
         images = [{"code": "resize-image", "payload": file, "name": file} for file in files]
         catalog = {"name": "spring-catalog", "then": {"code": "sync-inventory"}, "seal": True}
         self.api("POST", "task-groups", {**catalog, "tasks": images})
+
+    def create_refunds(self) -> None:
+        """A chain that ends in a dead letter, in the dead-letter queue of `orders`."""
+        check = {"command": 'cat > "$RESULT_FILE"', "on_success": {"queue": "refunds"}}
+        pay = {"command": "echo 'RefundError: the card has expired'; exit 1", "retry_delay_ms": 1}
+        self.api("PUT", "codes/check-return", check)
+        self.api("PUT", "codes/pay-refund", pay)
+        dead = {"queue": "orders-dead", "max_reservations": 2}
+        self.api("PUT", "queues/refunds", {"worker": {"code": "pay-refund"}, "dead_letter": dead})
+        self.submit("check-return", {"order": 4711})
 
     def order(self) -> dict[str, Any]:
         return {

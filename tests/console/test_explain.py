@@ -35,6 +35,14 @@ class Explain(ActionTest):
         self.tab("Routes")
         expect(self.rows("Destinations")).to_contain_text("Queue failed")
 
+    def test_the_widest_age_fits_its_tile(self) -> None:
+        self.api("PUT", "queues/orders", {"fifo": True})
+        page = self.open("queues/orders")
+        page.set_viewport_size({"width": 1280, "height": 800})
+        height = "(node, text) => { node.firstChild.data = text; return node.offsetHeight; }"
+        age = self.stat("Oldest")
+        self.assertEqual(age.evaluate(height, "59m 59s"), age.evaluate(height, "1s"))
+
 
 class Sorting(ActionTest):
     def create(self, numbers: range) -> None:
