@@ -86,6 +86,10 @@ class RedriveTest(ProjectTest):
         self.assertEqual([row.split()[:2] for row in rows], [["a", "3"], ["b", "2"], ["-", "6000"]])
         self.assertIn('"dead"', self.bessemer("queue", "dead-letters", "a").stderr)
         self.redrive("--source", "a", "--dry-run")
+        page = self.api("POST", "dead/redrive", {"source": "a", "dry_run": True})
+        # What a node that ignores `source` would see.
+        blind = self.call("POST", f"{self.v1}/queues/dead/redrive", {"cursor": page["next"]})
+        self.assertEqual(blind.status, 400)
         done = self.redrive("--source", "a").stdout
         self.assertEqual(done, "moved 3 messages to a\nignored 6002 messages of other sources\n")
         ordinary = self.bessemer("queue", "dead-letters", "a")

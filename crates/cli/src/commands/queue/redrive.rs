@@ -150,6 +150,10 @@ async fn all_pages(
         }
         return Ok(());
     }
+    if request.source.is_some() {
+        // The first page. A node of 0.2.0 refuses it, if the client fails over to one.
+        request.cursor = "s".into();
+    }
     let mut total = None;
     loop {
         let response = page(session, &request, summary).await?;
