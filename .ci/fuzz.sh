@@ -6,6 +6,7 @@
 # A target's corpus is copied, so a run changes nothing in the checkout unless it is told --keep.
 
 FUZZ_SECS=60
+FUZZ_SECS_LONG=180
 FUZZ_WORK=$WORK/fuzz
 FUZZ_FLAGS="--cfg fuzzing -Ccodegen-units=1 -Cpasses=sancov-module \
 -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \

@@ -116,7 +116,8 @@ build_patched() {
   patched_openraft
   rm -rf -- "$MUTANTS_SOURCE"
   mkdir -p "$MUTANTS_SOURCE"
-  cp -r "$ROOT/Cargo.toml" "$ROOT/Cargo.lock" "$ROOT/crates" "$ROOT/tools" "$ROOT/.cargo" "$MUTANTS_SOURCE"
+  # With their timestamps, so that cargo can reuse the crates that do not depend on openraft.
+  cp -rp "$ROOT/Cargo.toml" "$ROOT/Cargo.lock" "$ROOT/crates" "$ROOT/tools" "$ROOT/.cargo" "$MUTANTS_SOURCE"
   [ ! -d "$ROOT/proto" ] || cp -r "$ROOT/proto" "$MUTANTS_SOURCE"
   (cd "$MUTANTS_SOURCE" && CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet \
     --config "patch.crates-io.openraft.path=\"$MUTANTS_OPENRAFT\"" \

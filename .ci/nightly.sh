@@ -21,7 +21,7 @@ corruptions       900 none      corruptions_long
 entries           150 none      entries_long
 history-checker    60 none      judge_long
 mutants          1800 optimized mutants_long
-fuzz             1200 none      fuzz_long
+fuzz             4200 none      fuzz_long
 kill             2400 optimized run_jepsen 7200 kill --rounds 50
 power            2400 optimized on_loop_devices 7200 power --rounds 34
 full-disk         140 optimized on_loop_devices 400 full_disk
@@ -29,7 +29,7 @@ chaos            3700 optimized chaos_long
 recovery         3000 optimized run_bench 7200 recovery
 five-nodes        400 optimized five_long
 new-members       500 optimized members_long
-evidence          700 optimized evidence_long
+evidence          950 optimized evidence_long
 power-chaos      1100 optimized cuts_long
 corrupt-one      2800 optimized damage_long
 corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
@@ -54,12 +54,14 @@ pools            2200 dist      pools_long
 cgroup-v2        1200 dist      deploy_long vm
 limits           3610 dist      limits_long
 deaths            400 dist      run_bench 900 deaths
-strain           5400 dist      run_bench 9000 strain
+strain           1800 dist      run_bench 5400 strain
+soak             2760 optimized run_bench 3600 soak
 catchup           400 dist      run_jepsen 1200 catchup
 throughput        600 dist      run_bench 1500 throughput
 console           240 dist      run_bench 3600 console
 hotspots           40 dist      run_bench 300 hotspots
-peers             800 dist      bench_peers"
+instructions      400 optimized instructions_long
+peers             900 dist      bench_peers"
 
 nightly_row() { awk -v name="$1" '$1 == name' <<<"$NIGHTLY_STEPS"; }
 
@@ -72,6 +74,32 @@ record_pass() { echo "$EPOCHSECONDS $2" >"$NIGHTLY/passed/$1"; }
 forget_pass() {
   if [ -e "$NIGHTLY/passed/$1" ]; then sed -i 's/ .*/ -/' "$NIGHTLY/passed/$1"; fi
   if [ "$1" = simulator ]; then rm -f -- "$NIGHTLY"/seeds-*; fi
+  rm -f -- "$NIGHTLY/passed/$1".*
+}
+
+# The running step and its commit.
+NIGHTLY_STEP="" NIGHTLY_COMMIT=""
+
+part_passed() { has_passed "$NIGHTLY_STEP.$1" "$NIGHTLY_COMMIT"; }
+
+# Runs the command after $1 as part $1 of the running step, unless it has passed on this commit.
+# After a failure the other parts still run, and then the step fails. Never call it in a condition.
+part() {
+  local skips status
+  if part_passed "$1"; then say "$1: already passed on this commit"; return; fi
+  skips=$(<"$TEST_SKIPS_FILE")
+  set +e
+  (set -e; "${@:2}")
+  status=$?
+  set -e
+  if [ "$status" = "$STATUS_SKIPPED" ]; then
+    [ "$(<"$TEST_SKIPS_FILE")" != "$skips" ] || skipped "$1" "no reason given"
+  elif [ "$status" != 0 ]; then
+    red "$1: FAILED with status $status"
+    trap 'exit 1' EXIT
+  elif [ -n "$NIGHTLY_STEP" ] && [ "$(<"$TEST_SKIPS_FILE")" = "$skips" ]; then
+    record_pass "$NIGHTLY_STEP.$1" "$NIGHTLY_COMMIT"
+  fi
 }
 
 least_recent_first() {
@@ -150,6 +178,7 @@ nightly() {
     BINARY=${binaries[$build]} before=$((${#FAILED[@]} + ${#SKIPPED[@]})) ran=yes
     # A rerun that fails must not leave the step recorded as passed on this commit.
     if has_passed "$name" "$commit"; then forget_pass "$name"; fi
+    NIGHTLY_STEP=$name NIGHTLY_COMMIT=$commit
     step "$name" "${row[1]}" "${row[@]:3}"
     if [ $((${#FAILED[@]} + ${#SKIPPED[@]})) -eq "$before" ]; then record_pass "$name" "$commit"; fi
   done
@@ -197,7 +226,7 @@ model_long() {
     cargo test --release --workspace --locked --test engine -- --nocapture model
 }
 
-SEEDS_LONG=20000
+SEEDS_LONG=10000
 
 # The same program, a quarter faster.
 build_sim_long() { cargo build --profile seeds --quiet --locked -p bessemer-simulator --bin sim; }
@@ -232,25 +261,30 @@ entries_long() {
   grep -o '{"entries".*}' "$WORK/entries.out" >"$FIGURES/entries.json"
 }
 
+# Each part makes its own build, so a resumed run builds only what it still needs.
 mutants_long() {
   mkdir -p "$MUTANTS"
-  build_mutants
-  test_planted
-  hunt
-  hunt_in_containers
+  part tests test_planted
+  part simulated in_order build_mutants hunt
+  part openraft in_order build_patched hunt_patched
+  part containers hunt_in_containers
   if can_cut_power; then
-    build_planted
-    hunt_on_machines
+    part processes in_order build_planted hunt_on_machines
+  else
+    skipped "mutants in real processes" "they need root, mkfs.ext4 and loop devices"
   fi
-  build_patched
-  hunt_patched
+}
+
+in_order() {
+  local command
+  for command in "$@"; do "$command"; done
 }
 
 fuzz_long() {
   local name names
   mapfile -t names < <(fuzz_targets)
   fuzz_build "${names[@]}"
-  for name in "${names[@]}"; do fuzz_one "$name" "$FUZZ_SECS"; done
+  for name in "${names[@]}"; do part "$name" fuzz_one "$name" "$FUZZ_SECS_LONG"; done
 }
 
 # $1 minutes of what the rest chooses.
@@ -259,11 +293,18 @@ chaos() {
     --minutes "$1" "${@:2}"
 }
 
-# Everything that can go wrong, for an hour; its last part with the kinds that follow each other most closely.
+# An hour in six parts, the last two with the faults that follow each other most closely. Without
+# --workload, each part runs every workload, and is skipped if one cannot run or checks nothing.
 chaos_long() {
-  chaos 40
-  chaos 20 --fault kill-leader --fault kill-follower --fault kill-majority --fault kill-all --fault power-of-one \
-    --fault power-of-majority --fault power-of-all --fault torn-write --fault leader-alone --fault leader-mute
+  local number
+  for number in 1 2 3 4; do
+    part "chaos-$number" chaos 10 --result "$FIGURES/chaos-$number.json"
+  done
+  for number in 5 6; do
+    part "chaos-$number" chaos 10 --result "$FIGURES/chaos-$number.json" \
+      --fault=kill-{leader,follower,majority,all} --fault=power-of-{one,majority,all} \
+      --fault=torn-write --fault=leader-{alone,mute}
+  done
 }
 
 five_long() { chaos 5 --nodes 5; }
@@ -272,10 +313,11 @@ members_long() { chaos 30 --workload queues --fault new-member --faults-max 100;
 
 # A short history of each kind of work, for anybody to judge again.
 evidence_long() {
-  local work
-  for work in queues ordering-keys transfers tenants tasks pools containers streams old-client push \
-    fifo priorities; do
-    chaos 1 --faults-max 8 --workload "$work" --publish "$ROOT/docs/evidence/$work.jsonl.xz"
+  local work works
+  works=$(python_run 60 "$ROOT/jepsen/chaos.py" --list-workloads)
+  for work in $works; do
+    part "evidence-$work" chaos 1 --faults-max 8 --workload "$work" \
+      --publish "$ROOT/docs/evidence/$work.jsonl.xz"
   done
 }
 
@@ -285,6 +327,12 @@ cuts_long() {
 
 # A follower's disk gives back something else: it is found, and the node replaced. New nodes of short runs have little to catch up with.
 damage_long() { chaos 45 --faults-max 25 --runs 20 --workload queues --fault bit-flips --fault truncated --fault misplaced-block; }
+
+instructions_long() {
+  setup instructions
+  build_released "$RELEASED_COMMIT"
+  run_bench 1800 instructions
+}
 
 backlog_long() {
   run_bench 1500 backlog

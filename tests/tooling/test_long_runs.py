@@ -105,6 +105,22 @@ class LongRunsTest(unittest.TestCase):
         self.assertEqual([line.split()[-1] for line in listed], ["never", "-", "never", "one"])
         self.assertEqual(self.nightly(), "abc")
 
+    def test_a_step_resumes_with_the_parts_that_have_not_passed(self):
+        def parts(arguments="", **options):
+            script = f"""{FAKE_STEPS}
+            NIGHTLY_STEPS="s 1 none parts"
+            piece() {{ work "$1"; [ "$1" != "${{ABSENT:-}}" ] || exit 77; }}
+            parts() {{ for name in a b c d; do part "$name" piece "$name"; done; }}
+            main nightly s {arguments}"""
+            return "".join(line[0] for line in self.shell(script, **options))
+
+        self.assertEqual(parts(FAIL="a", SKIP="b", ABSENT="c", status=1), "abcd")
+        self.assertIn("Skipped:\n  - b: no tool\n  - c: no reason given", self.stderr)
+        self.assertEqual(parts(), "abc")
+        self.assertEqual(parts(FAIL="d", status=1), "abcd")
+        self.assertEqual(parts("--again", FAIL="d", status=1), "abcd")
+        self.assertEqual(parts(COMMIT="two"), "abcd")
+
     def test_each_step_gets_its_own_build(self):
         lines = self.shell(f"{FAKE_STEPS} main nightly a c d")
         self.assertEqual(lines, ["a:optimized", "c:dist", "d:optimized"])

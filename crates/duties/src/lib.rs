@@ -24,6 +24,8 @@ pub mod sqs;
 mod task_tokens;
 
 pub use desk::Desk;
+#[cfg(any(test, feature = "fuzz"))]
+pub use events::fuzz;
 pub use events::shown_payload;
 pub use images::ImagePolicy;
 pub use keyring::{EncryptionKey, Keyring, Owner};

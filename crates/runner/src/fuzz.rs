@@ -1,9 +1,10 @@
-//! What holds for any package, as a function that panics when it does not: run by `tests/fuzz/` and by the
+//! What holds for any bytes, as functions that panic when it does not: run by `tests/fuzz/` and by the
 //! test here, over the same corpus.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io, process};
 
+use bessemer_model::work::response::HEADERS;
 use bessemer_package::{Error, Start, check, unpack};
 
 /// Input: a package. Unpacks it in a temporary folder: it is refused, or is files and folders there, and
@@ -53,12 +54,27 @@ fn found(folder: &Path) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
     Ok(found)
 }
 
+/// Input: `$RESPONSE_FILE`. It sets only allowed headers, each of one line. Returns 0 with any.
+pub fn response_file(bytes: &[u8]) -> Option<u8> {
+    let result = crate::process::results::parse_response(bytes).ok()?;
+    assert!(!result.content_type.contains(['\r', '\n']));
+    for (name, value) in &result.headers {
+        assert!(HEADERS.contains(&&**name) && !value.contains(['\r', '\n']), "{name}");
+    }
+    (!result.headers.is_empty()).then_some(0)
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
 
     #[global_allocator]
     static HEAP: Heap = Heap;
+
+    #[test]
+    fn a_response_file_sets_only_allowed_headers() {
+        check("worker_output", [0], 2000, super::response_file);
+    }
 
     #[test]
     fn a_package_is_unpacked_inside_or_refused() {

@@ -13,6 +13,8 @@ mod descendants;
 mod disk;
 mod fence;
 pub mod files;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod guard;
 mod init;
 mod isolation;

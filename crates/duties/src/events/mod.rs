@@ -5,6 +5,8 @@
 //! receipt handles reach only the worker. A response is interpreted by the node that proposes the
 //! report, so neither a runner nor `apply` needs to know these formats.
 
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod http;
 mod queue;
 mod reports;

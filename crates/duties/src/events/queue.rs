@@ -98,7 +98,10 @@ fn retry_hint(value: &Value) -> Option<RetryHint> {
 
 /// The listed messages, each with its `bessemerRetry`.
 /// The error continues a sentence. It quotes nothing, since results are not masked.
-fn failures(body: &[u8], batch: &[MessageId]) -> Result<BTreeMap<MessageId, Value>, &'static str> {
+pub(super) fn failures(
+    body: &[u8],
+    batch: &[MessageId],
+) -> Result<BTreeMap<MessageId, Value>, &'static str> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if body.trim_ascii().is_empty() {
         return Ok(BTreeMap::new());

@@ -16,7 +16,7 @@ mod ground;
 pub(crate) mod leftovers;
 mod package;
 pub(crate) mod program;
-mod results;
+pub(crate) mod results;
 pub(crate) mod shims;
 mod stacks;
 mod warm;

@@ -107,7 +107,7 @@ fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// A result without a body. The error continues a sentence.
-fn parse_response(bytes: &[u8]) -> Result<TaskResult, String> {
+pub(crate) fn parse_response(bytes: &[u8]) -> Result<TaskResult, String> {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let mut result = TaskResult::default();
     if bytes.trim_ascii().is_empty() {

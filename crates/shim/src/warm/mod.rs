@@ -8,7 +8,7 @@ pub mod http;
 mod memory;
 pub(crate) mod peer;
 pub(crate) mod protocol;
-mod retry;
+pub(crate) mod retry;
 pub(crate) mod server;
 
 use std::fmt::Write;

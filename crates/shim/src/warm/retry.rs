@@ -4,7 +4,7 @@ use serde_json::Value;
 
 /// As `Answer::retry`. Stock clients cannot add a field, so the error's type counts too. They
 /// decorate its name in different ways.
-pub(super) fn hint(body: &[u8]) -> Option<String> {
+pub(crate) fn hint(body: &[u8]) -> Option<String> {
     let error: Value = serde_json::from_slice(body).ok()?;
     let is = |name: &str| error["errorType"].as_str().is_some_and(|kind| kind.contains(name));
     let seconds = match &error["bessemerRetry"] {

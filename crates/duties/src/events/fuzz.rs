@@ -1,0 +1,58 @@
+//! Properties that hold for any result of a handler. Each function panics on a violation.
+
+use bessemer_model::MessageId;
+use bessemer_model::ids::MESSAGE_ID_MIN;
+use bessemer_model::limits::RESPONSE_HEADERS_BYTES_MAX;
+use bessemer_model::work::TaskResult;
+use bessemer_model::work::response::HEADERS;
+
+use super::{http, queue};
+
+/// Input: a partial batch response. Returns 0 if it lists a failure.
+///
+/// It is accepted only for a batch that has every message it lists.
+pub fn batch_response(bytes: &[u8]) -> Option<u8> {
+    let batch = [1, 2, 3].map(|number| MessageId(MESSAGE_ID_MIN + number));
+    let failed = queue::failures(bytes, &batch).ok()?;
+    for id in batch {
+        let others: Vec<MessageId> = batch.into_iter().filter(|other| *other != id).collect();
+        assert_eq!(queue::failures(bytes, &others).is_err(), failed.contains_key(&id));
+    }
+    (!failed.is_empty()).then_some(0)
+}
+
+/// Input: the result of a route's handler. Returns 0 if it describes an HTTP response.
+///
+/// The response has a final status and only allowed headers, each of one line.
+pub fn http_response(bytes: &[u8]) -> Option<u8> {
+    let mut result = TaskResult { body: bytes.to_vec(), ..TaskResult::default() };
+    http::interpret(&mut result).ok()?;
+    if result.body == bytes {
+        return None;
+    }
+    assert!((200..=599).contains(&result.status));
+    assert!(result.header_bytes() <= RESPONSE_HEADERS_BYTES_MAX);
+    assert!(!result.content_type.contains(['\r', '\n']));
+    for (name, value) in &result.headers {
+        assert!(HEADERS.contains(&&**name) && !value.contains(['\r', '\n']), "{name}");
+    }
+    Some(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_corpus::{Heap, check};
+
+    #[global_allocator]
+    static HEAP: Heap = Heap;
+
+    #[test]
+    fn a_batch_response_lists_only_its_own_messages() {
+        check("worker_output", [0], 2000, super::batch_response);
+    }
+
+    #[test]
+    fn an_http_response_has_only_allowed_headers() {
+        check("worker_output", [0], 2000, super::http_response);
+    }
+}

@@ -1,0 +1,94 @@
+//! Properties that hold for anything a worker sends or prints. Each function panics on a violation.
+
+use std::io::{self, BufRead, BufReader};
+
+use crate::mask::Masker;
+use crate::protocol::tell;
+use crate::warm::http::{Call, Request};
+use crate::warm::retry;
+use crate::{Answer, Body, Said};
+
+/// Input: one connection to the Runtime API. Returns the first request's call, from 0 to 4.
+///
+/// Neither the size of reads nor the body limit moves a request boundary. A retry hint quotes no
+/// text, and a body reaches the runner unchanged in a one-line control message.
+pub fn runtime_api(bytes: &[u8]) -> Option<u8> {
+    const KEPT_MAX: usize = 4;
+    let whole = requests(bytes, bytes.len());
+    assert_eq!(requests(BufReader::with_capacity(1, bytes), bytes.len()), whole);
+    let limited = requests(bytes, KEPT_MAX);
+    assert_eq!(limited.len(), whole.len());
+    for (request, limited) in whole.iter().zip(&limited) {
+        assert_eq!((&request.call, request.bytes), (&limited.call, limited.bytes));
+        // An error in a trailer replaces the body.
+        if !matches!(request.call, Call::Error { .. }) {
+            assert_eq!(request.body.len() as u64, request.bytes);
+            assert_eq!(limited.body, request.body[..request.body.len().min(KEPT_MAX)]);
+        }
+        check_answer(&request.body);
+    }
+    Some(match whole.first()?.call {
+        Call::Next => 0,
+        Call::Response { .. } => 1,
+        Call::Error { .. } => 2,
+        Call::InitError => 3,
+        Call::Unknown => 4,
+    })
+}
+
+fn requests(mut from: impl BufRead, kept_max: usize) -> Vec<Request> {
+    std::iter::from_fn(|| Request::read(&mut from, &mut io::sink(), kept_max).ok()).collect()
+}
+
+fn check_answer(body: &[u8]) {
+    let retry = retry::hint(body);
+    if let Some(hint) = retry.as_deref() {
+        assert!(matches!(hint, "never" | "invalid") || hint.parse::<f64>().is_ok(), "{hint}");
+    }
+    let result = Ok(Body::new(body.to_vec()));
+    let message = Said::Answered(Answer { id: String::new(), result, retry });
+    let mut line = Vec::new();
+    tell(&mut line, &message).expect("writing to memory cannot fail");
+    assert_eq!(line.iter().position(|byte| *byte == b'\n'), Some(line.len() - 1));
+    assert_eq!(serde_json::from_slice::<Said>(&line).ok(), Some(message));
+}
+
+/// Input: a secret, `|`, and a worker's output. Returns 1 if something was masked, else 0.
+///
+/// The result does not depend on the size of writes, and does not contain the secret.
+pub fn secret_mask(bytes: &[u8]) -> Option<u8> {
+    let mut fields = bytes.splitn(2, |byte| *byte == b'|');
+    let (secret, output) = (str::from_utf8(fields.next()?).ok()?, fields.next()?);
+    let masker = Masker::new(&[secret.to_owned()]).ok()?;
+    let whole = masker.mask(output);
+    for size in [1, 2 + output.len() % 13] {
+        let mut stream = masker.clone();
+        let mut joined: Vec<u8> = output.chunks(size).flat_map(|it| stream.push(it)).collect();
+        joined.extend(stream.finish());
+        assert_eq!(joined, whole, "in writes of {size} bytes");
+    }
+    // Shorter secrets are not masked, and the mask itself could complete one with an asterisk.
+    let secret = secret.trim().as_bytes();
+    if secret.len() >= 4 && !secret.contains(&b'*') {
+        assert!(whole.windows(secret.len()).all(|window| window != secret), "the secret is shown");
+    }
+    Some(u8::from(whole != output))
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_corpus::{Heap, check};
+
+    #[global_allocator]
+    static HEAP: Heap = Heap;
+
+    #[test]
+    fn requests_do_not_depend_on_reads_or_the_body_limit() {
+        check("runtime_api", 0..=4, 2000, super::runtime_api);
+    }
+
+    #[test]
+    fn a_secret_is_masked_in_writes_of_any_size() {
+        check("secret_mask", 0..=1, 500, super::secret_mask);
+    }
+}
