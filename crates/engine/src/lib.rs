@@ -16,6 +16,8 @@ mod fault;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod group;
+#[cfg(feature = "invariants")]
+pub mod invariants;
 mod json;
 mod loops;
 mod package;

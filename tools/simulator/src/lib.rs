@@ -14,6 +14,7 @@ pub mod doors;
 pub mod egress;
 pub mod faults;
 pub mod flow;
+mod invariants;
 pub mod log_lines;
 pub mod maintenance;
 pub mod membership;

@@ -21,6 +21,8 @@ pub enum Kind {
     OtherLog,
     /// Nodes that applied the same hold other rows, or leftovers of what is gone.
     OtherRows,
+    /// An index, a timer or a counter disagrees with the rows that it is derived from.
+    Invariants,
     /// A secret, a token or an audit record is not as it was acknowledged.
     Security,
     /// A message of the push workload was lost, doubled, invented or out of order.
@@ -49,6 +51,7 @@ impl Kind {
             Kind::OtherOutcome => "same outcomes",
             Kind::OtherLog => "whole logs",
             Kind::OtherRows => "same rows",
+            Kind::Invariants => "state invariants",
             Kind::Security => "security",
             Kind::Push => "push",
             Kind::Ordering => "ordering",

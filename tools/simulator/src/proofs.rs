@@ -13,7 +13,7 @@ use crate::world::state::StateCounters;
 pub type Proofs = BTreeMap<&'static str, u64>;
 
 /// What runs of so many seeds in a row as there are faults show for certain: each is in one's plan.
-const CERTAIN: [&str; 37] = [
+const CERTAIN: [&str; 38] = [
     "answers lost",
     "bits flipped",
     "checkpoints",
@@ -44,6 +44,7 @@ const CERTAIN: [&str; 37] = [
     "snapshots installed",
     "starts on an empty disk",
     "starts on an older disk",
+    "state invariants",
     "state without room",
     "streams broken by a bad link",
     "streams reset",

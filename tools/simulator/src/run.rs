@@ -271,6 +271,7 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     mutants::choose(None);
     let End { cluster, happened, mut mishaps, healed_ns, drained_ns, states } = end;
     no_accidents(&cluster, &mut mishaps);
+    crate::invariants::check(&cluster, "at the end", &mut mishaps);
     let mut proofs = proofs::of_faults(&cluster);
     let histories = cluster.record.take(&rules(), plan.settings.slots, healed_ns, drained_ns);
     histories.iter().for_each(|history| proofs::add(&mut proofs, &proofs::of_history(history)));
@@ -449,6 +450,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let has_egress = workload.record.egress.is_enabled();
     let addressed = has_egress.then(|| egress::operator::start(&workload, until, rng.fork()));
     end.happened = faults::run(&end.cluster, &plan.kinds, &plan.skip, until, &mut rng).await;
+    crate::invariants::check(&end.cluster, "after the faults", &mut end.mishaps);
     workload.stop();
     faults::heal(&end.cluster);
     let limit = sim.now() + DRAINED_WITHIN;

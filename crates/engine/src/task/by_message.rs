@@ -20,7 +20,7 @@ fn prefix(project: u64, message: MessageId) -> Vec<u8> {
     bytes_key(b'@', project, &message.0.to_be_bytes())
 }
 
-fn key(project: u64, message: MessageId, task: TaskId) -> Vec<u8> {
+pub(crate) fn key(project: u64, message: MessageId, task: TaskId) -> Vec<u8> {
     bytes_key(b'@', project, [message.0.to_be_bytes(), (!task.0).to_be_bytes()].as_flattened())
 }
 

@@ -101,6 +101,9 @@ fn run(seed: u64) {
         cold.engine.clear_caches();
         let answer = warm.say(line);
         assert_eq!(answer, cold.say(line), "seed {seed}: {line}");
+        if warm.engine.applied().index.0 % 50 == 49 {
+            warm.assert_invariants(&format!("seed {seed}: {line}"));
+        }
         answer
     };
     for (queue, settings) in QUEUES {

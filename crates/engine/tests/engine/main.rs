@@ -15,6 +15,7 @@ mod egress_words;
 mod formats;
 mod group_words;
 mod interplay;
+mod invariants;
 mod leftovers;
 mod lifecycle;
 mod limit_words;

@@ -264,6 +264,9 @@ fn run(count: u64, seed: u64, mix: Mix, bug: Option<Bug>) -> Result<Met, String>
         ranges_are_refused(&request, &answer);
         answer.iter().for_each(|outcome| operations.hear(&request, outcome));
         cases(&request, &answer).into_iter().for_each(|case| *met.entry(case).or_default() += 1);
+        if bug.is_none() && step % 250 == 249 {
+            world.assert_invariants(&format!("seed {seed}, step {step}"));
+        }
         if bug.is_none() && (step % mix.compare_every == 0 || step + 1 == count) {
             compare(&world, &oracle);
         }

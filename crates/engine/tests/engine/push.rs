@@ -107,6 +107,9 @@ impl Run {
     }
 
     fn step(&mut self) {
+        if self.world.engine.applied().index.0 % 25 == 24 {
+            self.world.assert_invariants("push");
+        }
         match self.chance.below(20) {
             0..=3 => {
                 let options = self.chance.pick(&["", "", "^a=1", "+300ms"]);

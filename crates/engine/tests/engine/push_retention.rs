@@ -83,6 +83,7 @@ fn accounting_survives_clears_rollbacks_and_traffic_during_the_upgrade() {
                 _ => finish(&mut world, queue, 1 + chance.below(40)),
             }
         }
+        world.assert_invariants(&format!("seed {seed}"));
         pass(&mut world, Millis::from_secs(60));
         assert!(status_bytes(&world) <= PUSH_STATUS_BYTES_MIN, "seed {seed}");
         assert_all_expire(world);

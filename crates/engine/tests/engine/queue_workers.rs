@@ -245,6 +245,7 @@ fn every_answer_is_the_oracles() {
             if step % 50 == 0 {
                 world.restart();
                 compare(&world, &oracle);
+                world.assert_invariants("queue workers");
                 held += check(&world, &oracle);
             }
         }

@@ -75,6 +75,9 @@ fn permits_and_turns_match_a_model() {
         let (mut world, mut chance, mut limit) = (world("per-key=2"), Chance(seed), 2);
         for round in 0..250 {
             let (tasks, context) = (unfinished(&world), format!("seed {seed}, round {round}"));
+            if round % 10 == 9 {
+                world.assert_invariants(&context);
+            }
             let task = tasks.get(chance.below(tasks.len() as u64 + 1) as usize);
             match (chance.below(12), task.map(|task| (world.name_of('t', task.id.0), task))) {
                 (0..=1, _) | (_, None) => {

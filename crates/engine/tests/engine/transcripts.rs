@@ -16,12 +16,13 @@ pub fn stories() -> Vec<PathBuf> {
 }
 
 /// The story with the answers given today. An empty line begins a new world.
-fn replay(text: &str) -> String {
+fn replay(path: &Path, text: &str) -> String {
     let mut told = String::new();
     let mut world = World::new();
-    for line in text.lines() {
+    for (index, line) in text.lines().enumerate() {
         let words = line.split_once("->").map_or(line, |(words, _)| words).trim_end();
         if words.is_empty() {
+            world.assert_invariants(&format!("{}:{index}", path.display()));
             world = World::new();
             told.push('\n');
         } else if words.starts_with('#') {
@@ -31,6 +32,7 @@ fn replay(text: &str) -> String {
             told += &format!("{words:<44} -> {answer}\n");
         }
     }
+    world.assert_invariants(&path.display().to_string());
     told
 }
 
@@ -41,7 +43,7 @@ fn every_story_ends_as_told() {
     assert!(stories.len() >= 15, "one story a verb, and more");
     for path in stories {
         let text = fs::read_to_string(&path).unwrap();
-        let today = replay(&text);
+        let today = replay(&path, &text);
         if rewrite {
             fs::write(&path, &today).unwrap();
         }

@@ -125,6 +125,7 @@ fn replacements_and_retries_move_between_keys_and_leave_no_row() {
                 }
                 _ => advance(&mut world, chance.pick(&["complete", "error", "lost"])),
             }
+            world.assert_invariants(&format!("seed {seed}"));
             let keys = world.say("keys c1");
             for key in ["x", "y"] {
                 let [waiting, running] = [TaskState::Waiting, TaskState::Assigned]

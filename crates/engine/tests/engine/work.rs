@@ -334,6 +334,7 @@ fn is_held(task: &TaskView) -> bool {
 
 /// Counters, indexes and rows say the same.
 fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
+    world.assert_invariants("work");
     let view = world.engine.kv().view();
     let tasks = tasks(world);
     let mut startable = 0;
@@ -357,14 +358,6 @@ fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
     }
     let with_tasks = listed.iter().filter(|code| !code.tasks.is_empty()).count();
     assert!(with_tasks >= startable, "a code that may begin is not listed, or none of its tasks");
-    let mut held = 0;
-    for runner in read_work::runners(&view).unwrap() {
-        let its = read_work::held(&view, &runner.id).unwrap();
-        assert_eq!(its.len(), runner.used as usize, "{}", runner.id);
-        held += its.len();
-    }
-    assert_eq!(held, tasks.iter().filter(|task| is_held(task)).count());
-    assert_eq!(running, held as u64);
     let is_ended = |task: &&TaskView| matches!(task.state, TaskState::Ended(_));
     let kept: BTreeSet<u64> = tasks.iter().filter(is_ended).map(|task| task.id.0).collect();
     assert_eq!(read_work::history(&view, &world.project).unwrap(), history(&view, &kept));

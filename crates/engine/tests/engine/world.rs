@@ -69,6 +69,13 @@ impl World {
         self.now
     }
 
+    /// Checks all that was committed.
+    pub fn assert_invariants(&self, context: &str) {
+        let found = bessemer_engine::invariants::check(self.engine.kv()).unwrap();
+        let lines: Vec<String> = found.iter().map(ToString::to_string).collect();
+        assert!(lines.is_empty(), "{context}:\n{}", lines.join("\n"));
+    }
+
     /// Closes the engine and opens it again over what was committed.
     pub fn restart(&mut self) {
         let kv = self.engine.kv().clone();

@@ -1,0 +1,126 @@
+//! Checks a Raft group's committed state against the invariants of its tables. For tests only.
+//!
+//! Each primary row claims the rows that are derived from it, and adds to the counters that include
+//! it. A derived row that nothing has claimed is an orphan.
+//! Not checked: schedules, packages, credentials, egress, statistics and receive attempts.
+
+mod checker;
+mod groups;
+mod messages;
+mod projects;
+mod push;
+mod task_keys;
+mod tasks;
+
+use std::fmt;
+use std::ops::ControlFlow;
+
+use bessemer_model::TaskId;
+use bessemer_seam::kv::{KvRead, Table};
+
+use self::checker::{Checker, Rows};
+use crate::fault::Fault;
+use crate::state::core::{self, Core};
+use crate::tables::timer::Timer;
+use crate::tables::{number_at, read, task};
+
+/// A family of invariants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    Encoding,
+    Queues,
+    Bodies,
+    MessageIndexes,
+    OrderingKeys,
+    Timers,
+    Deduplication,
+    Push,
+    Tasks,
+    TaskKeys,
+    UniqueTasks,
+    TaskGroups,
+    TasksByMessage,
+    Counters,
+}
+
+/// A row that is missing, is an orphan, or disagrees with other rows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    pub rule: Rule,
+    pub table: Table,
+    pub key: Vec<u8>,
+    pub problem: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Violation { rule, table, key, problem } = self;
+        write!(f, "{rule:?}: {table:?} {}: {problem}", key.escape_ascii())
+    }
+}
+
+/// Returns all violations. It copies the whole state into memory.
+///
+/// # Errors
+/// If the store cannot be read, or the group's own row cannot be decoded.
+pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
+    let group = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
+    let mut rows = Rows::new();
+    for table in [Table::Row, Table::Index, Table::Body] {
+        view.scan(table, &[], &[0xff; 32], &mut |key, value| {
+            rows.insert((table, key.to_vec()), value.to_vec());
+            ControlFlow::Continue(())
+        })?;
+    }
+    let mut checker = Checker::new(&rows);
+    let projects = projects::check(&mut checker);
+    messages::check(&mut checker, &projects, group.log_time.after(group.cluster.rewound));
+    push::check_statuses(&mut checker);
+    tasks::check(&mut checker, &projects);
+    task_keys::check(&mut checker);
+    groups::check(&mut checker, &projects);
+    Ok(checker.finish(|table, key| rule_of_derived(&rows, table, key)))
+}
+
+/// `None` for a row that needs no claim.
+fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
+    Some(match (table, key) {
+        (Table::Row, [b'S', ..]) | (Table::Index, [b'q' | b'j', ..]) => Rule::Queues,
+        (Table::Row, [b'I', ..]) | (Table::Index, [b'R' | b'l', ..]) => Rule::MessageIndexes,
+        (Table::Row, [b'H', ..]) | (Table::Index, [b'K', ..]) => Rule::OrderingKeys,
+        (Table::Row, [b'd' | b'h', ..]) | (Table::Index, [b'y', ..]) => Rule::Push,
+        (Table::Row, [b'C', ..])
+        | (Table::Index, [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G', ..]) => Rule::Tasks,
+        (Table::Row, [b'R', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
+        (Table::Row, [b'=', ..]) => Rule::UniqueTasks,
+        (Table::Row, [b'O', b'n' | b'm' | b'i' | b'c', ..]) | (Table::Index, [b'g', ..]) => {
+            Rule::TaskGroups
+        }
+        (Table::Index, [b'@', ..]) => Rule::TasksByMessage,
+        (Table::Index, [b'T', ..]) if needs_claim(&Timer::decode(key).ok()?) => Rule::Timers,
+        (Table::Body, _) if !is_package_or_log(rows, key) => Rule::Bodies,
+        _ => return None,
+    })
+}
+
+fn is_package_or_log(rows: &Rows, key: &[u8]) -> bool {
+    const RESULT_KEY_BYTES: usize = 9;
+    const PACKAGE_KEY_BYTES: usize = 12;
+    let is_task = |id| rows.contains_key(&(Table::Row, task::key(TaskId(id))));
+    key.len() == PACKAGE_KEY_BYTES
+        || (key.len() > RESULT_KEY_BYTES && number_at(key, 0).is_ok_and(is_task))
+}
+
+fn needs_claim(timer: &Timer) -> bool {
+    !matches!(
+        timer,
+        Timer::Slot { .. }
+            | Timer::Package { .. }
+            | Timer::Runner { .. }
+            | Timer::Start { .. }
+            | Timer::Statuses { .. }
+            | Timer::AdoptStatuses { .. }
+            | Timer::IndexPackages { .. }
+            | Timer::Keys { .. }
+    )
+}

@@ -1,0 +1,183 @@
+//! Invariants of tasks, and of the code packages, runners and projects that count them.
+
+use std::collections::BTreeMap;
+
+use bessemer_model::limits::HISTORY_AGE;
+use bessemer_model::work::TaskState;
+use bessemer_model::{CodeId, TaskId};
+use bessemer_seam::kv::Table;
+
+use super::checker::Checker;
+use super::projects::Projects;
+use super::{Rule, task_keys};
+use crate::tables::code::{self, CodeRow};
+use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
+use crate::tables::number_at;
+use crate::tables::runner::{self, RunnerRow};
+use crate::tables::task::{self, TaskRow};
+use crate::tables::timer::Timer;
+use crate::tables::usage::{self, WorkUsage};
+use crate::task::by_message;
+
+/// What a task adds to its project's usage.
+type Amounts = Vec<(&'static str, u64)>;
+
+pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
+    let mut unique = BTreeMap::<_, Vec<_>>::new();
+    checker.each(Table::Row, b"J", |checker, key, value| {
+        let (id, row) = (TaskId(number_at(key, 1)?), TaskRow::decode(value)?);
+        checker.require(Rule::Tasks, Table::Index, &task::listed_key(row.project, id));
+        checker.require(Rule::Bodies, Table::Body, &task::payload_key(id));
+        if row.result_bytes.is_some() {
+            checker.require(Rule::Bodies, Table::Body, &task::result_key(id));
+        }
+        for message in &row.messages {
+            let entry = by_message::key(row.project, *message, id);
+            checker.require(Rule::TasksByMessage, Table::Index, &entry);
+        }
+        let amounts = if matches!(row.state, TaskState::Ended(_)) {
+            check_finished(checker, id, &row)
+        } else {
+            if !row.flow.unique.is_empty() {
+                let tasks = unique.entry(task::unique_key(row.code, &row.flow.unique)).or_default();
+                tasks.push((row.flow.after, id, row.state));
+            }
+            check_unfinished(checker, id, &row)
+        };
+        // The sweep deletes tasks without counting them.
+        if projects.is_live(checker, row.project, Rule::Tasks, key) {
+            checker.count(&usage::key(row.project), &amounts);
+        }
+        Ok(())
+    });
+    for (key, tasks) in unique {
+        check_unique(checker, &key, &tasks);
+    }
+    check_codes(checker, projects);
+    check_totals(checker, projects);
+}
+
+/// `tasks` are the unfinished tasks of one value, oldest first, each after its predecessor's id.
+fn check_unique(
+    checker: &mut Checker<'_>,
+    key: &[u8],
+    tasks: &[(Option<TaskId>, TaskId, TaskState)],
+) {
+    let newest = match *tasks {
+        [(None, id, _)] => id,
+        [(None, older, _), (Some(after), id, TaskState::Delayed { .. })] if after == older => id,
+        _ => {
+            checker.report(Rule::UniqueTasks, Table::Row, key, &format!("has the tasks {tasks:?}"));
+            return;
+        }
+    };
+    checker.require_value(Rule::UniqueTasks, Table::Row, key, &newest.0.to_be_bytes());
+}
+
+fn check_finished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amounts {
+    let at = Cursor { ended_at: row.ended_at.unwrap_or_default(), task: id };
+    let mut amounts = vec![("ended", 1), ("ended_bytes", row.kept_bytes())];
+    let mut entry = checker.allow(Table::Index, &List::Protected.key(row.project, at));
+    if entry.is_some() {
+        amounts.extend([("protected", 1), ("protected_bytes", row.kept_bytes())]);
+    } else {
+        entry = checker.require(Rule::Tasks, Table::Index, &List::Recent.key(row.project, at));
+    }
+    if entry.is_some_and(|value| value != WITHOUT_TIMER) {
+        checker.require_timer(&Timer::Ended { due: at.ended_at.after(HISTORY_AGE), task: id });
+    }
+    amounts
+}
+
+fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amounts {
+    let mut amounts = vec![("tasks", 1), ("payload_bytes", u64::from(row.payload_bytes))];
+    checker.require(Rule::Tasks, Table::Row, &code::revision_key(row.code, row.revision));
+    checker.count(&code::needed_key(row.code, row.revision), &[("tasks", 1)]);
+    task_keys::count_task(checker, id, row);
+    let of_code = code::key(row.code);
+    match (row.state, row.holder()) {
+        (TaskState::Delayed { until }, _) => {
+            checker.count(&of_code, &[("delayed", 1)]);
+            if row.flow.after.is_none() {
+                checker.require_timer(&Timer::Task { due: until, task: id });
+            }
+        }
+        (TaskState::Waiting, _) => {
+            checker.count(&of_code, &[("waiting", 1)]);
+            checker.require(Rule::Tasks, Table::Index, &task::waiting_key(row.code, row, id));
+        }
+        (_, Some(holder)) => {
+            amounts.push(("running", 1));
+            checker.count(&of_code, &[("running", 1)]);
+            checker.require(Rule::Tasks, Table::Index, &task::held_key(&holder.runner, id));
+            let of_runner = runner::key(&holder.runner);
+            checker.count(&of_runner, &[("memory_used_mib", u64::from(row.memory_mib))]);
+            checker.count(&slots_key(&of_runner, row.project), &[("tasks", 1)]);
+        }
+        (_, None) => checker.report(Rule::Tasks, Table::Row, &task::key(id), "has no runner"),
+    }
+    amounts
+}
+
+/// Names one project's entry in a runner's row.
+fn slots_key(runner_key: &[u8], project: u64) -> Vec<u8> {
+    [runner_key, project.to_be_bytes().as_slice()].concat()
+}
+
+fn check_codes(checker: &mut Checker<'_>, projects: &Projects) {
+    checker.each(Table::Row, b"c", |checker, key, value| {
+        let (id, row) = (CodeId(number_at(key, 1)?), CodeRow::decode(value)?);
+        checker.stored(key, &[("delayed", row.delayed), ("waiting", row.waiting)]);
+        checker.stored(key, &[("running", row.running)]);
+        task_keys::record_code(checker, id, &row);
+        if projects.is_live(checker, row.project, Rule::Tasks, key) {
+            checker.count(&usage::key(row.project), &[("codes", u64::from(!row.deleted))]);
+        }
+        if !row.deleted {
+            let name = code::name_key(row.project, &row.name);
+            checker.require_value(Rule::Tasks, Table::Row, &name, &id.0.to_be_bytes());
+        }
+        if row.may_begin() {
+            checker.require(Rule::Tasks, Table::Index, &code::startable_key(id));
+        }
+        if let Some(due) = row.flow.throttled_until {
+            checker.require_timer(&Timer::Rate { due, code: id });
+        }
+        Ok(())
+    });
+}
+
+fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
+    checker.each(Table::Row, b"v", |checker, key, value| {
+        checker.stored(key, &[("tasks", number_at(value, 0)?)]);
+        Ok(())
+    });
+    checker.each(Table::Row, b"N", |checker, key, value| {
+        let row = RunnerRow::decode(value)?;
+        checker.stored(key, &[("memory_used_mib", u64::from(row.memory_used_mib))]);
+        for (project, tasks) in row.tasks {
+            checker.stored(&slots_key(key, project), &[("tasks", u64::from(tasks))]);
+        }
+        Ok(())
+    });
+    checker.each(Table::Row, b"w", |checker, key, value| {
+        let (project, row) = (number_at(key, 1)?, WorkUsage::decode(value)?);
+        if let Some(due) = row.retention.due {
+            checker.require_timer(&Timer::History { due, project });
+        }
+        if projects.is_live(checker, project, Rule::Tasks, key) {
+            let values = [
+                ("codes", row.codes),
+                ("tasks", row.tasks),
+                ("running", row.running),
+                ("payload_bytes", row.payload_bytes),
+                ("ended", row.ended),
+                ("ended_bytes", row.ended_bytes),
+                ("protected", row.retention.protected),
+                ("protected_bytes", row.retention.protected_bytes),
+            ];
+            checker.stored(key, &values);
+        }
+        Ok(())
+    });
+}
