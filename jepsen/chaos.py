@@ -214,7 +214,11 @@ def main():
     parser.add_argument("--result", type=pathlib.Path)
     parser.add_argument("--publish", type=pathlib.Path, help="where its history goes, packed: NAME.jsonl.xz")
     parser.add_argument("--probe", action="store_true", help="only say what can be injected here")
+    parser.add_argument("--list-workloads", action="store_true", help="print their names and exit")
     options = parser.parse_args()
+    if options.list_workloads:
+        print("queues", *workloads.kinds(), sep="\n")
+        return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     lacking = labs.lacking()
     if lacking:

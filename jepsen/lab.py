@@ -25,6 +25,7 @@ import filling
 import harness
 import power
 from clients import clusters
+from testkit import beanstalkd
 
 HTTP, OPS, PEER = 8080, 9080, 7080
 # Addresses for nodes.
@@ -178,6 +179,8 @@ class Machine:
             "node_id": self.id, "cluster_id": self.lab.name, "data_dir": str(self.dir / "data"),
             "http_listen": f"{self.address}:{HTTP}", "ops_listen": f"{self.address}:{OPS}",
             "peer_listen": f"{self.address}:{PEER}", **self.security(),
+            "beanstalkd_listen": f"{self.address}:{beanstalkd.PORT}",
+            "beanstalkd_tls": self.lab.tls, "insecure_beanstalkd": not self.lab.tls,
             # Faults meet both kinds of node: with a single thread, and with one for each core.
             "threads": self.id % 2,
             "push_allow_networks": [f"{self.lab.receiver_address}/32"],

@@ -10,6 +10,7 @@ import tempfile
 import pytest
 from pytest import mark
 
+import workloads
 from testkit import ROOT, binary, die_with_parent, skips
 
 # One fault of each family, in a fixed order. Each leaves a trace that does not depend on luck.
@@ -76,4 +77,6 @@ def test_script(path: str, arguments: list[str]) -> None:
 
 @mark.serial
 def test_chaos() -> None:
-    run("jepsen/chaos.py", "--seed=1", "--each-once", *(f"--fault={name}" for name in FAULTS))
+    chosen = [f"--workload={name}" for name in workloads.kinds() if name != "beanstalkd"]
+    chosen += [f"--fault={name}" for name in FAULTS]
+    run("jepsen/chaos.py", "--seed=1", "--each-once", *chosen)
