@@ -4,7 +4,8 @@ Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, prioriti
 chains all the time, and `check.py` checks their history. The CLI and a dedicated runner stay on the
 release. At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
 refused while a member runs the release, and succeed at the end. After that the release must refuse
-a data directory and leave it usable.
+a data directory and leave it usable. Finally, this checkout restores a backup that the release took
+under load.
 
 Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check proved nothing.
 """
@@ -109,6 +110,7 @@ class Rollout:
 
     def perform(self):
         self.stage("all nodes on the release")
+        self.back_up("released.backup", status=0)
         self.roll("forward", self.current, signal.SIGTERM)
         # After a kill, each binary replays the log that the other one wrote.
         self.roll("back", self.released, signal.SIGKILL)
@@ -251,6 +253,34 @@ class Rollout:
         self.cluster.run_on(node, self.current)
         self.expect_version(self.supported_version())
 
+    def check_restore(self) -> None:
+        """The release's backup has the token, and the message and key of the first stage only."""
+        backup, (key, posted) = self.cluster.directory / "released.backup", self.keyed[0]
+        keys = self.cluster.nodes[0].config["encryption_key_file"]
+        with clusters.temporary_directory() as directory, contextlib.ExitStack() as at_end:
+            copy = clusters.ConfiguredCluster(self.current, directory, encryption_key_file=keys)
+            copy.info |= {name: self.cluster.info[name] for name in ("project_id", "token")}
+            at_end.callback(copy.stop)
+            for node in copy.nodes:
+                node.config |= clusters.STABLE_LEADER
+                flags = ["--config", node.write_config(), "--pause-tasks", "--pause-pushes"]
+                clusters.execute(self.current, "backup", "restore", backup, *flags)
+            copy.start()
+            for index in range(len(copy.nodes)):
+                messages = copy.ask(index, "GET", "/keyed/messages?n=100").body["messages"]
+                if [(one["id"], one["body"]) for one in messages] != [(posted["ids"][0], key)]:
+                    raise Violation(f"restored node {index + 1} has the messages {messages}")
+                again = copy.ask(
+                    index, "POST", "/keyed/messages", {"messages": [{"body": key}]}, key
+                )
+                if again.body != posted:
+                    raise Violation(f"after the restore, the retry of {key!r} returned {again}")
+            urls = [f"--url={url}" for url in copy.urls]
+            clusters.execute(
+                self.current, "cluster", "upgrade", "--token", clusters.ADMIN_TOKEN, *urls
+            )
+        print("    restored and upgraded the backup of the release", flush=True)
+
 
 def check_new_mixed_cluster(options):
     """It starts at the release's version, also if a node of this checkout is its first leader."""
@@ -288,7 +318,8 @@ def run_under_load(run, options, at_end):
     at_end.callback(run.stop_readers.set)
     for worker in [*writers, *readers, *others]:
         worker.start()
-    Rollout(run, options).perform()
+    rollout = Rollout(run, options)
+    rollout.perform()
     run.stop_writers.set()
     for workload in others:
         workload.stopping.set()
@@ -301,6 +332,7 @@ def run_under_load(run, options, at_end):
     harness.join(readers)
     harness.same_index(run)
     run.raise_harness_errors()
+    rollout.check_restore()
 
 
 def main():
