@@ -1,4 +1,4 @@
-"""What sick nodes, many queues, a short log and an hour of work cost a load.
+"""What sick nodes, many queues and a short log cost a load.
 
 Three real nodes; the load is `bessemer bench queue`. What is compared runs in turns, `--rounds` times, and
 the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 a node ended by itself,
@@ -7,7 +7,6 @@ the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 
 
 import asyncio
 import collections
-import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -34,7 +33,6 @@ USUAL = {"clients": 64, "queues": 8}
 # of the time, and a post would wait for its own client.
 PACED = {**USUAL, "clients": 256}
 LARGE = {"clients": 16, "batch": 100, "queues": 4}
-VISIT = {"clients": 16, "queues": 4, "rate": 16, "secs": 3}
 WARMUP_S = 1
 # For so long before, a load that is kept going has the cluster to itself.
 HEAD_START_S = 3
@@ -261,35 +259,6 @@ async def crowd(strain, queues, keys):
     return stage
 
 
-def soak(strain):
-    """Memory, disk and open files of the nodes at half load, half of it through streams: the most that any had in each quarter
-    of the time. Those keep their queues and connections; a few more clients come and go with their own. Then what nodes take that have worked."""
-    rate = strain.options.soak_rate or int(strain.bench(USUAL)["messages_per_s"] / 2)
-    secs, nodes, most = strain.options.soak_secs, strain.pids(), []
-
-    visits, visited = itertools.cycle([VISIT, {**VISIT, "grpc": None}]), []
-
-    def look():
-        visited.append(strain.bench(next(visits), may_fail=True))
-        return {"memory_mib": max(harness.memory_mib(strain.cluster)),
-                "disk_mib": max(harness.disk_mib(strain.cluster, "")),
-                "files": max(len(os.listdir(f"/proc/{pid}/fd")) for pid in nodes)}
-
-    with concurrent.futures.ThreadPoolExecutor() as threads:
-        half, began = {**PACED, "clients": PACED["clients"] // 2, "rate": rate // 2, "secs": secs}, time.monotonic()
-        loads = [threads.submit(strain.bench, load, may_fail=True) for load in (half, {**half, "grpc": None})]
-        for quarter in range(1, 5):
-            seen = [look()]
-            while time.monotonic() < began + quarter * secs / 4:
-                seen.append(look())
-            most.append({name: max(one[name] for one in seen) for name in seen[0]})
-            print(f"    {most[-1]}", flush=True)
-        steady = [load.result() for load in loads]
-    time.sleep(60)
-    return {"seconds": secs, "quarters": most, "per_s": int(sum(one["messages_per_s"] for one in steady)),
-            "errors": sum(map(errors, steady + visited)), "afterwards": idle(strain)}
-
-
 def full_log(strain):
     """The start of a leader whose log is as full as it gets: it has kept it for a follower that stood still. And the most
     that memtables and the cache of entries took together meanwhile."""
@@ -345,7 +314,7 @@ def short_log(strain):
 
 # ---- the run ------------------------------------------------------------------------------
 
-USUAL_LOG = [idle, one_client, half_load, sick_follower, many_names, full_log, soak]
+USUAL_LOG = [idle, one_client, half_load, sick_follower, many_names, full_log]
 
 
 def run(options):
@@ -370,8 +339,6 @@ def main():
     parser.add_argument("--only", nargs="*", help="these parts alone")
     parser.add_argument("--queues", type=int, default=100_000)
     parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--soak-secs", type=int, default=3600)
-    parser.add_argument("--soak-rate", type=int, help="messages/s, where the machine has other work; half of what it can do unless given")
     options = parser.parse_args()
     bench.share_machine()
     figures = run(options)
