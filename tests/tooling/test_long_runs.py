@@ -46,6 +46,7 @@ set +e
 command_not_found_handle() { local IFS=$'\t' line; line=$*; echo "${line//$'\n'/ }" >&3; }
 have() { :; }
 can_cut_power() { :; }
+can_install() { :; }
 require_rust() { :; }
 require_packages() { :; }
 find_nats() { echo nats; }
