@@ -5,9 +5,10 @@
 BENCHMARKS="\
 throughput  600 throughput, latency and CPU per message, relative to the storage alone
 release     240 throughput and tenant isolation relative to a release
+instructions 600 instructions per message relative to a release, under Valgrind
 tls         120 TLS relative to clear text
 protocols    70 SQS relative to /3, and the beanstalkd protocol relative to beanstalkd
-peers       800 the same loads on Bessemer, NATS and RabbitMQ
+peers       900 the same loads on Bessemer, NATS, RabbitMQ and Redis
 hotspots     40 the nodes' CPU profile under load; needs perf
 push        120 push deliveries relative to pulls, a dead subscriber, and invoke
 backup      170 memory and throughput during a 2 GB backup
@@ -15,7 +16,8 @@ console     240 the console's pages and /metrics with 100,000 queues and tasks
 search      150 memory and throughput during a search through 1,000,000 messages
 backlog     300 memory, disk and restart time with 1,000,000 messages
 scale       300 latency while many long polls wake, reservations expire or messages are cleared
-strain     5400 slow followers, many queues, a short log, and an hour of steady load
+strain     1800 slow followers, many queues, and a short log
+soak       2760 whether resources level off under all protocols, tasks, pushes and backups
 recovery   3000 failover time for each kind of leader fault; needs root
 jobs       1200 a Python job relative to Celery on Redis; its containers need root and Docker
 flow        300 many keys, a new key beside a backlog, and a large task group
@@ -33,7 +35,7 @@ list_benchmarks() {
   echo "Usage: ./dev bench NAME... [--binary BINARY | --dist] [OPTIONS]"
   echo "./dev bench NAME --help lists the options. Times exclude the build."
   while read -r name seconds what; do
-    printf '  %-11s %3d min  %s\n' "$name" $(((seconds + 59) / 60)) "$what"
+    printf '  %-12s %3d min  %s\n' "$name" $(((seconds + 59) / 60)) "$what"
   done <<<"$BENCHMARKS"
 }
 
@@ -45,7 +47,7 @@ run_bench() {
   case $name in
     peers) bench_peers "$@"; return ;;
     throughput) script=("$ROOT/tests/bench/bench.py") ;;
-    release) script+=(--released "$RELEASED") ;;
+    release | instructions) script+=(--released "$RELEASED") ;;
     tasks) script=("$ROOT/jepsen/tasks.py" --bench --tasks 0 --kills 0) ;;
     egress) script=("$ROOT/jepsen/egress.py" --bench) name=egress-starts ;;
   esac
@@ -88,8 +90,8 @@ cmd_bench() {
       --binary | --current) build=""; package_option --binary "${2:-}"; shift ;;
       --dist) build=build_dist ;;
       --released)
-        [[ -n ${2:-} && " ${names[*]} " == *" release "* ]] ||
-          wrong_usage "--released takes a binary or a commit, and applies to ./dev bench release"
+        [[ -n ${2:-} && " ${names[*]} " =~ \ (release|instructions)\  ]] ||
+          wrong_usage "--released takes a binary or a commit, and applies to release and instructions"
         released=$2
         shift
         ;;
@@ -106,6 +108,7 @@ cmd_bench() {
   for name in "${names[@]}"; do
     case $name in
       release) select_released "$released" ;;
+      instructions) setup instructions; select_released "$released" ;;
       protocols) add_servers ;;
       console) setup browser ;;
       egress | pools | recovery | starts) setup egress ;;

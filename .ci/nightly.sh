@@ -60,7 +60,7 @@ catchup           400 dist      run_jepsen 1200 catchup
 throughput        600 dist      run_bench 1500 throughput
 console           240 dist      run_bench 3600 console
 hotspots           40 dist      run_bench 300 hotspots
-instructions      400 optimized instructions_long
+instructions      600 optimized instructions_long
 peers             900 dist      bench_peers"
 
 nightly_row() { awk -v name="$1" '$1 == name' <<<"$NIGHTLY_STEPS"; }

@@ -32,9 +32,10 @@ missing_packages() {
       if [ "$(id -u)" -eq 0 ]; then missing_for_egress; fi
       have python3 || echo python3
       return ;;
+    instructions) have valgrind || echo valgrind; return ;;
+    redis) missing_redis; return ;;
     jobs)
-      # It has the server's program, but no service.
-      have redis-server || have redis-check-rdb || echo redis-tools
+      missing_redis
       if have dockerd && [ "$(id -u)" -eq 0 ]; then
         have ip || echo iproute2
         have pgrep || echo procps
@@ -181,6 +182,9 @@ unpack_servers() {
   done
 }
 
+# The package has the server's program, but no service.
+missing_redis() { have redis-server || have redis-check-rdb || echo redis-tools; }
+
 # Debian's redis-server is a link to redis-check-rdb, in a package that would start a service.
 add_redis() {
   if have redis-server; then return; fi
@@ -191,18 +195,18 @@ add_redis() {
 
 # $1: build | check | quick | test | sim | mutants | …: how much will be needed.
 setup() {
-  [[ "$1" =~ ^(lint|egress|browser|jobs)$ ]] || require_rust
+  [[ "$1" =~ ^(lint|egress|browser|jobs|instructions|redis)$ ]] || require_rust
   local missing
   mapfile -t missing < <(missing_packages "$1" | sort -u)
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
-    sim | lint | egress | browser | jobs) ;;
+    sim | lint | egress | browser | jobs | instructions | redis) ;;
     *) use_rocksdb ;;
   esac
   case $1 in
-    build | sim | mutants | lint | egress) ;;
+    build | sim | mutants | lint | egress | instructions | redis) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
   if [ "$1" = test ] || [ "$1" = quick ]; then add_servers; fi

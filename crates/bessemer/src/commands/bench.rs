@@ -19,7 +19,7 @@ pub enum BenchCommand {
     /// Measure the throughput of the storage alone, without consensus or network.
     #[command(after_help = examples(&["bench limit --dir /var/tmp"]))]
     Limit(limit::LimitArgs),
-    /// Compare three-node clusters of Bessemer, NATS and RabbitMQ, which it starts under --dir.
+    /// Compare Bessemer, NATS, RabbitMQ and Redis, which it starts under --dir.
     Peers(peers::PeersArgs),
 }
 

@@ -1,4 +1,4 @@
-//! `bessemer bench peers`: the same work on Bessemer and on other replicated queues, on one machine, in turns.
+//! `bessemer bench peers`: the same work on Bessemer and on other queues, on one machine, in turns.
 //!
 //! Not here: its options and their help (`crates/bessemer/src/commands/bench/peers.rs`, which starts this program).
 //! Invariant: each cluster is started afresh for its turn, and has the machine to itself and its clients.
@@ -6,8 +6,11 @@
 mod bessemer;
 mod cluster;
 mod load;
+#[cfg(feature = "nats")]
 mod nats;
+#[cfg(feature = "rabbitmq")]
 mod rabbitmq;
+mod redis;
 mod report;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +31,7 @@ struct Args {
     bessemer: PathBuf,
     nats: Option<PathBuf>,
     rabbitmq: Option<PathBuf>,
+    redis: Option<PathBuf>,
     /// The clusters' directories are made in it.
     dir: PathBuf,
     secs: u64,
@@ -37,6 +41,8 @@ struct Args {
 
 /// When a post is answered. Seen with strace: under this load each syncs its log, but NATS as it comes.
 const SYNCED: &str = "synced by a majority";
+const UNREPLICATED: &str = "synced by one server, not replicated";
+#[cfg(feature = "nats")]
 const WRITTEN: &str = "written by a majority, not synced";
 
 /// For making and removing queues and connections.
@@ -46,6 +52,9 @@ const SETUP_WAIT: Duration = Duration::from_secs(90);
 async fn main() -> anyhow::Result<()> {
     let args = std::env::args().nth(1).and_then(|json| serde_json::from_str(&json).ok());
     let mut args: Args = args.context("run `bessemer bench peers`, of the same version as this")?;
+    args.nats = args.nats.filter(|_| cfg!(feature = "nats"));
+    args.rabbitmq = args.rabbitmq.filter(|_| cfg!(feature = "rabbitmq"));
+    #[cfg(feature = "nats")]
     if let Some(program) = &args.nats
         && !nats::can_sync(&nats::version(program).await?)
     {
@@ -63,6 +72,9 @@ async fn main() -> anyhow::Result<()> {
         _ = terminated.recv() => bail!("terminated"),
         _ = hung_up.recv() => bail!("the terminal has gone"),
     };
+    if args.json {
+        eprintln!("\n{}", report.text());
+    }
     println!("{}", if args.json { format!("{:#}", report.json()) } else { report.text() });
     Ok(())
 }
@@ -71,9 +83,14 @@ async fn compare(args: &Args) -> anyhow::Result<Report> {
     let mut report = Report::new(args);
     for _ in 0..args.rounds {
         ours(args, &mut report).await?;
+        if let Some(program) = &args.redis {
+            of_redis(program, args, &mut report).await?;
+        }
+        #[cfg(feature = "nats")]
         if let Some(program) = &args.nats {
             of_nats(program, args, &mut report).await?;
         }
+        #[cfg(feature = "rabbitmq")]
         if let Some(scripts) = &args.rabbitmq {
             let cluster = rabbitmq::start(scripts, Cluster::new(&args.dir)?).await?;
             let name = format!("RabbitMQ {}, quorum queues", rabbitmq::version(scripts));
@@ -92,6 +109,13 @@ async fn ours(args: &Args, report: &mut Report) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn of_redis(program: &Path, args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let name = format!("Redis {}, `appendfsync always`", redis::version(program).await?);
+    let cluster = redis::start(program, Cluster::new(&args.dir)?).await?;
+    turn(report, &name, UNREPLICATED, |load| redis::measure(&cluster.urls[0], load)).await
+}
+
+#[cfg(feature = "nats")]
 async fn of_nats(program: &Path, args: &Args, report: &mut Report) -> anyhow::Result<()> {
     let version = nats::version(program).await?;
     for (syncs, how, answered) in

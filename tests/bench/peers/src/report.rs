@@ -1,4 +1,4 @@
-//! What was measured: medians of the rounds, and how they compare with the first row.
+//! What was measured: medians of the rounds, and how they compare with Bessemer's two rows.
 
 use serde_json::{Value, json};
 use tabled::builder::Builder;
@@ -35,7 +35,8 @@ impl Row {
 impl Report {
     pub fn new(args: &Args) -> Report {
         let load = |(clients, batch, queues)| Load { clients, batch, queues, secs: args.secs };
-        let others = [("NATS", &args.nats), ("RabbitMQ", &args.rabbitmq)].into_iter();
+        let others = [("NATS", &args.nats), ("RabbitMQ", &args.rabbitmq), ("Redis", &args.redis)]
+            .into_iter();
         let left_out = others.filter(|(_, path)| path.is_none()).map(|(name, _)| name).collect();
         Report { loads: [(64, 1, 8), (16, 100, 4)].map(load), rows: Vec::new(), left_out }
     }
@@ -54,14 +55,14 @@ impl Report {
         for row in &self.rows {
             let cells = (0..self.loads.len()).map(|load| {
                 let Figures { per_s, errors } = row.of(load);
-                let times = self.rows[0].of(load).per_s / per_s;
+                let [http, grpc] = [0, 1].map(|ours| self.rows[ours].of(load).per_s / per_s);
                 let errors = if errors > 0 { format!(", {errors} errors") } else { String::new() };
-                format!("{per_s:.0} ({times:.1}){errors}")
+                format!("{per_s:.0} ({http:.2}, {grpc:.2}){errors}")
             });
             table.push_record([row.name.clone(), row.answered.into()].into_iter().chain(cells));
         }
         format!(
-            "{}\n\nMessages a second; in brackets, how many times as many Bessemer does over HTTP.",
+            "{}\n\nMessages per second. In brackets: Bessemer's ratio to it, over HTTP and gRPC.",
             table.build().with(Style::markdown())
         )
     }

@@ -22,6 +22,9 @@ pub struct PeersArgs {
     /// RabbitMQ's `sbin` directory. Default: that of Debian's `rabbitmq-server` package.
     #[arg(long, value_name = "PATH")]
     rabbitmq: Option<PathBuf>,
+    /// Redis server binary, which runs unreplicated. Default: `redis-server` in PATH.
+    #[arg(long, value_name = "PATH")]
+    redis: Option<PathBuf>,
     /// Duration of each workload in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     secs: u64,
@@ -41,14 +44,19 @@ pub fn run(args: &PeersArgs, dir: &Path, json: bool) -> anyhow::Result<()> {
     let given = |path: &Option<PathBuf>| path.as_deref().map(existing).transpose();
     let nats = given(&args.nats)?.or_else(|| in_path("nats-server"));
     let rabbitmq = given(&args.rabbitmq)?.or_else(debians_rabbitmq);
-    for (name, flag, found) in [("NATS", "--nats", &nats), ("RabbitMQ", "--rabbitmq", &rabbitmq)] {
+    let redis = given(&args.redis)?.or_else(|| in_path("redis-server"));
+    for (name, flag, found) in [
+        ("NATS", "--nats", &nats),
+        ("RabbitMQ", "--rabbitmq", &rabbitmq),
+        ("Redis", "--redis", &redis),
+    ] {
         if found.is_none() {
             eprintln!("{name} is skipped: install it, or give its path with {flag}");
         }
     }
     let (dir, secs, rounds) = (existing(dir)?, args.secs, args.rounds);
     let asked = serde_json::json!({
-        "bessemer": own, "nats": nats, "rabbitmq": rabbitmq,
+        "bessemer": own, "nats": nats, "rabbitmq": rabbitmq, "redis": redis,
         "dir": dir, "secs": secs, "rounds": rounds, "json": json,
     });
     let error = Command::new(&helper).arg(asked.to_string()).exec();
