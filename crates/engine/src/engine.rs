@@ -20,7 +20,6 @@ use crate::group::detach::{self, Detach};
 use crate::queue::alerts;
 use crate::schedule::overlap;
 use crate::state::core::{self, Core};
-use crate::state::digest::Digest;
 use crate::state::overlay::Overlay;
 use crate::state::{Allowance, Bodies, State};
 use crate::tables::lane::LaneRow;
@@ -285,11 +284,11 @@ fn refuse(known: Option<&LaneRow>, lane: LaneSeq) -> Option<PartResult> {
 }
 
 /// The chain after one more batch, and what it wrote.
-fn link(chain: &[u8; 32], index: LogIndex, batch: &[u8], written: Digest) -> [u8; 32] {
+fn link(chain: &[u8; 32], index: LogIndex, batch: &[u8], written: u32) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(chain);
     hasher.update(&index.0.to_be_bytes());
-    hasher.update(&written.to_bytes());
+    hasher.update(&written.to_be_bytes());
     hasher.update(batch);
     *hasher.finalize().as_bytes()
 }

@@ -65,11 +65,11 @@ impl std::ops::Deref for Call {
 }
 
 /// The decoded parameters of the path.
-struct Names(Vec<(String, String)>);
+struct Names(RawPathParams);
 
 impl Names {
     fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
     }
 
     fn target(&self, resource: Resource) -> Target<'_> {
@@ -193,7 +193,7 @@ impl Door {
         request: Request<Body>,
     ) -> Result<(Call, Upload), Refusal> {
         let names = names.map_err(|_| Refusal::Bad("The path is not UTF-8".into()))?;
-        let names = Names(names.iter().map(|(name, value)| (name.into(), value.into())).collect());
+        let names = Names(names);
         let (parts, mut unread) = request.into_parts();
         let (query, mut headers) = (Query::parse(parts.uri.query().unwrap_or(""))?, parts.headers);
         let address = parts.extensions.get().cloned().unwrap_or_default();

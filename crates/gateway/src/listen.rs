@@ -225,6 +225,7 @@ async fn http1(
     doors: Doors,
 ) -> hyper::Result<()> {
     let (pipeline, current) = (doors.pipeline.clone(), slot.clone());
+    let doors = Arc::new(doors);
     let answer = service_fn(move |request: Request<Incoming>| {
         slot.begin();
         let (doors, slot, address) = (doors.clone(), slot.clone(), address.clone());

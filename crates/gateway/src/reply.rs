@@ -18,6 +18,9 @@ const STALE: HeaderName = HeaderName::from_static("bessemer-stale");
 /// Tells nginx to forward a response as it is written.
 const PROXY_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
+/// Fits a response with one typical message, so that its buffer does not grow.
+const JSON_BYTES: usize = 2 << 10;
+
 /// The result of a verb, as it will be written.
 pub(crate) struct Reply {
     response: Response,
@@ -37,8 +40,10 @@ impl Reply {
     /// `body` as JSON.
     pub fn new(status: StatusCode, body: &impl Serialize) -> Reply {
         let _step = Step::Respond.begin();
-        let body = serde_json::to_vec(body).expect("answers have string keys and no failing parts");
-        Reply { response: json_response(status, "application/json", body) }
+        let mut json = Vec::with_capacity(JSON_BYTES);
+        serde_json::to_writer(&mut json, body)
+            .expect("answers have string keys and no failing parts");
+        Reply { response: json_response(status, "application/json", json) }
     }
 
     /// 200 with text as it is. It may be a task's, so a browser must not run it as a script.

@@ -12,7 +12,6 @@ use bessemer_duties::TaskToken;
 use bessemer_engine::{Fault, read, read_security};
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
 use bessemer_model::{Millis, ProjectId, TokenId, TokenRecord};
-use subtle::ConstantTimeEq;
 
 use crate::audit::cluster;
 use crate::caller::{Caller, Credential, Principal};
@@ -88,7 +87,8 @@ pub(crate) fn hash(token: &str) -> [u8; 32] {
 }
 
 fn same(left: &[u8; 32], right: &[u8; 32]) -> bool {
-    left.ct_eq(right).into()
+    // The equality of `Hash` is constant-time.
+    blake3::Hash::from_bytes(*left) == *right
 }
 
 impl Service {

@@ -297,7 +297,7 @@ mod tests {
         let usage = Usage { short_keys: SHORT_KEYS_MAX, ..Usage::default() };
         let row =
             ProjectRow { number: 1, name: "p".into(), quota, usage, counters: Default::default() };
-        state.save_project(&OpenProject { id: ProjectId::new("p"), row });
+        state.save_project(&OpenProject { id: ProjectId::new("p"), row: Box::new(row) });
         let generated = format!("{GENERATED_KEY_PREFIX}1");
         for key in ["k", &generated] {
             assert_eq!(decide(&state, Keeper::Project, key, false), Ok(Key::New(Retention::None)));

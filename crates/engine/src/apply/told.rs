@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::{
     BootCount, ClusterState, Effect, LaneSeq, LogIndex, Millis, NodeId, Outcome, ProjectId,
-    QueueName, Rejection,
+    QueueName, Rejection, StoreId,
 };
 
 /// How far the state has come.
@@ -54,6 +54,8 @@ pub enum PartResult {
 pub(crate) struct Effects {
     list: Vec<Effect>,
     seen: BTreeSet<Effect>,
+    /// The store of the latest `add_ready`. A queue that is created again has another.
+    ready: Option<StoreId>,
     expired: BTreeMap<(ProjectId, QueueName), u64>,
     rate_limit_used: BTreeMap<(ProjectId, NodeId), u64>,
 }
@@ -67,6 +69,13 @@ impl Effects {
         }
         if self.seen.insert(effect.clone()) {
             self.list.push(effect);
+        }
+    }
+
+    /// Adds `MessagesReady`, at no cost for the further messages of a post.
+    pub fn add_ready(&mut self, project: &ProjectId, queue: &QueueName, store: StoreId) {
+        if self.ready.replace(store) != Some(store) {
+            self.add(Effect::MessagesReady { project: project.clone(), queue: queue.clone() });
         }
     }
 

@@ -20,11 +20,13 @@ impl Writer {
         self.bytes
     }
 
+    #[inline]
     pub fn u8(&mut self, value: u8) {
         self.bytes.push(value);
     }
 
     /// Eight bytes, most significant first: keys keep the order of numbers.
+    #[inline]
     pub fn fixed(&mut self, value: u64) {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
@@ -85,6 +87,7 @@ impl Writer {
     ///
     /// Write fields last, in ascending order of their tags, and set one only at a cluster version
     /// that knows it.
+    #[inline]
     pub fn field<T>(&mut self, tag: u8, value: Option<T>, put: impl FnOnce(&mut Writer, T)) {
         if let Some(value) = value {
             self.u8(tag);
@@ -93,11 +96,13 @@ impl Writer {
     }
 
     /// A `field` whose absence means `default`.
+    #[inline]
     pub fn number_field(&mut self, tag: u8, value: u64, default: u64) {
         self.field(tag, (value != default).then_some(value), Writer::var);
     }
 
     /// A `field` whose presence means true.
+    #[inline]
     pub fn flag_field(&mut self, tag: u8, value: bool) {
         self.field(tag, value.then_some(()), |_, ()| {});
     }
@@ -153,33 +158,37 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
+    #[inline]
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         Ok(self.array::<1>()?[0])
     }
 
+    #[inline]
     pub fn fixed(&mut self) -> Result<u64, DecodeError> {
         Ok(u64::from_be_bytes(self.array()?))
     }
 
     /// Refuses a number that is written longer than it needs: each has one form.
+    #[inline]
     pub fn var(&mut self) -> Result<u64, DecodeError> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
-            let beyond = shift == 63 && bits > 1;
-            let padded = shift > 0 && byte == 0;
-            if beyond || padded {
-                return Err(self.malformed());
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.malformed())
+        self.take_var().ok_or_else(|| self.malformed())
     }
 
+    /// Returns its result in registers, unlike a function that returns a `DecodeError`.
+    fn take_var(&mut self) -> Option<u64> {
+        let mut value = 0u64;
+        for (at, &byte) in self.rest.iter().take(10).enumerate() {
+            value |= u64::from(byte & 0x7f) << (7 * at);
+            if byte < 0x80 {
+                self.rest = &self.rest[at + 1..];
+                let (is_padded, overflows) = (at > 0 && byte == 0, at == 9 && byte > 1);
+                return (!is_padded && !overflows).then_some(value);
+            }
+        }
+        None
+    }
+
+    #[inline]
     pub fn var32(&mut self) -> Result<u32, DecodeError> {
         u32::try_from(self.var()?).map_err(|_| self.malformed())
     }
@@ -194,6 +203,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(bytes).map_err(|_| self.malformed())
     }
 
+    #[inline]
     pub fn flag(&mut self) -> Result<bool, DecodeError> {
         match self.u8()? {
             0 => Ok(false),
@@ -241,6 +251,7 @@ impl<'a> Reader<'a> {
     }
 
     /// What `Writer::field` wrote. A field with an unknown tag stays unread, so `end` refuses it.
+    #[inline]
     pub fn field<T>(
         &mut self,
         tag: u8,
@@ -252,6 +263,7 @@ impl<'a> Reader<'a> {
     }
 
     /// What `Writer::number_field` wrote. Refuses an explicit `default`: each value has one form.
+    #[inline]
     pub fn number_field(&mut self, tag: u8, default: u64) -> Result<u64, DecodeError> {
         match self.field(tag, Reader::var)? {
             Some(value) if value == default => Err(self.malformed()),
@@ -260,11 +272,13 @@ impl<'a> Reader<'a> {
     }
 
     /// What `Writer::flag_field` wrote.
+    #[inline]
     pub fn flag_field(&mut self, tag: u8) -> Result<bool, DecodeError> {
         Ok(self.field(tag, |_| Ok(()))?.is_some())
     }
 
     /// Reads the leading version byte and refuses any but `known`.
+    #[inline]
     pub fn version(&mut self, known: u8) -> Result<(), DecodeError> {
         let version = self.u8()?;
         if version == known {
@@ -275,6 +289,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Everything must have been read.
+    #[inline]
     pub fn end(&self) -> Result<(), DecodeError> {
         if self.rest.is_empty() { Ok(()) } else { Err(self.malformed()) }
     }

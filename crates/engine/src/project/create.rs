@@ -47,7 +47,7 @@ fn change(
     state.core.next_project += 1;
     let (usage, counters) = (Usage::default(), Default::default());
     let row = ProjectRow { number, name: name.into(), quota, usage, counters };
-    state.save_project(&OpenProject { id: project.clone(), row });
+    state.save_project(&OpenProject { id: project.clone(), row: Box::new(row) });
     history::set_quota(state, number, &quota)
 }
 

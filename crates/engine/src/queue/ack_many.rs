@@ -2,11 +2,9 @@
 //!
 //! Not here: clearing (an empty list deletes nothing). Source: ironmq-v3.md 4.6.
 
-use std::collections::BTreeMap;
-
 use bessemer_model::limits::DELETE_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::{Handle, MessageId, Outcome, Position, ProjectId, QueueName, Rejection};
+use bessemer_model::{Handle, Outcome, Position, ProjectId, QueueName, Rejection};
 
 use crate::fault::{Fault, Refusal};
 use crate::push;
@@ -31,8 +29,8 @@ pub(crate) fn apply(
     Ok(tell(count))
 }
 
-/// Messages with their places.
-type Found = BTreeMap<MessageId, (Position, MessageRow)>;
+/// Messages with their places, in the order of their ids.
+type Found = Vec<(Position, MessageRow)>;
 
 fn open(
     state: &State,
@@ -51,13 +49,15 @@ fn open(
 /// The messages to delete, each once.
 fn check(state: &State, place: &Place, handles: &[Handle]) -> Result<Found, Refusal> {
     let store = place.queue.row.store;
-    let mut messages = Found::new();
+    let mut messages = Found::with_capacity(handles.len());
     for handle in handles {
         if let Some((position, row)) = state.find_message(store, handle.message)? {
             check_handle(&state.core, &place.project.id, &row, *handle)?;
-            messages.insert(handle.message, (position, row));
+            messages.push((position, row));
         }
     }
+    messages.sort_unstable_by_key(|(_, row)| row.id);
+    messages.dedup_by_key(|(_, row)| row.id);
     match handles.first() {
         Some(first) if messages.is_empty() => {
             Err(Rejection::MessageMissing { message: first.message }.into())
@@ -68,7 +68,7 @@ fn check(state: &State, place: &Place, handles: &[Handle]) -> Result<Found, Refu
 
 fn change(state: &mut State, mut place: Place, messages: Found) -> Result<u32, Fault> {
     let (count, mut was_ready) = (messages.len() as u32, false);
-    for (position, row) in messages.into_values() {
+    for (position, row) in messages {
         // Read again: one that left may have freed, and so changed, another of its key.
         let row = match row.ordering_key {
             Some(_) => state.message(place.queue.row.store, position)?,

@@ -105,7 +105,7 @@ pub(crate) fn move_one(
         return Ok(Redriven::Missing);
     };
     let target = state.find_queue(&place.project, name)?;
-    if let Some(obstacle) = obstacle(&row, target.as_ref().map(|target| (name, &target.row))) {
+    if let Some(obstacle) = obstacle(&row, target.as_ref().map(|target| (name, &*target.row))) {
         return Ok(obstacle);
     }
     if place.queue.row.settings.options.fifo

@@ -110,6 +110,7 @@ pub(super) fn change(
     if !state.has_window(place.queue.row.store) && mutants::on(Mutant::WindowInfluencesRow) {
         state.core.next_generation += 1;
     }
+    taken.reserve_exact(place.queue.row.unsent().min(wish.count.into()) as usize);
     let mut is_alone = false;
     let next = loop {
         let next = placement::next(state, &place.queue)?;

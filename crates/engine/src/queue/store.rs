@@ -22,7 +22,7 @@ pub(crate) fn make_queue(
     let store = begin(state, project, &name);
     let created = annotations::fresh(state);
     annotations::save(state, project.row.number, &name, &created);
-    OpenQueue { name, row: QueueRow::new(store, settings), run: None }
+    OpenQueue { name, row: Box::new(QueueRow::new(store, settings)), run: None }
 }
 
 /// Rows that `delete_named_rows` deletes.

@@ -14,9 +14,9 @@ use crate::tables::queue::{self, QueueRow};
 
 #[derive(Default)]
 pub(crate) struct Desk {
-    pub projects: BTreeMap<ProjectId, ProjectRow>,
+    pub projects: BTreeMap<ProjectId, Box<ProjectRow>>,
     /// By number of the project, and name.
-    pub queues: BTreeMap<(u64, QueueName), QueueRow>,
+    pub queues: BTreeMap<(u64, QueueName), Box<QueueRow>>,
 }
 
 impl Desk {

@@ -5,39 +5,45 @@
 
 use bessemer_seam::kv::Table;
 
-/// A write of up to so many bytes is summed in one piece: the ends of each piece go byte by byte.
-const JOINED_BYTES_MAX: usize = 96;
+/// Small writes are summed together, up to this size: a call costs more than their bytes.
+const BUFFER_BYTES_MAX: usize = 4 << 10;
+/// A key or value above this size is summed in place.
+const COPIED_BYTES_MAX: usize = 512;
 
 /// Of writes, in their order.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Digest(u32);
+#[derive(Default)]
+pub(crate) struct Digest {
+    sum: u32,
+    /// Bytes that are not in `sum` yet.
+    buffer: Vec<u8>,
+}
 
 impl Digest {
     /// Adds a write; `None` deletes.
     pub fn add(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
-        let mut joined = [table as u8; JOINED_BYTES_MAX];
-        joined[1..5].copy_from_slice(&(key.len() as u32).to_be_bytes());
         let value_bytes = value.map_or(u32::MAX, |value| value.len() as u32);
-        joined[5..9].copy_from_slice(&value_bytes.to_be_bytes());
-        let mut end = 9;
+        self.buffer.push(table as u8);
+        self.buffer.extend_from_slice(&(key.len() as u32).to_be_bytes());
+        self.buffer.extend_from_slice(&value_bytes.to_be_bytes());
         for part in [key, value.unwrap_or_default()] {
-            if let Some(room) = joined.get_mut(end..end + part.len()) {
-                room.copy_from_slice(part);
-                end += part.len();
+            if part.len() > COPIED_BYTES_MAX || self.buffer.len() > BUFFER_BYTES_MAX {
+                self.flush();
+                self.sum = crc32c::crc32c_append(self.sum, part);
             } else {
-                self.append(&joined[..std::mem::take(&mut end)]);
-                self.append(part);
+                self.buffer.extend_from_slice(part);
             }
         }
-        self.append(&joined[..end]);
     }
 
-    fn append(&mut self, bytes: &[u8]) {
-        self.0 = crc32c::crc32c_append(self.0, bytes);
+    fn flush(&mut self) {
+        self.sum = crc32c::crc32c_append(self.sum, &self.buffer);
+        self.buffer.clear();
     }
 
-    pub fn to_bytes(self) -> [u8; 4] {
-        self.0.to_be_bytes()
+    /// The checksum of the writes since the last call.
+    pub fn take(&mut self) -> u32 {
+        self.flush();
+        std::mem::take(&mut self.sum)
     }
 }
 
@@ -45,21 +51,24 @@ impl Digest {
 mod tests {
     use super::*;
 
-    fn of(writes: &[(Table, &str, Option<&str>)]) -> Digest {
+    fn of(writes: &[(Table, &str, Option<&str>)]) -> u32 {
         let mut digest = Digest::default();
         for (table, key, value) in writes {
             digest.add(*table, key.as_bytes(), value.map(str::as_bytes));
         }
-        digest
+        digest.take()
     }
 
     #[test]
     fn it_is_the_checksum_of_lengths_key_and_value_however_long() {
-        for (key, value) in [(1, 1), (1, 86), (1, 87), (88, 5), (200, 200)] {
-            let head = [Table::Row as u8, 0, 0, 0, key, 0, 0, 0, value];
-            let (key, value) = ("k".repeat(key.into()), "v".repeat(value.into()));
-            let whole = crc32c::crc32c(&[&head, key.as_bytes(), value.as_bytes()].concat());
-            assert_eq!(of(&[(Table::Row, &key, Some(&value))]), Digest(whole));
+        for (key, value) in [(1u32, 1u32), (1, 512), (1, 513), (513, 5), (5000, 5000)] {
+            let head = [&[Table::Row as u8][..], &key.to_be_bytes(), &value.to_be_bytes()].concat();
+            let (key, value) = ("k".repeat(key as usize), "v".repeat(value as usize));
+            let write = [&head, key.as_bytes(), value.as_bytes()].concat();
+            for count in [1, 500] {
+                let writes = vec![(Table::Row, &*key, Some(&*value)); count];
+                assert_eq!(of(&writes), crc32c::crc32c(&write.repeat(count)));
+            }
         }
     }
 

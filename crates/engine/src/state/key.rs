@@ -17,6 +17,7 @@ pub(crate) enum Key {
 }
 
 impl Key {
+    #[inline]
     pub fn new(bytes: &[u8]) -> Key {
         if bytes.len() > SHORT_BYTES_MAX {
             return Key::Long(bytes.into());
@@ -35,18 +36,22 @@ impl Key {
     }
 }
 
-/// Its first and its last sixteen bytes, which a processor compares at once.
-fn numbers(short: &[u8; SHORT_BYTES_MAX + 1]) -> (u128, u128) {
-    let number = |bytes: Option<&[u8; 16]>| u128::from_be_bytes(*bytes.expect("there are more"));
-    (number(short.first_chunk()), number(short.last_chunk()))
+/// Out of line, so that `cmp` is small enough to be inlined into a search.
+#[inline(never)]
+fn compare_bytes(one: &Key, other: &Key) -> Ordering {
+    one.bytes().cmp(other.bytes())
 }
 
 impl Ord for Key {
+    #[inline]
     fn cmp(&self, other: &Key) -> Ordering {
-        match (self, other) {
-            (Key::Short(one), Key::Short(other)) => numbers(one).cmp(&numbers(other)),
-            _ => self.bytes().cmp(other.bytes()),
-        }
+        let (Key::Short(one), Key::Short(two)) = (self, other) else {
+            return compare_bytes(self, other);
+        };
+        let word = |bytes: &[u8]| u64::from_be_bytes(*bytes.first_chunk().expect("it is in range"));
+        let at = |start: usize| word(&one[start..]).cmp(&word(&two[start..]));
+        // The last word overlaps the one before it, and ends with the length.
+        at(0).then_with(|| at(8)).then_with(|| at(16)).then_with(|| at(SHORT_BYTES_MAX - 7))
     }
 }
 

@@ -106,14 +106,15 @@ impl Allowance {
 #[derive(Clone, Debug)]
 pub(crate) struct OpenProject {
     pub id: ProjectId,
-    pub row: ProjectRow,
+    pub row: Box<ProjectRow>,
 }
 
 /// A queue's row, on loan.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenQueue {
     pub name: QueueName,
-    pub row: QueueRow,
+    /// Boxed, because it is large and a command moves it many times.
+    pub row: Box<QueueRow>,
     /// The run of expiring messages that was changed last: written with the queue.
     pub run: Option<OpenRun>,
 }
@@ -213,7 +214,9 @@ impl State {
     pub fn find_project(&self, id: &ProjectId) -> Result<Option<OpenProject>, Fault> {
         let row = match self.desk.projects.get(id) {
             Some(row) => Some(row.clone()),
-            None => read(&self.rows, Table::Row, &project::key(id), ProjectRow::decode)?,
+            None => read(&self.rows, Table::Row, &project::key(id), |bytes| {
+                ProjectRow::decode(bytes).map(Box::new)
+            })?,
         };
         Ok(row.map(|row| OpenProject { id: id.clone(), row }))
     }
@@ -244,7 +247,9 @@ impl State {
         let number = project.row.number;
         let row = match self.desk.queues.get(&(number, name.clone())) {
             Some(row) => Some(row.clone()),
-            None => read(&self.rows, Table::Row, &queue::key(number, name), QueueRow::decode)?,
+            None => read(&self.rows, Table::Row, &queue::key(number, name), |bytes| {
+                QueueRow::decode(bytes).map(Box::new)
+            })?,
         };
         Ok(row.map(|row| OpenQueue { name: name.clone(), row, run: None }))
     }
@@ -368,8 +373,7 @@ impl State {
         if queue.row.settings.worker.is_some() {
             self.effects.add(Effect::TasksWaiting);
         }
-        self.effects
-            .add(Effect::MessagesReady { project: project.clone(), queue: queue.name.clone() });
+        self.effects.add_ready(project, &queue.name, queue.row.store);
     }
 
     pub fn remove_ready(&mut self, store: StoreId, position: Position) {

@@ -212,8 +212,8 @@ impl Overlay {
     }
 
     /// Digest of all writes since the last call, in their order, with those that were undone.
-    pub fn take_digest(&mut self) -> Digest {
-        std::mem::take(&mut self.digest)
+    pub fn take_digest(&mut self) -> u32 {
+        self.digest.take()
     }
 
     /// Up to `limit` pairs of `from..to`, in ascending order.

@@ -117,15 +117,17 @@ impl<K: Ord + Copy, T: Ord + Clone> Windows<K, T> {
 
     /// The window of `store`, made to read on from `from` if there is none, and marked as used.
     pub fn open(&mut self, store: K, from: T) -> &Window<T> {
-        self.uses += 1;
-        let last_use = self.uses;
         let used = self
             .windows
             .entry(store)
-            .or_insert_with(|| Used { window: Window::new(from), last_use });
-        self.order.remove(&used.last_use);
-        used.last_use = last_use;
-        self.order.insert(last_use, store);
+            .or_insert_with(|| Used { window: Window::new(from), last_use: 0 });
+        // A reserve opens the same window for each of its messages.
+        if used.last_use == 0 || used.last_use != self.uses {
+            self.uses += 1;
+            self.order.remove(&used.last_use);
+            used.last_use = self.uses;
+            self.order.insert(self.uses, store);
+        }
         &used.window
     }
 

@@ -291,41 +291,50 @@ impl MessageRow {
             run: Position(reader.var()?),
             ordering_key: reader.option_text()?.map(OrderingKey::new),
             moved_from: reader.option_var()?.map(Position),
-            details: Details {
-                posted_at: reader.field(POSTED_AT, Reader::var)?.map(Millis),
-                first_delivered_at: reader.field(FIRST_DELIVERED_AT, Reader::var)?.map(Millis),
-                has_extras: reader.flag_field(HAS_EXTRAS)?,
-                original_bytes: reader.field(ORIGINAL_BYTES, Reader::var)?,
-                dead_letter: reader.field(DEAD_LETTER, take_origin)?,
-                only: take_list_field(&mut reader, ONLY, |reader| reader.text().map(Into::into))?,
-                lanes: take_list_field(&mut reader, LANES, |reader| {
-                    reader.var().map(SubscriberId)
-                })?,
-                available_at: reader.field(AVAILABLE_AT, Reader::var)?.map(Millis),
-                is_returned: reader.flag_field(IS_RETURNED)?,
-                priority: Priority(take_small(&mut reader, PRIORITY, Priority::DEFAULT.0)?),
-                time_to_run: reader.field(TIME_TO_RUN, Reader::var)?.map(Millis),
-                delay: Millis(reader.number_field(DELAY, 0)?),
-                counts: MessageCounts {
-                    timeouts: take_small(&mut reader, TIMEOUTS, 0)?,
-                    releases: take_small(&mut reader, RELEASES, 0)?,
-                    buries: take_small(&mut reader, BURIES, 0)?,
-                    kicks: take_small(&mut reader, KICKS, 0)?,
-                },
-                last_generation: reader.field(LAST_GENERATION, Reader::var)?,
-                received_at: reader.field(RECEIVED_AT, Reader::var)?.map(Millis),
-                attempt: reader.field(ATTEMPT, Reader::text)?.map(Into::into),
-                never_expires: reader.flag_field(NEVER_EXPIRES)?,
-                labels: reader.field(LABELS, take_labels)?,
-                turn: reader.field(TURN, |reader| {
-                    Ok(Turn { number: reader.var()?, waits_since: Millis(reader.var()?) })
-                })?,
-                push_nonce: take_small(&mut reader, PUSH_NONCE, 0)?,
-            },
+            details: take_details(&mut reader)?,
         };
         reader.end()?;
         Ok(row)
     }
+}
+
+#[inline]
+fn take_details(reader: &mut Reader<'_>) -> Result<Details, DecodeError> {
+    let posted_at = reader.field(POSTED_AT, Reader::var)?.map(Millis);
+    let first_delivered_at = reader.field(FIRST_DELIVERED_AT, Reader::var)?.map(Millis);
+    // Most messages have no other field.
+    if reader.left() == 0 {
+        return Ok(Details { posted_at, first_delivered_at, ..Details::default() });
+    }
+    Ok(Details {
+        posted_at,
+        first_delivered_at,
+        has_extras: reader.flag_field(HAS_EXTRAS)?,
+        original_bytes: reader.field(ORIGINAL_BYTES, Reader::var)?,
+        dead_letter: reader.field(DEAD_LETTER, take_origin)?,
+        only: take_list_field(reader, ONLY, |reader| reader.text().map(Into::into))?,
+        lanes: take_list_field(reader, LANES, |reader| reader.var().map(SubscriberId))?,
+        available_at: reader.field(AVAILABLE_AT, Reader::var)?.map(Millis),
+        is_returned: reader.flag_field(IS_RETURNED)?,
+        priority: Priority(take_small(reader, PRIORITY, Priority::DEFAULT.0)?),
+        time_to_run: reader.field(TIME_TO_RUN, Reader::var)?.map(Millis),
+        delay: Millis(reader.number_field(DELAY, 0)?),
+        counts: MessageCounts {
+            timeouts: take_small(reader, TIMEOUTS, 0)?,
+            releases: take_small(reader, RELEASES, 0)?,
+            buries: take_small(reader, BURIES, 0)?,
+            kicks: take_small(reader, KICKS, 0)?,
+        },
+        last_generation: reader.field(LAST_GENERATION, Reader::var)?,
+        received_at: reader.field(RECEIVED_AT, Reader::var)?.map(Millis),
+        attempt: reader.field(ATTEMPT, Reader::text)?.map(Into::into),
+        never_expires: reader.flag_field(NEVER_EXPIRES)?,
+        labels: reader.field(LABELS, take_labels)?,
+        turn: reader.field(TURN, |reader| {
+            Ok(Turn { number: reader.var()?, waits_since: Millis(reader.var()?) })
+        })?,
+        push_nonce: take_small(reader, PUSH_NONCE, 0)?,
+    })
 }
 
 /// A `number_field` of 32 bits.
