@@ -45,6 +45,7 @@ def control(nodes: list[Node], *words: str) -> None:
     """Sends a monitor command to the Callgrind of each node."""
 
     def send(node: Node) -> None:
+        assert node.process is not None
         prefix = f"--vgdb-prefix={node.directory}/vgdb"
         clusters.execute("vgdb", prefix, f"--pid={node.process.pid}", *words)
 
