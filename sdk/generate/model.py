@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 SDK = Path(__file__).resolve().parents[1]
-DOCUMENT = SDK.parent / "crates/wire/generated/openapi.json"
+DOCUMENT = SDK.parent / "crates/wire-core/generated/openapi.json"
 OPERATIONS = (
     "SubmitTasks",
     "GetTask",

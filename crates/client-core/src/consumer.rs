@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::{self, ConsumeRequest, SettleOutcome};
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::{self, ConsumeRequest, SettleOutcome};
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;

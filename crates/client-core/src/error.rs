@@ -5,7 +5,7 @@ use std::fmt;
 use std::iter::successors;
 
 use bessemer_tls::client::TlsFailed;
-use bessemer_wire::v1::Problem;
+use bessemer_wire_core::v1::Problem;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 

@@ -1,4 +1,4 @@
-//! The implementation of the gRPC client, over the current types of `bessemer-wire`.
+//! The implementation of the gRPC client, over the current types of `bessemer-wire-core`.
 //!
 //! The CLI and runners use it directly. Other programs use `bessemer-client`, whose API is stable.
 //! That crate re-exports several types from here, so those may gain methods but not otherwise change.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 use bytes::Bytes;
 
 /// The id of a message. It never changes.

@@ -1,9 +1,9 @@
 //! Any operation of the API, by its request type.
 
-use bessemer_wire::Codec;
-use bessemer_wire::operation::{Admission, Operation, ServerStreaming, Unary};
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::{PutCodeRequest, PutCodeResponse, UploadCodeRequest};
+use bessemer_wire_core::Codec;
+use bessemer_wire_core::operation::{Admission, Operation, ServerStreaming, Unary};
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::{PutCodeRequest, PutCodeResponse, UploadCodeRequest};
 use bytes::Bytes;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;

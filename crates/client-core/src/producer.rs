@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bessemer_wire::Message as _;
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::{NewMessage, ProduceOutcome, ProduceRequest};
+use bessemer_wire_core::Message as _;
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::{NewMessage, ProduceOutcome, ProduceRequest};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;

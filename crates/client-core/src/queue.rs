@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_wire::operation::{Admission, Unary};
-use bessemer_wire::v1::{self, GetQueueRequest, PutQueueRequest, QueuePatch};
+use bessemer_wire_core::operation::{Admission, Unary};
+use bessemer_wire_core::v1::{self, GetQueueRequest, PutQueueRequest, QueuePatch};
 use tonic::Request;
 
 use crate::client::{Repeat, Shared, new_key};

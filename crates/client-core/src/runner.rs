@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::runner_service_client::RunnerServiceClient;
+use bessemer_wire_core::v1::{
     GetGroupsRequest, GetJobRequest, GetJobResponse, GetWarmPlanRequest, GetWarmPlanResponse,
     RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerJoinResponse,
     RunnerPackagePart, RunnerPackageRequest, RunnerReportRequest,

@@ -53,7 +53,7 @@ fn v1() -> Result<String> {
     let builder = HASHABLE.iter().fold(configure(), |builder, name| {
         builder.message_attribute(format!("{PACKAGE}{name}"), "#[derive(Eq, Hash)]")
     });
-    module(&set, builder.build_transport(false).codec_path("bessemer_wire::Codec"))
+    module(&set, builder.build_transport(false).codec_path("bessemer_wire_core::Codec"))
 }
 
 fn latest() -> Result<String> {
@@ -77,10 +77,10 @@ fn module(set: &FileDescriptorSet, builder: Builder) -> Result<String> {
     builder.bytes(".").btree_map(".").compile_fds(set.clone())?;
     let mut code = fs::read_to_string(out_dir()?.join("bessemer.v1.rs"))?;
     for name in messages(set).map(|message| setters::type_path(message.name())) {
-        let wire = format!("type Wire = bessemer_wire::v1::{name};");
+        let wire = format!("type Wire = bessemer_wire_core::v1::{name};");
         code += &format!("impl crate::convert::Mirror for {name} {{ {wire} }}\n");
     }
-    code += "use bessemer_wire::operation as op;\n";
+    code += "use bessemer_wire_core::operation as op;\n";
     let services = set.file.iter().flat_map(|file| &file.service);
     for method in services.flat_map(|service| &service.method) {
         let name = method.input_type().trim_start_matches(PACKAGE);
@@ -90,14 +90,14 @@ fn module(set: &FileDescriptorSet, builder: Builder) -> Result<String> {
     Ok(code)
 }
 
-/// Implements `Operation` with the `Spec` of the same request in `bessemer-wire`.
+/// Implements `Operation` with the `Spec` of the same request in `bessemer-wire-core`.
 fn operation(method: &MethodDescriptorProto, request: &DescriptorProto) -> String {
     let [name, response] = [method.input_type(), method.output_type()].map(setters::type_path);
     let has = |name: &str| request.field.iter().any(|field| field.name() == name);
     let mut code = format!(
         "impl op::Operation for {name} {{
             type Response = {response};
-            const SPEC: op::Spec = <bessemer_wire::v1::{name} as op::Operation>::SPEC;\n"
+            const SPEC: op::Spec = <bessemer_wire_core::v1::{name} as op::Operation>::SPEC;\n"
     );
     let is_name = |name: &str| {
         request.field.iter().any(|field| field.name() == name && setters::is_plain_string(field))

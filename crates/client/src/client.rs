@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_wire::operation::{ServerStreaming, Unary};
+use bessemer_wire_core::operation::{ServerStreaming, Unary};
 use bytes::Bytes;
 
 use crate::convert::Mirror;

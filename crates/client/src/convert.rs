@@ -1,13 +1,13 @@
 //! Conversions between the generated types of this crate and those of `bessemer-client-core`.
 
-use bessemer_wire::v1 as wire;
+use bessemer_wire_core::v1 as wire;
 
 use crate::{Envelope, Error, Message, latest, v1};
 
 /// A message of `v1` or `latest`. It converts through its encoding, so the result is what a peer
 /// would receive: fields that the target lacks are dropped.
 pub(crate) trait Mirror: prost::Message + Default {
-    /// The same message in `bessemer-wire`.
+    /// The same message in `bessemer-wire-core`.
     type Wire: prost::Message + Default;
 
     fn to_wire(&self) -> Self::Wire {

@@ -47,6 +47,9 @@ mod convert;
 mod message;
 mod queue;
 mod runner;
+mod v1_json {
+    include!("../generated/v1_json.rs");
+}
 
 pub use bessemer_client_core::{
     Envelope, Error, Message, MessageId, Outcome, Producer, Receipt, Responses, Settled,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_client_core::milliseconds;
-use bessemer_wire::v1::PostMessagesRequest;
+use bessemer_wire_core::v1::PostMessagesRequest;
 use tokio::time::Instant;
 
 use crate::message::message_id;

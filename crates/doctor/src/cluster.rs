@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{ClusterStatus, Health, Member};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{ClusterStatus, Health, Member};
 
 use crate::{Check, Finding, Status, counted, node_names, or_else};
 

@@ -10,7 +10,7 @@ pub mod services;
 pub mod settings;
 pub mod smoke;
 
-pub use bessemer_wire::v1::{Finding, FindingStatus as Status};
+pub use bessemer_wire_core::v1::{Finding, FindingStatus as Status};
 
 /// The name of a check. Scripts select findings by it, so names never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

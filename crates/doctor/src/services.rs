@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     BackupStatus, EgressAddress, EgressResult, EgressState, ListEgressResponse, Pool, QueueType,
     RunnerInfo, RunnerState, list_queues_response,
 };

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a runner passes only if the task ran on that runner and printed its payload.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{Pool, RunnerInfo, RunnerState, Task, TaskState};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{Pool, RunnerInfo, RunnerState, Task, TaskState};
 
 use crate::{Check, Finding, Status};
 

@@ -8,7 +8,7 @@ use bessemer_doctor::machine::{self, Clock, Disk, OpenFiles, PrivatePath};
 use bessemer_doctor::smoke::Trial;
 use bessemer_doctor::{Check, Finding, Status, services};
 use bessemer_seam::health::LogTimeOffset;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     Attempt, BackupFailure, BackupStatus, ClusterStatus, EgressAddress, EgressProblem,
     EgressProjectSummary, EgressState, GroupStatus, Health, ListEgressResponse, Member, Pool,
     QueueType, RunnerInfo, RunnerState, ScheduledBackup, Task, TaskState, list_queues_response,

@@ -13,8 +13,8 @@ use axum::response::Response;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
 use bessemer_service::{ServiceError, Undo};
-use bessemer_wire::http::without_zero_fraction;
-use bessemer_wire::operation::{Admission, Resource, Spec, Target};
+use bessemer_wire_core::http::without_zero_fraction;
+use bessemer_wire_core::operation::{Admission, Resource, Spec, Target};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 

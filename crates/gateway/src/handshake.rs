@@ -6,7 +6,7 @@ use axum::response::Response;
 use bessemer_model::work::CodeRef;
 use bessemer_model::{CodeName, ScopedAction};
 use bessemer_service::Freshness;
-use bessemer_wire::operation::{Action, Admission, Spec};
+use bessemer_wire_core::operation::{Action, Admission, Spec};
 use http::HeaderMap;
 use serde::Deserialize;
 

@@ -15,8 +15,8 @@ use bessemer_model::{ClusterVersion, ProjectId, Role};
 use bessemer_service::{
     Action, Caller, Freshness, Principal, Resource, Service, ServiceError, Undo,
 };
-use bessemer_wire::operation::{self, Admission, Operation, Spec, Target};
-use bessemer_wire::v1::GetPoolTokenRequest;
+use bessemer_wire_core::operation::{self, Admission, Operation, Spec, Target};
+use bessemer_wire_core::v1::GetPoolTokenRequest;
 use http::HeaderMap;
 
 use crate::auth_events::AuthEvents;

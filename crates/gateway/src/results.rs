@@ -10,7 +10,7 @@ use bessemer_model::route::FixedReply;
 use bessemer_model::work::response::allowed_header;
 use bessemer_model::work::{End, TaskResult, TaskState};
 use bessemer_service::Invocation;
-use bessemer_wire::reflect::Word;
+use bessemer_wire_core::reflect::Word;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };

@@ -12,7 +12,7 @@ use bessemer_model::limits::BODY_BYTES_MAX;
 use bessemer_model::work::Headers;
 use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::ServiceError;
-use bessemer_wire::operation::{Admission, Spec};
+use bessemer_wire_core::operation::{Admission, Spec};
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};

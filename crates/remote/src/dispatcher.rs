@@ -15,7 +15,7 @@ use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVe
 use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     GetJobRequest, GetWarmPlanRequest, RunnerHeldRequest, RunnerHeldResponse, RunnerPackageRequest,
     RunnerStart,
 };

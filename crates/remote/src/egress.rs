@@ -9,7 +9,7 @@ use bessemer_model::egress::{
     ProjectPlan, Protocol, Provider, Verdict, Verification,
 };
 use bessemer_model::{Millis, ProjectId};
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use crate::shapes::Unreadable;
 

@@ -15,8 +15,8 @@ use bessemer_model::work::{
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
 };
-use bessemer_wire::v1;
-use bessemer_wire::v1::attempt_report;
+use bessemer_wire_core::v1;
+use bessemer_wire_core::v1::attempt_report;
 
 use crate::{egress, warm};
 

@@ -2,7 +2,7 @@
 
 use bessemer_model::CodeId;
 use bessemer_model::work::{WarmJob, WarmPlan, WarmVersion};
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use crate::shapes::{self, Unreadable, variable, variable_of};
 

@@ -1,29 +1,11 @@
-//! The native protocol as Rust types: messages, operations and their JSON, for servers and clients.
+//! The native protocol for programs that use `bessemer-client`: messages, operations and their JSON.
 //!
-//! Everything in `generated/` is written from `proto/` by `tests/generate`, which also checks that
-//! it is current. Not here: I/O, and what an operation does.
+//! Invariant: [`v1`] is the client's frozen module, so a program can import a type from either
+//! crate. The server uses `bessemer-wire-core`, whose types change with the protos.
 
-mod codec;
-pub mod http;
-pub mod json;
-pub mod operation;
-pub mod reflect;
+pub use bessemer_client::v1;
+pub use bessemer_wire_core::{
+    Codec, DESCRIPTORS, Message, OPENAPI, http, json, operation, reflect,
+};
 
-pub use codec::Codec;
-/// What every message can do: encode, decode, tell its length.
-pub use prost::Message;
-
-/// Package `bessemer.v1`. These types change with the protos; `bessemer-client` has stable ones.
-pub mod v1 {
-    include!("../generated/bessemer.v1.rs");
-}
-
-mod generated {
-    include!("../generated/operations.rs");
-}
-
-/// All files of the protocol as an encoded `FileDescriptorSet`: what reflection shows.
-pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");
-
-/// The OpenAPI document of `/v1`.
-pub const OPENAPI: &str = include_str!("../generated/openapi.json");
+include!("../generated/with_operations.rs");

@@ -21,7 +21,7 @@ const HOMES: &[(&str, &[&str])] = &[
     ("openraft", &["replica", "simulator", "bessemer"]),
     ("axum", &["gateway"]),
     // Its server lives in the gateway; the others hold types and the other end.
-    ("tonic", &["gateway", "wire", "client", "client-core"]),
+    ("tonic", &["gateway", "wire-core", "client", "client-core"]),
     // The simulator's own programs have options, too.
     ("clap", &["bessemer", "cli", "simulator"]),
     ("bollard", &["runner"]),

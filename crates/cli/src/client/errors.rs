@@ -1,6 +1,6 @@
 //! Error responses as errors of the program: exit code, error code and message.
 
-use bessemer_wire::reflect::{Object, Place, View};
+use bessemer_wire_core::reflect::{Object, Place, View};
 use hyper::StatusCode;
 use serde::Deserialize;
 

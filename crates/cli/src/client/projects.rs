@@ -3,8 +3,8 @@
 //! Invariant: an id always wins over a name, and no name is looked up until the id was refused.
 
 use bessemer_model::limits::PER_PAGE_MAX;
-use bessemer_wire::http::path_and_query;
-use bessemer_wire::v1::{ListProjectsRequest, Project};
+use bessemer_wire_core::http::path_and_query;
+use bessemer_wire_core::v1::{ListProjectsRequest, Project};
 
 use super::attempts::Repeat;
 use super::errors::refusal;

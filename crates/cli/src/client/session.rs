@@ -1,6 +1,6 @@
 //! Sends typed operations to a cluster, with failover and retries through an election.
 //!
-//! Not here: what a failure means (`attempts.rs`). Routes and JSON come from `bessemer_wire`.
+//! Not here: what a failure means (`attempts.rs`). Routes and JSON come from `bessemer_wire_core`.
 //! Invariants: all attempts of a request that changes something carry the same idempotency key;
 //! a change that may have been applied is not sent again after `RESEND_AGE_MAX`.
 
@@ -13,10 +13,12 @@ use anyhow::Context;
 use bessemer_model::TraceContext;
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_CEILING};
 use bessemer_tls::client::Trust;
-use bessemer_wire::json::{self, Side};
-use bessemer_wire::operation::{Admission, Routed};
-use bessemer_wire::reflect::{Object, Slot};
-use bessemer_wire::v1::{CreateBackupRequest, GetPackageRequest, PutCodeRequest, PutCodeResponse};
+use bessemer_wire_core::json::{self, Side};
+use bessemer_wire_core::operation::{Admission, Routed};
+use bessemer_wire_core::reflect::{Object, Slot};
+use bessemer_wire_core::v1::{
+    CreateBackupRequest, GetPackageRequest, PutCodeRequest, PutCodeResponse,
+};
 use bytes::Bytes;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -198,11 +200,11 @@ impl Session {
         let mut may_be_name = self.may_be_name;
         loop {
             may_be_name &= set_project(&mut request, &self.project);
-            let mut path = bessemer_wire::http::path_and_query(&request);
+            let mut path = bessemer_wire_core::http::path_and_query(&request);
             if !query.is_empty() {
                 path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
             }
-            let body = bessemer_wire::http::body(&mut request).unwrap_or_default();
+            let body = bessemer_wire_core::http::body(&mut request).unwrap_or_default();
             let unknown = match self.retry(O::ROUTE.method, &path, body, repeat, &transfer).await {
                 Ok(reply) if reply.status().is_success() => return Ok(reply),
                 result => result.err(),

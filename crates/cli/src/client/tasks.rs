@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use bessemer_wire::operation::Routed;
-use bessemer_wire::v1::{
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::v1::{
     FollowLogRequest, GetInvocationRequest, GetTaskGroupRequest, GetTaskRequest,
     GetTaskResultRequest, Invocation, InvokeCodeRequest, Task, TaskGroup, TaskResult, TaskState,
 };

@@ -1,8 +1,8 @@
 //! `bessemer access-key`: credentials for SQS clients.
 
 use bessemer_model::{Permission, ScopedAction, TokenId};
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     AccessKey, CreateAccessKeyRequest, ListAccessKeysRequest, ListAccessKeysResponse,
     RevokeAccessKeyRequest, Role,
 };

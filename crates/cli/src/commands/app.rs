@@ -1,7 +1,7 @@
 //! `bessemer app`: the records that `bessemer deploy` keeps in the cluster.
 
 use bessemer_model::work::application::ResourceKind;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     Application, ApplicationResource, DeleteApplicationRequest, ListApplicationsRequest,
     UpdateApplicationRequest,
 };

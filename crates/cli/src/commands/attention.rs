@@ -1,7 +1,7 @@
 //! `bessemer attention`: the queues, code packages, schedules and quotas that need attention.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{GetProjectRequest, ListAttentionRequest};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{GetProjectRequest, ListAttentionRequest};
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;

@@ -1,6 +1,6 @@
 //! `bessemer audit`: the log of administrative changes.
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     AuditRecord, ListAuditRequest, ListAuditResponse, ListProjectAuditRequest,
 };
 

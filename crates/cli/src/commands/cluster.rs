@@ -6,9 +6,9 @@ mod pause;
 
 use std::time::{Duration, Instant};
 
-use bessemer_wire::operation::Routed;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     ChangeResponse, ClusterStatus, GetSettingsRequest, GetStatusRequest, Health, JoinRequest,
     LeaveRequest, Member, ReplaceRequest, RewindClockRequest, SetAddressRequest, TransferRequest,
     UpdateSettingsRequest, UpgradeRequest,

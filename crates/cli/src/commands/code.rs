@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use bessemer_model::{Permission, work};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
     ListCodeDependentsRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
     ListRevisionsResponse, PauseCodeRequest, PutCodeRequest, ResumeCodeRequest,

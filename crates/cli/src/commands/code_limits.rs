@@ -1,7 +1,9 @@
 //! `bessemer code limits` and `code keys`, and the limit flags of `code upload`.
 
 use bessemer_model::work::Rate;
-use bessemer_wire::v1::{CodeLimits, GetCodeRequest, ListCodeKeysRequest, SetCodeLimitsRequest};
+use bessemer_wire_core::v1::{
+    CodeLimits, GetCodeRequest, ListCodeKeysRequest, SetCodeLimitsRequest,
+};
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::client::session::Session;

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use bessemer_wire::v1::GetProjectRequest;
+use bessemer_wire_core::v1::GetProjectRequest;
 
 use super::output::print;
 use super::what::warn;

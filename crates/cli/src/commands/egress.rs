@@ -10,7 +10,7 @@ mod tables;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     AssignEgressRequest, EgressChange, EgressSource, GetProjectEgressRequest, ListEgressRequest,
     ProjectEgress, ReleaseEgressRequest, VerifyEgressRequest,
 };

@@ -1,7 +1,9 @@
 //! `bessemer task lineage` and `bessemer queue lineage`: one piece of work as an indented table.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{GetMessageLineageRequest, GetTaskLineageRequest, Lineage, LineageStep};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
+    GetMessageLineageRequest, GetTaskLineageRequest, Lineage, LineageStep,
+};
 
 use super::output::{dash_if_empty, escaped, moment, row, show, table};
 use crate::client::session::Session;

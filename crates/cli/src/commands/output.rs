@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process;
 
-use bessemer_wire::json::{Json, Side};
-use bessemer_wire::reflect::Object;
+use bessemer_wire_core::json::{Json, Side};
+use bessemer_wire_core::reflect::Object;
 use chrono::{DateTime, SecondsFormat};
 use unicode_width::UnicodeWidthStr;
 

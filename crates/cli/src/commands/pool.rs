@@ -1,6 +1,6 @@
 //! `bessemer pool`: runner pools and their reservations.
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeletePoolRequest, GetPoolDemandRequest, GetPoolTokenRequest, ListPoolsRequest,
     ListRunnersRequest, Pool, PutPoolRequest, RunnerState,
 };

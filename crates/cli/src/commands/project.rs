@@ -1,6 +1,6 @@
 //! `bessemer project`: the unit of isolation and of quotas.
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     CreateProjectRequest, DeleteProjectRequest, GetProjectRequest, ListProjectsRequest,
     ListProjectsResponse, SetShareRequest,
 };

@@ -24,9 +24,9 @@ use std::time::Duration;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_wire::Message as _;
-use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
-use bessemer_wire::v1::{
+use bessemer_wire_core::Message as _;
+use bessemer_wire_core::v1::queue_patch::{DeadLetterChange, WorkerChange};
+use bessemer_wire_core::v1::{
     AckMessagesRequest, ClearQueueRequest, DeadLetterPatch, DeleteEmptyQueueRequest,
     DeleteQueueRequest, ExtendMessageRequest, GetMessageRequest, GetQueueRequest, Handle,
     ListQueuesRequest, ListQueuesResponse, Message, NewMessage, PauseQueueRequest,

@@ -1,6 +1,6 @@
 //! `bessemer project quota`: shows a project's limits beside its usage, and sets them.
 
-use bessemer_wire::v1::{GetProjectRequest, Project, QuotaPatch, UpdateProjectRequest};
+use bessemer_wire_core::v1::{GetProjectRequest, Project, QuotaPatch, UpdateProjectRequest};
 
 use super::output::{or_dash, row, show, table};
 use crate::client::session::Session;

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use bessemer_model::secret_value::white_space_warnings;
-use bessemer_wire::v1::{DeleteLoginRequest, ListLoginsRequest, PutLoginRequest};
+use bessemer_wire_core::v1::{DeleteLoginRequest, ListLoginsRequest, PutLoginRequest};
 
 use super::output::{row, show, table};
 use super::task::payload;

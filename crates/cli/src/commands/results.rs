@@ -3,7 +3,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use bessemer_wire::v1::{InvokeCodeRequest, TaskDestination};
+use bessemer_wire_core::v1::{InvokeCodeRequest, TaskDestination};
 
 use super::code::Priority;
 use super::ms;

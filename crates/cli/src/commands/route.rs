@@ -1,7 +1,7 @@
 //! `bessemer route`: HTTP endpoints that run a code package or post to a queue.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     DeleteRouteRequest, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth, RouteSettings,
 };
 

@@ -4,8 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, RunnerInfo, RunnerState,
     UndrainRunnerRequest,
 };

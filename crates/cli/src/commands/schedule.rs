@@ -1,7 +1,7 @@
 //! `bessemer schedule`: tasks at given times.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     CancelScheduleRequest, CatchUp, CreateSchedulesRequest, GetScheduleRequest,
     ListSchedulesRequest, ListSchedulesResponse, NewSchedule, NewTask, Overlap,
     PatchScheduleRequest, PauseScheduleRequest, PreviewScheduleRequest, PreviewTimetableRequest,

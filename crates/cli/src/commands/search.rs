@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 
 use bessemer_model::MessageRef;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::list_queues_response::Entry;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::list_queues_response::Entry;
+use bessemer_wire_core::v1::{
     Excerpt, GetMessageLineageRequest, GetMessageRequest, GetTaskGroupRequest, GetTaskRequest,
     LineageKind, ListCodesRequest, ListQueuesRequest, ListSchedulesRequest, ListTasksRequest,
     Message, QueueType, SearchMessagesRequest,

@@ -8,7 +8,7 @@ use anyhow::Context;
 use bessemer_model::secret_value;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::Sensitive;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeleteSecretRequest, ListSecretsRequest, PutSecretRequest, RotateEncryptionKeyRequest,
 };
 

@@ -1,6 +1,6 @@
 //! `bessemer token sign-ins` and `sign-out`: the people who are signed in to the console.
 
-use bessemer_wire::v1::{EndSignInsRequest, ListSignInsRequest};
+use bessemer_wire_core::v1::{EndSignInsRequest, ListSignInsRequest};
 
 use super::output::{moment, row, show, table};
 use super::what::warn;

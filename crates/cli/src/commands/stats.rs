@@ -1,6 +1,6 @@
 //! `bessemer stats`, `bessemer usage` and `bessemer code stats`: a project's statistics.
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     GetCodeStatsRequest, GetStatsRequest, ListUsageRequest, ListUsageResponse, ProjectStats,
     StatsPoint, StatsRange, UsageDay,
 };

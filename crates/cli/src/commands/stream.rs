@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bessemer_client_core::{Envelope, Error, Outcome, Queue};
 use bessemer_model::TraceContext;
-use bessemer_wire::json::{Json, Side};
-use bessemer_wire::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
+use bessemer_wire_core::json::{Json, Side};
+use bessemer_wire_core::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;

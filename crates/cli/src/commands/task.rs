@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use bessemer_model::work::End;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse, Task, TaskState,
 };
 
@@ -338,7 +338,7 @@ fn own_status(message: &str) -> Option<(i32, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_wire::v1::{Spent, TaskPart};
+    use bessemer_wire_core::v1::{Spent, TaskPart};
 
     use super::*;
 

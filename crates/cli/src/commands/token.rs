@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal};
 
 use bessemer_model::Permission;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest, ListTokensRequest,
     ListTokensResponse, RevokeOperatorTokenRequest, RevokeTokenRequest, Role, Token,
 };

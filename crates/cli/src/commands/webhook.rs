@@ -2,8 +2,8 @@
 
 use bessemer_model::permission::pool_resource;
 use bessemer_model::{Permission, ScopedAction};
-use bessemer_wire::http::path_and_query;
-use bessemer_wire::v1::{CreateTokenRequest, GetCodeRequest};
+use bessemer_wire_core::http::path_and_query;
+use bessemer_wire_core::v1::{CreateTokenRequest, GetCodeRequest};
 
 use super::expiry::Expiry;
 use super::output::print;

@@ -5,4 +5,5 @@
 
 mod released_client;
 mod released_types;
+mod released_wire;
 mod versions;

@@ -5,7 +5,7 @@
 
 use bessemer_model::{ClusterVersion, ProjectId};
 use bessemer_service::{Denial, ServiceError};
-use bessemer_wire::operation::{Action, Admission, Resource, Spec, Target};
+use bessemer_wire_core::operation::{Action, Admission, Resource, Spec, Target};
 
 use super::command::Verb;
 use super::connection::PROTOCOL;

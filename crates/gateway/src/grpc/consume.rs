@@ -14,7 +14,7 @@ use bessemer_model::limits::{RESERVE_COUNT_MAX, WAIT_MAX};
 use bessemer_model::{Failure, Millis, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{Delivery, Holding, Service, ServiceError, Settle};
-use bessemer_wire::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
+use bessemer_wire_core::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 
 use bessemer_model::{MessageId, NotDone, ProjectId, QueueName};
 use bessemer_service::{Service, ServiceError};
-use bessemer_wire::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
+use bessemer_wire_core::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 

@@ -22,7 +22,7 @@ pub(super) static V1ALPHA: LazyLock<Reflection> = LazyLock::new(v1alpha);
 
 fn builder() -> Builder<'static> {
     Builder::configure()
-        .register_encoded_file_descriptor_set(bessemer_wire::DESCRIPTORS)
+        .register_encoded_file_descriptor_set(bessemer_wire_core::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         // No proto of ours imports `google.rpc`, but clients need it to decode error details.
         .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use bessemer_wire::operation::{Action, Admission, Operation, Spec};
-use bessemer_wire::v1::*;
+use bessemer_wire_core::operation::{Action, Admission, Operation, Spec};
+use bessemer_wire_core::v1::*;
 
 use super::serve::{self, Serve};
 
@@ -57,7 +57,7 @@ static RPCS: LazyLock<HashMap<&str, Rpc>> = LazyLock::new(|| {
         rpc::<RunnerPackageRequest>(serve::streamed::<RunnerPackageRequest>),
     ];
     let open = OPEN.map(|(path, verb)| Rpc { path, verb, kind: Kind::Open, operation: None });
-    let all = bessemer_wire::with_operations!(unary).into_iter().chain(streams).chain(open);
+    let all = bessemer_wire_core::with_operations!(unary).into_iter().chain(streams).chain(open);
     all.map(|rpc| (rpc.path, rpc)).collect()
 });
 
@@ -96,7 +96,7 @@ impl Rpc {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_wire::operation::SPECS;
+    use bessemer_wire_core::operation::SPECS;
 
     use super::*;
 

@@ -10,8 +10,8 @@ use bessemer_model::{PackageId, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_remote::warm;
 use bessemer_service::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
-use bessemer_wire::Message;
-use bessemer_wire::v1::{
+use bessemer_wire_core::Message;
+use bessemer_wire_core::v1::{
     GetGroupsRequest, GetGroupsResponse, GetJobRequest, GetJobResponse, GetWarmPlanRequest,
     RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerPackagePart,
     RunnerPackageRequest, RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,

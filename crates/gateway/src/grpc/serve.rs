@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 
 use bessemer_seam::BoxFuture;
-use bessemer_wire::Codec;
-use bessemer_wire::operation::{Operation, ServerStreaming};
-use bessemer_wire::v1::{ConsumeRequest, ProduceRequest, UploadCodeRequest};
+use bessemer_wire_core::Codec;
+use bessemer_wire_core::operation::{Operation, ServerStreaming};
+use bessemer_wire_core::v1::{ConsumeRequest, ProduceRequest, UploadCodeRequest};
 use futures_util::stream::BoxStream;
 use tonic::body::Body;
 use tonic::metadata::MetadataValue;

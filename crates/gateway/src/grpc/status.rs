@@ -9,7 +9,7 @@ use std::time::Duration;
 use bessemer_model::{NotDone, Rejection};
 use bessemer_seam::consensus::MembershipError;
 use bessemer_service::ServiceError;
-use bessemer_wire::v1::Problem;
+use bessemer_wire_core::v1::Problem;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 

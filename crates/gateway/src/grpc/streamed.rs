@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     BackupPart, CreateBackupRequest, FollowLogRequest, GetPackageRequest, LogPiece, PackagePart,
 };
 use futures_util::{TryStreamExt, stream};

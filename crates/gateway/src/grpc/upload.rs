@@ -2,7 +2,7 @@
 
 use bessemer_model::NotDone;
 use bessemer_service::ServiceError;
-use bessemer_wire::v1::{PutCodeResponse, UploadCodeRequest};
+use bessemer_wire_core::v1::{PutCodeResponse, UploadCodeRequest};
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 

@@ -2,7 +2,7 @@
 
 use bessemer_model::{Permission, Role, TokenId};
 use bessemer_service::{NewToken, TokenView, account_number};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, AccessKey, CreateAccessKeyRequest, ListAccessKeysRequest, ListAccessKeysResponse,
     RevokeAccessKeyRequest, RevokeAccessKeyResponse,
 };

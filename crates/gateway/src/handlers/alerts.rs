@@ -2,7 +2,7 @@
 
 use bessemer_model::alert::{Alert, AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::{Millis, QueueName};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, AddAlertsRequest, Alerts, ListAlertsRequest, RemoveAlertRequest, ReplaceAlertsRequest,
 };
 

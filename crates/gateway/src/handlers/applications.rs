@@ -3,7 +3,7 @@
 use bessemer_model::work::application::{ApplicationUpdate, OwnedResource};
 use bessemer_model::{Millis, Rejection};
 use bessemer_service::ApplicationView;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     Application, ApplicationResource, DeleteApplicationRequest, DeleteApplicationResponse,
     ListApplicationsRequest, ListApplicationsResponse, UpdateApplicationRequest,
     UpdateApplicationResponse,

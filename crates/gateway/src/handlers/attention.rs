@@ -2,7 +2,7 @@
 
 use bessemer_model::NotDone;
 use bessemer_service::{AttentionItem, AttentionKind, Examination, ServiceError};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CodeDependent, ListAttentionRequest, ListAttentionResponse, ListCodeDependentsRequest,
     ListCodeDependentsResponse,
 };

@@ -2,7 +2,7 @@
 
 use bessemer_model::{AuditEvent, AuditRecord, ProjectId};
 use bessemer_service::AuditCursor;
-use bessemer_wire::v1::{self, ListAuditRequest, ListAuditResponse, ListProjectAuditRequest};
+use bessemer_wire_core::v1::{self, ListAuditRequest, ListAuditResponse, ListProjectAuditRequest};
 
 use super::{Handled, Handler};
 use crate::names::per_page;

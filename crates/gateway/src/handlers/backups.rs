@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use bessemer_service::BackupStatus;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, BackupFailure, CreateBackupRequest, GetBackupStatusRequest, ScheduledBackup,
 };
 

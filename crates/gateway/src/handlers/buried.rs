@@ -1,7 +1,7 @@
 //! Burying messages, listing buried ones, and kicking them.
 
 use bessemer_model::{Action, KickFrom, Priority, QueueName};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     BuryMessageRequest, BuryMessageResponse, KickMessageRequest, KickMessageResponse,
     KickMessagesRequest, KickMessagesResponse, ListBuriedRequest, ListBuriedResponse,
 };

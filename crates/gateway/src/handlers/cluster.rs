@@ -2,7 +2,7 @@
 
 use bessemer_model::{Millis, NodeId};
 use bessemer_seam::consensus::MembershipChange;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     ChangeResponse, ClusterSettings, GetSettingsRequest, GetStatusRequest, JoinRequest,
     LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse, SetAddressRequest,
     TransferRequest, UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,

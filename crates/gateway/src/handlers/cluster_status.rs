@@ -4,7 +4,7 @@ use bessemer_model::LogIndex;
 use bessemer_seam::consensus::Member;
 use bessemer_seam::health::{Health, MemberReport};
 use bessemer_service::{ClusterView, GroupView};
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
     let groups: Vec<v1::GroupStatus> = (0..).zip(&view.groups).map(group).collect();

@@ -3,7 +3,7 @@
 use bessemer_model::Rejection;
 use bessemer_model::work::{LimitsPatch, Rate};
 use bessemer_service::{CodeView, KeyLimit, KeyView};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     CodeKey, CodeLimits, ListCodeKeysRequest, ListCodeKeysResponse, SetCodeLimitsRequest,
 };
 

@@ -7,7 +7,7 @@ use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{CodeName, Rejection};
 use bessemer_service::{CodeView, RevisionView, Service, ServiceError, StoredPackage};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CancelTasksRequest, CancelTasksResponse, Code, DeleteCodeRequest, DeleteCodeResponse,
     GetCodeRequest, GetPackageRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
     ListRevisionsResponse, PauseCodeRequest, PauseCodeResponse, ResumeCodeRequest,

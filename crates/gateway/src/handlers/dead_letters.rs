@@ -3,7 +3,7 @@
 use bessemer_model::message::shortened;
 use bessemer_model::{MoveFailure, MoveId, MoveMode, MoveStatus, MoveTask, QueueName};
 use bessemer_service::NewMove;
-use bessemer_wire::v1::{self, MoveSkipped, MoveState, RedriveResult};
+use bessemer_wire_core::v1::{self, MoveSkipped, MoveState, RedriveResult};
 
 use super::{Handled, Handler};
 use crate::pipeline::Context;

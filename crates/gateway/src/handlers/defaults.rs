@@ -6,7 +6,7 @@
 use bessemer_model::push::Destination;
 use bessemer_model::work::CodeSettings;
 use bessemer_model::{CodeName, Millis, PoolName, QueueWorker};
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use crate::pipeline::Context;
 

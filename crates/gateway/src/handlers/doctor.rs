@@ -6,7 +6,7 @@ use std::fmt;
 
 use bessemer_seam::BoxFuture;
 use bessemer_service::ClusterView;
-use bessemer_wire::v1::{CheckNodeRequest, NodeChecks};
+use bessemer_wire_core::v1::{CheckNodeRequest, NodeChecks};
 
 use super::{Handled, Handler};
 use crate::pipeline::Context;

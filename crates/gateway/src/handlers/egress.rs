@@ -10,7 +10,7 @@ use bessemer_model::egress::{Action, EgressRule, EgressRules, Ipv4Net, Protocol,
 use bessemer_model::message::shortened;
 use bessemer_model::{ProjectId, RunnerId};
 use bessemer_service::{AssignEgress, MoveEgress, ReleaseEgress};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, AssignEgressRequest, EgressFormat, GetProjectEgressRequest, ListEgressRequest,
     MoveEgressRequest, MoveEgressResponse, ReleaseEgressRequest, SetEgressRulesRequest,
     VerifyEgressRequest, VerifyEgressResponse,

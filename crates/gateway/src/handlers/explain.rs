@@ -2,7 +2,7 @@
 
 use bessemer_model::{QueueName, Unblock};
 use bessemer_service::{Blocker, QueueRoute, Stage, WaitCause, WaitKind};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, BlockingMessage, ExplainQueueRequest, ListQueueRoutesRequest, ListQueueRoutesResponse,
     MessageState, QueueExplanation, UnblockAction, UnblockMessageRequest, UnblockMessageResponse,
 };

@@ -2,7 +2,7 @@
 
 use bessemer_model::RunnerId;
 use bessemer_service::{Pause, RunnerSummary};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     ClusterPause, DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListRunnersResponse,
     PauseClusterRequest, ResumeClusterRequest, RunnerInfo, RunnerState, UndrainRunnerRequest,
 };

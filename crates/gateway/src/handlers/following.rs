@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bessemer_model::{ProjectId, TaskId};
 use bessemer_service::{Freshness, LogPiece, Service};
-use bessemer_wire::v1::TaskState;
+use bessemer_wire_core::v1::TaskState;
 
 use super::tasks::shown_state;
 use crate::respond::Refusal;

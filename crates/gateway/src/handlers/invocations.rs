@@ -4,7 +4,7 @@ use bessemer_model::limits::INVOKE_WAIT_DEFAULT;
 use bessemer_model::work::{Headers, TaskResult};
 use bessemer_model::{CodeName, Millis};
 use bessemer_service::{Invocation, PendingInvocation};
-use bessemer_wire::v1::{self, GetInvocationRequest, GetTaskResultRequest, InvokeCodeRequest};
+use bessemer_wire_core::v1::{self, GetInvocationRequest, GetTaskResultRequest, InvokeCodeRequest};
 
 use super::tasks::{new_task, shown_state};
 use super::{Handled, Handler};

@@ -6,8 +6,8 @@ use bessemer_model::work::{End, TaskState};
 use bessemer_model::{DeadLetterReason, QueueName};
 use bessemer_service::lineage::{Link, Presence, Present, Start, Subject};
 use bessemer_service::{GroupRow, PushStatus, Stage, TaskView};
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     GetMessageLineageRequest, GetTaskLineageRequest, Lineage, LineageKind, LineageLink, LineageStep,
 };
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! What registries are told for a project.
 
 use bessemer_model::work::Login;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeleteLoginRequest, DeleteLoginResponse, ListLoginsRequest, ListLoginsResponse,
     PutLoginRequest, PutLoginResponse, Registry,
 };

@@ -4,7 +4,7 @@ use bessemer_model::limits::{POST_COUNT_MAX, RESERVE_COUNT_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_model::{Millis, NewMessage, QueueName, Rejection};
 use bessemer_service::{Release, Reserve, Touch};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, AckMessagesRequest, AckMessagesResponse, ClearQueueRequest, ClearQueueResponse,
     ExtendMessageRequest, ExtendMessageResponse, GetMessageRequest, Messages, PeekMessagesRequest,
     PostMessagesRequest, PostMessagesResponse, ReleaseMessageRequest, ReleaseMessageResponse,

@@ -6,7 +6,7 @@ use bessemer_model::work::Headers;
 use bessemer_model::{
     Attribute, DeadLetterOrigin, DeadLetterReason, Extras, Metadata, Priority, TraceContext,
 };
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use crate::trace_context;
 

@@ -50,8 +50,8 @@ mod transactions;
 
 use bessemer_model::work::Priority;
 use bessemer_service::Page;
-use bessemer_wire::operation::{Operation, Unary};
-use bessemer_wire::v1;
+use bessemer_wire_core::operation::{Operation, Unary};
+use bessemer_wire_core::v1;
 
 use crate::pipeline::Context;
 use crate::respond::Refusal;

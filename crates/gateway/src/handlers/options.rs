@@ -8,7 +8,7 @@ use bessemer_model::rejection::Timed;
 use bessemer_model::{
     Labels, MessageOptions, Millis, OptionsPatch, Priority, QueueOptions, Rejection,
 };
-use bessemer_wire::v1::{self, DeduplicationScope};
+use bessemer_wire_core::v1::{self, DeduplicationScope};
 
 use super::listed;
 use crate::respond::Refusal;

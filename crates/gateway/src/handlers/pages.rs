@@ -4,7 +4,7 @@
 //! 100 entries of a few KiB, and reserve and peek return at most `RESERVE_BYTES_MAX`.
 //! Invariant: a page that was cut keeps at least one entry, and its `next` names the last one.
 
-use bessemer_wire::Message;
+use bessemer_wire_core::Message;
 
 /// Encoded bytes that are left for `next`.
 const NEXT_BYTES: usize = 1 << 10;
@@ -28,7 +28,7 @@ pub(super) fn cut<T: Message>(bytes_max: Option<usize>, entries: &mut Vec<T>) ->
 
 #[cfg(test)]
 mod tests {
-    use bessemer_wire::v1::{ListPoolsResponse, Pool};
+    use bessemer_wire_core::v1::{ListPoolsResponse, Pool};
 
     use super::*;
 

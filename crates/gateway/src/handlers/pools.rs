@@ -3,7 +3,7 @@
 use bessemer_model::work::{PoolSettings, Reserved, TaskLimits};
 use bessemer_model::{Millis, PoolName, ProjectId};
 use bessemer_service::PoolView;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeletePoolRequest, DeletePoolResponse, GetPoolDemandRequest, GetPoolTokenRequest,
     ListPoolsRequest, ListPoolsResponse, Pool, PoolDemand, PoolToken, PutPoolRequest,
     PutPoolResponse,

@@ -3,7 +3,7 @@
 use bessemer_model::work::Share;
 use bessemer_model::{ClusterVersion, ProjectId, Quota};
 use bessemer_service::QuotaPatch;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CreateProjectRequest, DeleteProjectRequest, DeleteProjectResponse, GetProjectRequest,
     ListProjectsRequest, ListProjectsResponse, Project, SetShareRequest, SetShareResponse,
     UpdateProjectRequest,

@@ -6,7 +6,7 @@ use bessemer_model::push::{
 };
 use bessemer_model::{Millis, QueueName, QueueSettings};
 use bessemer_service::{LastAttempt, PushStatus, SubscriberView};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, AddSubscribersRequest, GetPushStatusRequest, GetPushStatusResponse,
     ListSubscribersRequest, ListSubscribersResponse, QueueType, RemoveSubscriberRequest,
     ReplaceSubscribersRequest,

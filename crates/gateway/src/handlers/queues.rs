@@ -2,7 +2,7 @@
 
 use bessemer_model::{Millis, QueueName};
 use bessemer_service::{BoundedCount, ListQueues, QueueStats};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeleteEmptyQueueRequest, DeleteQueueRequest, DeleteQueueResponse, GetQueueRequest,
     ListQueuesRequest, ListQueuesResponse, PauseQueueRequest, PauseQueueResponse, PutQueueRequest,
     Queue, QueueActivity, ResumeQueueRequest, ResumeQueueResponse, list_queues_response::Entry,

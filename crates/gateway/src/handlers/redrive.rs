@@ -2,8 +2,8 @@
 
 use bessemer_model::{MessageId, Position, QueueName, Redriven};
 use bessemer_service::{Redrive, RedriveCursor, RedriveEntry, RedriveMessages};
-use bessemer_wire::v1::redrive_response::Entry;
-use bessemer_wire::v1::{RedriveRequest, RedriveResponse, RedriveResult};
+use bessemer_wire_core::v1::redrive_response::Entry;
+use bessemer_wire_core::v1::{RedriveRequest, RedriveResponse, RedriveResult};
 
 use super::{Handled, Handler};
 use crate::pipeline::Context;

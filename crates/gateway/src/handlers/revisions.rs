@@ -10,7 +10,7 @@ use bessemer_model::work::{CodeRef, CodeSettings, TaskDefaults};
 use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, PutCodeRequest, PutCodeResponse, RollbackCodeRequest, RollbackCodeResponse,
 };
 

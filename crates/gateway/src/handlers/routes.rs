@@ -3,7 +3,7 @@
 use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
 use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
 use bessemer_model::{CodeName, Millis, QueueName, Quota, Rejection};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
     ListRoutesResponse, PutRouteRequest, RouteSettings,
 };

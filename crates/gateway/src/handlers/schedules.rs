@@ -4,7 +4,7 @@ use bessemer_model::limits::{PREVIEW_RUNS_DEFAULT, PREVIEW_RUNS_MAX};
 use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
 use bessemer_model::{CodeName, Millis, PoolName, Quota, ScheduleId};
 use bessemer_service::{ScheduleView, UpcomingRun, parse_cron};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CancelScheduleRequest, CancelScheduleResponse, CreateSchedulesRequest,
     CreateSchedulesResponse, GetScheduleRequest, ListSchedulesRequest, ListSchedulesResponse,
     PatchScheduleRequest, PauseScheduleRequest, PauseScheduleResponse, PreviewScheduleRequest,

@@ -4,7 +4,7 @@ use bessemer_model::{OrderingKey, QueueName};
 use bessemer_service::{
     Excerpt, FoundMessage, MessageFilter, MessageSearch, Stage, StageKind, TextMatcher,
 };
-use bessemer_wire::v1::{self, MessageState, SearchMessagesRequest, SearchMessagesResponse};
+use bessemer_wire_core::v1::{self, MessageState, SearchMessagesRequest, SearchMessagesResponse};
 
 use super::shapes::described;
 use super::{Handled, Handler, listed};

@@ -2,7 +2,7 @@
 
 use bessemer_model::secret_value;
 use bessemer_service::{Rotated, SecretView};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeleteSecretRequest, DeleteSecretResponse, ListSecretsRequest, ListSecretsResponse,
     PutSecretRequest, PutSecretResponse, RotateEncryptionKeyRequest, RotateEncryptionKeyResponse,
     Secret,

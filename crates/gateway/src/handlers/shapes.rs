@@ -6,7 +6,7 @@ use bessemer_model::{
     QueueSettings, ReservedMessage, WorkerPatch,
 };
 use bessemer_service::{MessageView, Stage};
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use super::alerts::{rules, shown_alerts};
 use super::metadata::{extras, shown_metadata};

@@ -1,7 +1,7 @@
 //! People's sign-ins, for operators: list and end.
 
 use bessemer_model::sign_in::{SIGN_IN_TEXT_BYTES_MAX, SignInRecord};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     EndSignInsRequest, EndSignInsResponse, ListSignInsRequest, ListSignInsResponse, SignIn,
 };
 

@@ -5,7 +5,7 @@ use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{DAY_MS, Histogram, StatsRange, TaskTotals};
 use bessemer_model::{CodeName, QueueName};
 use bessemer_service::{DailyUsage, Point, ProjectHistory, UsageCursor, UsageQuery};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, GetCodeStatsRequest, GetQueueStatsRequest, GetStatsRequest, ListConsumersRequest,
     ListUsageRequest, ListUsageResponse,
 };

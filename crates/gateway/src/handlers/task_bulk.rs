@@ -2,7 +2,7 @@
 
 use bessemer_model::{PoolName, TaskId};
 use bessemer_service::BulkAction;
-use bessemer_wire::v1::{BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse};
+use bessemer_wire_core::v1::{BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse};
 
 use super::{Handled, Handler};
 use crate::pipeline::Context;

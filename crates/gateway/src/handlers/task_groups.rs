@@ -11,7 +11,7 @@ use bessemer_model::work::task_group::{
 };
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_service::{GroupRow, MemberQuery, MemberView};
-use bessemer_wire::v1::{self, TaskGroup, TaskGroupMemberState, TaskGroupState};
+use bessemer_wire_core::v1::{self, TaskGroup, TaskGroupMemberState, TaskGroupState};
 
 use super::codes::shown_destination;
 use super::revisions::destination;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bessemer_model::work::failure;
 use bessemer_model::{CodeName, Millis, PoolName};
 use bessemer_service::{Cause, FailureGroup, FoundTask, ListTasks, StateSet, TaskSearch};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest, ListTasksResponse, Task,
     TaskFailureGroup,
 };

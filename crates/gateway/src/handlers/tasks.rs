@@ -6,7 +6,7 @@ use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, Ta
 use bessemer_service::{
     AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
 };
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, Attempt, CancelTaskRequest, CancelTaskResponse, ExplainTaskRequest, Explanation,
     GetTaskRequest, RetryTaskRequest, RetryTaskResponse, SetProgressRequest, SetProgressResponse,
     SubmitTasksRequest, SubmitTasksResponse, Task, TaskPart,

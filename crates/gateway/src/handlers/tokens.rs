@@ -2,7 +2,7 @@
 
 use bessemer_model::{Permission, Permissions, Role, TokenId};
 use bessemer_service::{NewToken, TokenView};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     self, CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest,
     ListTokensRequest, ListTokensResponse, RevokeOperatorTokenRequest, RevokeTokenRequest,
     RevokeTokenResponse, Token,

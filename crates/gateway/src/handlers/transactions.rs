@@ -1,8 +1,8 @@
 //! Transactions: queue commands of one project, whole or not at all.
 
 use bessemer_model::{Command, Millis, QueueName};
-use bessemer_wire::v1::transact_command::Command as Asked;
-use bessemer_wire::v1::{TransactCommand, TransactRequest, TransactResponse};
+use bessemer_wire_core::v1::transact_command::Command as Asked;
+use bessemer_wire_core::v1::{TransactCommand, TransactRequest, TransactResponse};
 
 use super::messages::new_messages;
 use super::shapes::{handles, patch, transacted};

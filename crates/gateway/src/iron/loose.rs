@@ -9,7 +9,7 @@ use bessemer_model::work::Priority;
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
 use crate::iron::time;
-use bessemer_wire::http::without_zero_fraction;
+use bessemer_wire_core::http::without_zero_fraction;
 
 /// A whole number, or a text with one. `null` and an empty text are not given.
 #[derive(Clone, Copy, Debug, Default)]

@@ -14,7 +14,7 @@ use serde::de::{
 
 use crate::json::{self, Capped};
 use crate::respond::Refusal;
-use bessemer_wire::http::without_zero_fraction;
+use bessemer_wire_core::http::without_zero_fraction;
 
 /// Reads a request's body: an object, or nothing at all, which is the empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use bessemer_wire::operation::{Action, Operation, Spec};
-use bessemer_wire::v1::*;
+use bessemer_wire_core::operation::{Action, Operation, Spec};
+use bessemer_wire_core::v1::*;
 use http::{Method, Request};
 
 use super::{alerts, messages, post as posting, push, queues};

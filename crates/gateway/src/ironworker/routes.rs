@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use axum::Router;
-use bessemer_wire::operation::{Action, Operation, Spec};
-use bessemer_wire::v1::*;
+use bessemer_wire_core::operation::{Action, Operation, Spec};
+use bessemer_wire_core::v1::*;
 
 use super::{clusters, codes, credentials, projects, schedules, tasks};
 use crate::call::{Call, Door};

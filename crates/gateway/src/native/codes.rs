@@ -1,8 +1,8 @@
 //! The routes of codes whose request or response is not JSON: upload, download and webhook.
 
 use bessemer_service::Keep;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{NewTask, Priority, PutCodeRequest};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{NewTask, Priority, PutCodeRequest};
 use serde_json::{Map, Value, json};
 
 use super::routes::{reply, request};

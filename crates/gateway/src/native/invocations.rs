@@ -1,6 +1,6 @@
 //! The routes of invocations and results, whose bodies are raw.
 
-use bessemer_wire::v1::{GetTaskResultRequest, InvokeCodeRequest};
+use bessemer_wire_core::v1::{GetTaskResultRequest, InvokeCodeRequest};
 
 use super::routes::request;
 use crate::call::Call;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bessemer_model::limits::{LOG_BYTES_MAX, WAIT_MAX};
 use bessemer_service::ServiceError;
-use bessemer_wire::reflect::Word;
+use bessemer_wire_core::reflect::Word;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::{self, Stream};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use bessemer_model::message::shortened;
-use bessemer_wire::http::{has_body, read_parameters};
-use bessemer_wire::json::{Json, Side};
-use bessemer_wire::operation::{Operation, Resource, Routed, Spec};
-use bessemer_wire::reflect::{Field, Object, Place};
-use bessemer_wire::v1::*;
+use bessemer_wire_core::http::{has_body, read_parameters};
+use bessemer_wire_core::json::{Json, Side};
+use bessemer_wire_core::operation::{Operation, Resource, Routed, Spec};
+use bessemer_wire_core::reflect::{Field, Object, Place};
+use bessemer_wire_core::v1::*;
 use http::header::{ACCEPT, CACHE_CONTROL};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
@@ -43,7 +43,7 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
             $(add::<$request>(&mut routes, door.on(<$request>::SPEC, serve::<$request>));)*
         };
     }
-    bessemer_wire::with_operations!(routes);
+    bessemer_wire_core::with_operations!(routes);
     add::<PutCodeRequest>(&mut routes, door.on_upload(PutCodeRequest::SPEC, codes::put));
     add::<GetPackageRequest>(&mut routes, door.on(GetPackageRequest::SPEC, codes::package));
     add::<FollowLogRequest>(&mut routes, door.on(FollowLogRequest::SPEC, logs::log));
@@ -58,7 +58,7 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     add_webhook(&mut routes, webhook, &hooks, WEBHOOK, codes::webhook);
     // It holds nobody's data, so it needs no token.
     let document =
-        || json_response(StatusCode::OK, "application/json", bessemer_wire::OPENAPI.into());
+        || json_response(StatusCode::OK, "application/json", bessemer_wire_core::OPENAPI.into());
     routes.add_open("/v1/openapi.json", move || std::future::ready(document()));
     (routes, door)
 }

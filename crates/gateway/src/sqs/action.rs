@@ -5,8 +5,8 @@
 
 use bessemer_model::QueueName;
 use bessemer_model::message::shortened;
-use bessemer_wire::operation::{self, Operation, Spec};
-use bessemer_wire::v1;
+use bessemer_wire_core::operation::{self, Operation, Spec};
+use bessemer_wire_core::v1;
 use http::Uri;
 
 use super::address::{is_account, is_queue_path, queue_of_url, split_url};

@@ -39,7 +39,7 @@ use axum::response::Response;
 use bessemer_model::QueueName;
 use bessemer_model::limits::SQS_REQUEST_BYTES_MAX;
 use bessemer_service::Freshness;
-use bessemer_wire::operation::{Admission, Target};
+use bessemer_wire_core::operation::{Admission, Target};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::client::Answer;
 
 static DOCUMENT: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(bessemer_wire::OPENAPI).expect("JSON"));
+    LazyLock::new(|| serde_json::from_str(bessemer_wire_core::OPENAPI).expect("JSON"));
 
 /// Panics when `/v1` took a field, or gave one, that the document does not know.
 pub fn check(method: &str, path: &str, body: &str, answer: &Answer) {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bessemer_gateway::HttpOptions;
 use bessemer_model::Quota;
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::{ConsumeRequest, ProduceRequest};
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::{ConsumeRequest, ProduceRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 use tonic::codegen::tokio_stream;

@@ -7,8 +7,8 @@ use std::io::{Read, Write};
 use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
 use bessemer_model::Quota;
-use bessemer_wire::Message;
-use bessemer_wire::v1::{
+use bessemer_wire_core::Message;
+use bessemer_wire_core::v1::{
     CodeSettings, Messages, PeekMessagesRequest, ProduceRequest, ProduceResponse, PutCodeRequest,
 };
 use bytes::Bytes;

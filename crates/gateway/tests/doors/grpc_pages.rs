@@ -1,11 +1,11 @@
 //! Lists of large entries, read by a client with the default limit of 4 MiB per message.
 
-use bessemer_wire::v1::code_service_client::CodeServiceClient;
-use bessemer_wire::v1::pool_service_client::PoolServiceClient;
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
-use bessemer_wire::v1::schedule_service_client::ScheduleServiceClient;
-use bessemer_wire::v1::task_service_client::TaskServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::code_service_client::CodeServiceClient;
+use bessemer_wire_core::v1::pool_service_client::PoolServiceClient;
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::v1::schedule_service_client::ScheduleServiceClient;
+use bessemer_wire_core::v1::task_service_client::TaskServiceClient;
+use bessemer_wire_core::v1::*;
 
 use crate::client::Server;
 use crate::grpc::admin;

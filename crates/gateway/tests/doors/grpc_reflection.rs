@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_wire::Message;
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::Message;
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
 use protox::prost_reflect::prost_types::FileDescriptorProto;
 use protox::prost_reflect::{DescriptorPool, DynamicMessage};
 use tonic::codegen::tokio_stream;

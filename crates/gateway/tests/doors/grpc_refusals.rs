@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use bessemer_harness::ADMIN;
 use bessemer_model::{Failure, NotDone};
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
-use bessemer_wire::v1::{GetQueueRequest, NewMessage, PostMessagesRequest, ReserveMessagesRequest};
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::v1::{
+    GetQueueRequest, NewMessage, PostMessagesRequest, ReserveMessagesRequest,
+};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;

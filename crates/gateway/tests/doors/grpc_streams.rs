@@ -6,8 +6,8 @@ use std::time::Duration;
 use bessemer_harness::{ADMIN, World};
 use bessemer_model::{Failure, NotDone, Role, TokenId};
 use bessemer_service::{Caller, NewToken};
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::{
     ConsumeRequest, ConsumeResponse, NewMessage, ProduceOutcome, ProduceRequest, Release,
     SettleOutcome,
 };
@@ -29,7 +29,7 @@ fn frame(bodies: &[&str]) -> ProduceRequest {
 
 struct Produced {
     frames: mpsc::Sender<ProduceRequest>,
-    answers: Streaming<bessemer_wire::v1::ProduceResponse>,
+    answers: Streaming<bessemer_wire_core::v1::ProduceResponse>,
     outcomes: std::collections::VecDeque<ProduceOutcome>,
 }
 

@@ -1,10 +1,10 @@
 //! Codes, tasks and schedules by gRPC.
 
 use bessemer_model::work::End;
-use bessemer_wire::v1::code_service_client::CodeServiceClient;
-use bessemer_wire::v1::schedule_service_client::ScheduleServiceClient;
-use bessemer_wire::v1::task_service_client::TaskServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::code_service_client::CodeServiceClient;
+use bessemer_wire_core::v1::schedule_service_client::ScheduleServiceClient;
+use bessemer_wire_core::v1::task_service_client::TaskServiceClient;
+use bessemer_wire_core::v1::*;
 use tonic::Code as Status;
 
 use crate::client::Server;

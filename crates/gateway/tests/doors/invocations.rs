@@ -3,8 +3,8 @@
 use bessemer_gateway::HttpOptions;
 use bessemer_model::Quota;
 use bessemer_model::work::End;
-use bessemer_wire::v1::task_service_client::TaskServiceClient;
-use bessemer_wire::v1::{GetInvocationRequest, InvokeCodeRequest, TaskState};
+use bessemer_wire_core::v1::task_service_client::TaskServiceClient;
+use bessemer_wire_core::v1::{GetInvocationRequest, InvokeCodeRequest, TaskState};
 use tokio::io::AsyncWriteExt;
 
 use crate::client::{Server, read_answer, request, until};

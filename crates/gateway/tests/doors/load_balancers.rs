@@ -4,9 +4,9 @@ use std::future::poll_fn;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::task_service_client::TaskServiceClient;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::task_service_client::TaskServiceClient;
+use bessemer_wire_core::v1::{
     ConsumeRequest, ConsumeResponse, FollowLogRequest, ProduceRequest, ProduceResponse,
 };
 use tokio::time::timeout;

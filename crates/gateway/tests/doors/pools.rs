@@ -2,9 +2,9 @@
 
 use bessemer_model::Role;
 use bessemer_service::{Caller, NewToken};
-use bessemer_wire::v1::pool_service_client::PoolServiceClient;
-use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::pool_service_client::PoolServiceClient;
+use bessemer_wire_core::v1::runner_service_client::RunnerServiceClient;
+use bessemer_wire_core::v1::*;
 use serde_json::json;
 
 use crate::client::Server;

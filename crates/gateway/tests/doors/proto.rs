@@ -1,8 +1,8 @@
 //! Every operation is served as `proto/bessemer/v1` declares it: route and document.
 
 use bessemer_model::limits;
-use bessemer_wire::operation::{Routed, SPECS};
-use bessemer_wire::v1;
+use bessemer_wire_core::operation::{Routed, SPECS};
+use bessemer_wire_core::v1;
 use serde_json::json;
 
 use crate::client::Server;

@@ -2,8 +2,8 @@
 
 use bessemer_model::work::MessageSlot;
 use bessemer_model::{Command, PoolName, ProjectId, QueueName, Request, RunnerId, WorkCommand};
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::v1::*;
 use serde_json::json;
 
 use crate::client::Server;

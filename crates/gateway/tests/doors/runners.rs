@@ -5,9 +5,9 @@ use bessemer_harness::{TestRuntime, World};
 use bessemer_model::work::{CodeSettings, NewTask, TaskState};
 use bessemer_model::{CodeName, Millis, PoolName, TaskId};
 use bessemer_service::{Caller, Freshness, PackageChange, RunnerTokens, TaskView};
-use bessemer_wire::v1::queue_service_client::QueueServiceClient;
-use bessemer_wire::v1::runner_service_client::RunnerServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
+use bessemer_wire_core::v1::runner_service_client::RunnerServiceClient;
+use bessemer_wire_core::v1::*;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bessemer_gateway::HttpOptions;
 use bessemer_model::Quota;
-use bessemer_wire::v1::code_service_client::CodeServiceClient;
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::v1::code_service_client::CodeServiceClient;
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::*;
 use futures_util::stream;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;

@@ -17,6 +17,9 @@ use bessemer_simulator::run::{Plan, Report, run};
 use bessemer_simulator::trace::TraceTo;
 use clap::Parser;
 
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// Share of mutants that must be found. Source: the project's own bar for its checks.
 const FOUND_PERCENT_MIN: usize = 95;
 /// Checks that see that the code under test gave up, not that it broke a promise.

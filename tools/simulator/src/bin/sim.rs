@@ -25,6 +25,9 @@ use bessemer_simulator::trace::TraceTo;
 use clap::Parser;
 use tracing::Level;
 
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// Runs that a search for a smaller failure may take.
 const SHRINK_RUNS_MAX: u64 = 300;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_backup::{Entry, Error, Location};
-use bessemer_wire::v1::{BackupStatus, GetBackupStatusRequest};
+use bessemer_wire_core::v1::{BackupStatus, GetBackupStatusRequest};
 use indicatif::HumanBytes;
 use serde_json::json;
 

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use bessemer_wire::operation::Routed;
-use bessemer_wire::reflect::Object;
-use bessemer_wire::v1::{
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::reflect::Object;
+use bessemer_wire_core::v1::{
     CreateProjectRequest, CreateTokenRequest, QuotaPatch, Role, UpdateProjectRequest,
 };
 use hyper::{Request, StatusCode};

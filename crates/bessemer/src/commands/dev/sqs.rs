@@ -1,6 +1,6 @@
 //! The access key of a development cluster. `cluster.json` keeps it from run to run.
 
-use bessemer_wire::v1::{CreateAccessKeyRequest, ListAccessKeysRequest, Role};
+use bessemer_wire_core::v1::{CreateAccessKeyRequest, ListAccessKeysRequest, Role};
 
 use super::ready::{Waiting, ask_until};
 use crate::client::cluster_file::SqsEntry;

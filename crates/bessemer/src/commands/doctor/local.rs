@@ -13,7 +13,7 @@ use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::{Check, Finding, Status, machine as judge};
 use bessemer_model::NodeId;
 use bessemer_storage::boot::{BootError, check_boot};
-use bessemer_wire::v1::{CheckNodeRequest, GetStatusRequest};
+use bessemer_wire_core::v1::{CheckNodeRequest, GetStatusRequest};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 

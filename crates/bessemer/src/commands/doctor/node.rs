@@ -13,7 +13,7 @@ use bessemer_gateway::Examiner;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::health::Health;
 use bessemer_service::ClusterView;
-use bessemer_wire::v1::NodeChecks;
+use bessemer_wire_core::v1::NodeChecks;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 

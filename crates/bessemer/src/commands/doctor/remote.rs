@@ -9,9 +9,9 @@ use std::time::Duration;
 use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::machine::clock_against_own;
 use bessemer_doctor::{Check, Finding, Status, services};
-use bessemer_wire::operation::Routed;
-use bessemer_wire::reflect::Object;
-use bessemer_wire::v1::{
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::reflect::Object;
+use bessemer_wire_core::v1::{
     CheckNodeRequest, ClusterStatus, GetBackupStatusRequest, GetStatusRequest, Health,
     ListEgressRequest, ListPoolsRequest, ListQueuesRequest, ListRunnersRequest,
 };

@@ -1,7 +1,7 @@
 //! The findings of one run: their text, their JSON and the exit code.
 
 use bessemer_doctor::{Finding, Status, counted, node_names};
-use bessemer_wire::reflect::Word;
+use bessemer_wire_core::reflect::Word;
 use serde_json::{Value, json};
 
 use crate::commands::output::{escaped, escaped_json, print};

@@ -10,7 +10,7 @@ use bessemer_doctor::smoke::{Trial, excluded};
 use bessemer_doctor::{Check, Finding, Status};
 use bessemer_model::Millis;
 use bessemer_model::smoke::{CODE, project_id};
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     AckMessagesRequest, ClusterStatus, CodeSettings, CreateProjectRequest, DeleteProjectRequest,
     ExplainTaskRequest, GetRunnerRequest, GetTaskRequest, Handle, ListPoolsRequest,
     ListRunnersRequest, NewMessage, NewTask, PostMessagesRequest, Priority, PutCodeRequest,

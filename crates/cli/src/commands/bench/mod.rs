@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use aws_credential_types::Credentials;
-use bessemer_wire::http::path_and_query;
-use bessemer_wire::v1::{DeleteQueueRequest, GetQueueRequest, PutQueueRequest};
+use bessemer_wire_core::http::path_and_query;
+use bessemer_wire_core::v1::{DeleteQueueRequest, GetQueueRequest, PutQueueRequest};
 use tokio::task::JoinSet;
 
 use self::beanstalkd::BeanstalkdClient;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     DeleteQueueRequest, PushPatch, PutQueueRequest, QueuePatch, Subscriber, Subscribers,
 };
 use bytes::{Buf, BytesMut};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 use bessemer_package::pack;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     CancelTasksRequest, CodeSettings, DeleteCodeRequest, ListTasksRequest, NewTask, PutCodeRequest,
     SubmitTasksRequest, Task, TaskState,
 };

@@ -1,6 +1,6 @@
 //! `bessemer cluster pause|resume`: stop and restart task starts and push deliveries.
 
-use bessemer_wire::v1::{ClusterPause, PauseClusterRequest, ResumeClusterRequest};
+use bessemer_wire_core::v1::{ClusterPause, PauseClusterRequest, ResumeClusterRequest};
 
 use crate::client::session::Session;
 use crate::commands::output::show;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 use super::codes::{self, Package};
 use super::document::{Node, Problems, suggest};

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use bessemer_model::limits::BODY_BYTES_MAX;
-use bessemer_wire::v1;
-use bessemer_wire::v1::queue_patch::{DeadLetterChange, WorkerChange};
+use bessemer_wire_core::v1;
+use bessemer_wire_core::v1::queue_patch::{DeadLetterChange, WorkerChange};
 
 use super::app::{App, Id, Kind, Spec};
 use super::lock::Lock;

@@ -10,7 +10,7 @@ use bessemer_model::limits::{CODE_SECRETS_MAX, PERMISSIONS_MAX, WORK_TEXT_BYTES_
 use bessemer_model::work::{self, LimitsPatch, Rate};
 use bessemer_model::{Millis, Permission, ScopedAction, runtimes};
 use bessemer_package::Entry;
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_wire::json::{Json, Side};
-use bessemer_wire::reflect::Object;
+use bessemer_wire_core::json::{Json, Side};
+use bessemer_wire_core::reflect::Object;
 use serde_json::Value;
 
 use super::app::{Id, Spec};

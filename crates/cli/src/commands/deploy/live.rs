@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::permission::DEFAULT_POOL;
-use bessemer_wire::v1::{self, ScheduleState};
+use bessemer_wire_core::v1::{self, ScheduleState};
 
 use super::app::{App, Id, Kind, Spec};
 use crate::client::pages::{Page, Paging};

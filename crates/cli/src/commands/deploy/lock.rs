@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use bessemer_wire::v1::{ApplicationResource, UpdateApplicationRequest};
+use bessemer_wire_core::v1::{ApplicationResource, UpdateApplicationRequest};
 use tokio::time::{Instant, sleep};
 
 use super::app::{App, Id};

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use bessemer_model::limits::{ROUTES_MAX, TASK_TIMEOUT_DEFAULT};
 use bessemer_model::permission::DEFAULT_POOL;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1;
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1;
 
 use super::app::{App, Id, Kind, Resource, Spec};
 use super::diff::differences;

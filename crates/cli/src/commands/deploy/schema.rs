@@ -3,7 +3,7 @@
 //! Not here: rules that concern several keys (`codes.rs`, `triggers.rs`).
 
 use bessemer_model::Millis;
-use bessemer_wire::reflect::Word;
+use bessemer_wire_core::reflect::Word;
 use jiff::{Span, SpanRelativeTo};
 use serde_json::{Map, Value, json};
 

@@ -6,7 +6,7 @@ use bessemer_model::push::check_header;
 use bessemer_model::route::FixedReply;
 use bessemer_model::work::Timetable;
 use bessemer_model::{Millis, limits};
-use bessemer_wire::v1::{self, DeduplicationScope, QueueType, RouteAuth};
+use bessemer_wire_core::v1::{self, DeduplicationScope, QueueType, RouteAuth};
 
 use super::app::{App, Kind, Reference, Resource, Spec};
 use super::document::{Node, Problems};

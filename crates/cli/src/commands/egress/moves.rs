@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use bessemer_wire::v1::{EgressState, ListEgressRequest, MoveEgressRequest};
+use bessemer_wire_core::v1::{EgressState, ListEgressRequest, MoveEgressRequest};
 
 use crate::client::session::Session;
 use crate::commands::output::{escaped, show};

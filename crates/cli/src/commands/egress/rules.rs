@@ -2,8 +2,8 @@
 //!
 //! Invariant: a rule is listed in a form that `rules set` accepts.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{EgressAction, EgressProtocol, EgressRule, SetEgressRulesRequest};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{EgressAction, EgressProtocol, EgressRule, SetEgressRulesRequest};
 
 use super::{of_project, operator_session, report, required};
 use crate::cli::examples;

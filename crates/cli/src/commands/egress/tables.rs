@@ -2,8 +2,8 @@
 //!
 //! Invariant: text from a runner appears only in the cells of a table, which escapes it.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     EgressAddress, EgressCheck, EgressSource, EgressVerification, ListEgressResponse, ProjectEgress,
 };
 

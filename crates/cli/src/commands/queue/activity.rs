@@ -1,6 +1,6 @@
 //! `bessemer queue stats` and `bessemer queue consumers`: a queue's history, and who polls it.
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     GetQueueStatsRequest, ListConsumersRequest, QueueHistory, QueueStatsPoint,
 };
 

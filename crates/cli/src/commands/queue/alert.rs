@@ -1,7 +1,7 @@
 //! `bessemer queue alert`: messages to another queue when a queue's size reaches a threshold.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     AddAlertsRequest, AlertDirection, AlertRule, AlertType, ListAlertsRequest, RemoveAlertRequest,
 };
 

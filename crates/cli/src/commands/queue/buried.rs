@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use bessemer_model::limits::KICK_COUNT_MAX;
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     BuryMessageRequest, GetQueueRequest, KickMessageRequest, KickMessagesRequest,
     KickMessagesResponse, ListBuriedRequest, ListBuriedResponse,
 };

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bessemer_wire::v1::{
+use bessemer_wire_core::v1::{
     CountDeadLettersRequest, CountDeadLettersResponse, DeadLetterSource, GetQueueRequest,
 };
 

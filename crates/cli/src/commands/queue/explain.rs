@@ -1,7 +1,7 @@
 //! `bessemer queue explain`, `routes` and `unblock`.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     ExplainQueueRequest, GetMessageRequest, ListQueueRoutesRequest, QueueExplanation,
     UnblockAction, UnblockMessageRequest,
 };

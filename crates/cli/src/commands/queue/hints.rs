@@ -2,7 +2,7 @@
 //!
 //! Invariant: a note never fails its command. It is left out if the token may not read its subject.
 
-use bessemer_wire::v1::{GetQueueRequest, MessageState, Queue, SearchMessagesRequest};
+use bessemer_wire_core::v1::{GetQueueRequest, MessageState, Queue, SearchMessagesRequest};
 
 use super::redrive::messages;
 use crate::client::session::Session;

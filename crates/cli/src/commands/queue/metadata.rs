@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_model::limits::PRIORITY_DEFAULT;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{Message, MessageAttribute, NewMessage};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{Message, MessageAttribute, NewMessage};
 
 use super::body;
 use crate::commands::ms;

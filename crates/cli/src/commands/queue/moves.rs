@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     CancelMoveRequest, ListMovesRequest, MoveState, MoveTask, StartMoveRequest,
 };
 

@@ -1,6 +1,6 @@
 //! The options of `bessemer queue create` for FIFO queues, defaults of messages, and tags.
 
-use bessemer_wire::v1::{DeduplicationScope, QueuePatch};
+use bessemer_wire_core::v1::{DeduplicationScope, QueuePatch};
 
 use super::metadata::by_name;
 use crate::commands::ms;

@@ -1,7 +1,7 @@
 //! Push queues from the shell: their settings, their subscribers, and the status of a message.
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     AddSubscribersRequest, GetPushStatusRequest, ListSubscribersRequest, PushAttempt, PushPatch,
     PutQueueRequest, Queue, QueueType, RemoveSubscriberRequest, Subscriber, SubscriberState,
     Subscribers, WebhookId,

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use bessemer_model::MessageRef;
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     ListMovesRequest, MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
 };
 use serde::Serialize;

@@ -7,8 +7,8 @@ use std::io::{self, IsTerminal};
 
 use bessemer_model::MessageRef;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     Excerpt, FoundMessage, GetMessageRequest, MessageState, SearchMessagesRequest,
     SearchMessagesResponse,
 };

@@ -1,6 +1,6 @@
 //! What `bessemer queue` knows about SQS: its names of FIFO queues.
 
-use bessemer_wire::v1::Queue;
+use bessemer_wire_core::v1::Queue;
 
 /// Warns of a standard queue that SQS clients take for a FIFO queue because of its name.
 pub fn warn_of_fifo_name(queue: &Queue) {

@@ -4,7 +4,7 @@
 //! Invariant: no warning has a URL or a header's value, which may be credentials.
 
 use bessemer_model::limits::PUSH_CONCURRENCY_DEFAULT;
-use bessemer_wire::v1::{ListSubscribersRequest, Subscriber};
+use bessemer_wire_core::v1::{ListSubscribersRequest, Subscriber};
 
 use crate::client::session::Session;
 use crate::commands::output::escaped;

@@ -4,8 +4,8 @@
 //! confirmed, and a retry that fails at once is not retried again.
 
 use anyhow::Context;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse, CancelTaskRequest,
     ListTasksRequest, RetryTaskRequest, TaskState,
 };

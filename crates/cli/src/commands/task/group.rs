@@ -1,8 +1,8 @@
 //! `bessemer task group`, and the group options of `task submit`.
 
 use bessemer_model::limits::TASK_GROUP_PAGE_MAX;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     AddTaskGroupMembersRequest, CancelTaskGroupRequest, CreateTaskGroupRequest,
     DeleteTaskGroupRequest, GetTaskGroupRequest, ListTaskGroupMembersRequest,
     ListTaskGroupMembersResponse, ListTaskGroupsRequest, ListTaskGroupsResponse, NewTask,

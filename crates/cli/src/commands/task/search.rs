@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::SystemTime;
 
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{
     GetCodeRequest, GetTaskRequest, ListTaskFailuresRequest, ListTaskFailuresResponse,
     ListTasksRequest, ListTasksResponse, Task, TaskFailureGroup, TaskState,
 };

@@ -8,7 +8,7 @@ use bessemer_service::{
     ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressProjectSummary,
     EgressStatus, ProjectEgress,
 };
-use bessemer_wire::v1;
+use bessemer_wire_core::v1;
 
 fn texts<T: ToString>(items: impl IntoIterator<Item = T>) -> Vec<String> {
     items.into_iter().map(|item| item.to_string()).collect()

@@ -2,9 +2,9 @@
 
 use bessemer_harness::ADMIN;
 use bessemer_model::Role;
-use bessemer_wire::Message as _;
-use bessemer_wire::operation::Operation;
-use bessemer_wire::v1::{CodeSettings, PutCodeRequest};
+use bessemer_wire_core::Message as _;
+use bessemer_wire_core::operation::Operation;
+use bessemer_wire_core::v1::{CodeSettings, PutCodeRequest};
 use serde_json::json;
 
 use super::fixture::Fixture;

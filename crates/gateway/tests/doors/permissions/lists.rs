@@ -2,9 +2,9 @@
 
 use bessemer_harness::ADMIN;
 use bessemer_model::work::{End, Event, Ran};
-use bessemer_wire::Message as _;
-use bessemer_wire::operation::Operation;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::Message as _;
+use bessemer_wire_core::operation::Operation;
+use bessemer_wire_core::v1::*;
 use serde_json::Value;
 
 use super::fixture::Fixture;

@@ -11,11 +11,11 @@ use bessemer_model::{
     AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
 };
 use bessemer_service::{AssignEgress, Caller, NewMove, ReleaseEgress, Reserve};
-use bessemer_wire::Message as _;
-use bessemer_wire::http::read_parameters;
-use bessemer_wire::json::{self, Side};
-use bessemer_wire::operation::{Action, Admission, Operation, Resource, Routed, SPECS, Spec};
-use bessemer_wire::v1::*;
+use bessemer_wire_core::Message as _;
+use bessemer_wire_core::http::read_parameters;
+use bessemer_wire_core::json::{self, Side};
+use bessemer_wire_core::operation::{Action, Admission, Operation, Resource, Routed, SPECS, Spec};
+use bessemer_wire_core::v1::*;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -317,7 +317,7 @@ impl Objects {
                 }
             )*};
         }
-        bessemer_wire::with_operations!(routed);
+        bessemer_wire_core::with_operations!(routed);
         routed!([PutCodeRequest, GetPackageRequest, FollowLogRequest,] []);
         routed!([GetTaskResultRequest, GetInvocationRequest, CreateBackupRequest,] []);
         let (project, queue) = ("p".to_owned(), self.fill("{queue}"));

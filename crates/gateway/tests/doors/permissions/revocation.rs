@@ -2,9 +2,9 @@
 
 use bessemer_model::{Millis, Role, TaskId};
 use bessemer_service::{MintedToken, NewToken};
-use bessemer_wire::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire::v1::task_service_client::TaskServiceClient;
-use bessemer_wire::v1::{ConsumeRequest, FollowLogRequest, NewMessage, ProduceRequest};
+use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
+use bessemer_wire_core::v1::task_service_client::TaskServiceClient;
+use bessemer_wire_core::v1::{ConsumeRequest, FollowLogRequest, NewMessage, ProduceRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tonic::Code;

@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use bessemer_model::limits::PER_PAGE_MAX;
-use bessemer_wire::reflect::Word;
-use bessemer_wire::v1::{GetTaskRequest, ListTasksRequest, Task};
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{GetTaskRequest, ListTasksRequest, Task};
 use serde_json::json;
 use tokio::task::JoinSet;
 

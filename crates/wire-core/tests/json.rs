@@ -1,9 +1,9 @@
 //! The JSON and the URLs of `/v1`, in both directions.
 
-use bessemer_wire::http::{body, path_and_query, read_parameters};
-use bessemer_wire::json::{Json, Side, read};
-use bessemer_wire::operation::Routed;
-use bessemer_wire::v1::*;
+use bessemer_wire_core::http::{body, path_and_query, read_parameters};
+use bessemer_wire_core::json::{Json, Side, read};
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::v1::*;
 
 fn request<O: Routed>(text: &str) -> Result<O, String> {
     let mut request = O::default();

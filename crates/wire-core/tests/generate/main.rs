@@ -66,10 +66,10 @@ fn generated_files_are_current() {
     let (code, descriptors) = messages(&compiler);
     let document = serde_json::to_string_pretty(&openapi::document(&operations)).expect("JSON");
     let outputs = [
-        ("crates/wire/generated/bessemer.v1.rs", code),
-        ("crates/wire/generated/descriptors.bin", descriptors),
-        ("crates/wire/generated/operations.rs", rust::code(&operations).into()),
-        ("crates/wire/generated/openapi.json", (document + "\n").into()),
+        ("crates/wire-core/generated/bessemer.v1.rs", code),
+        ("crates/wire-core/generated/descriptors.bin", descriptors),
+        ("crates/wire-core/generated/operations.rs", rust::code(&operations).into()),
+        ("crates/wire-core/generated/openapi.json", (document + "\n").into()),
         ("crates/client/descriptors/latest.bin", client_descriptors(&compiler)),
         ("docs/reference/http-api.md", reference::page(&operations).into()),
     ];

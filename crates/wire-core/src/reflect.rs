@@ -32,7 +32,7 @@ pub struct Field {
 
 impl Field {
     /// A field of the body, without options.
-    pub(crate) const fn new(name: &'static str) -> Field {
+    pub const fn new(name: &'static str) -> Field {
         Field {
             name,
             key: name,
@@ -246,4 +246,4 @@ impl<T: Value + Default> Map for BTreeMap<String, T> {
 }
 
 /// Stands for a field of a oneof that is not selected, or of a flattened message that is absent.
-pub(crate) const ABSENT: &dyn Value = &None::<bool>;
+pub const ABSENT: &dyn Value = &None::<bool>;
