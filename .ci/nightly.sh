@@ -21,7 +21,7 @@ corruptions       900 none      corruptions_long
 entries           150 none      entries_long
 history-checker    60 none      judge_long
 mutants          1800 optimized mutants_long
-fuzz             4200 none      fuzz_long
+fuzz             4800 none      fuzz_long
 kill             2400 optimized run_jepsen 7200 kill --rounds 50
 power            2400 optimized on_loop_devices 7200 power --rounds 34
 full-disk         140 optimized on_loop_devices 400 full_disk

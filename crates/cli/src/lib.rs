@@ -11,5 +11,6 @@ pub mod env_file;
 pub mod exit;
 pub mod random;
 pub mod standalone;
+mod syntax;
 pub mod text;
 pub mod tree;

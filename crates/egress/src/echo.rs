@@ -75,7 +75,7 @@ impl Echo {
 }
 
 /// Reads an address as text, or in the field `ip` or `origin` of a JSON object.
-fn reported_address(body: &[u8]) -> Result<Ipv4Addr, String> {
+pub(crate) fn reported_address(body: &[u8]) -> Result<Ipv4Addr, String> {
     let body = String::from_utf8_lossy(body);
     let body = body.trim_start_matches('\u{feff}').trim();
     let json: Value = serde_json::from_str(body).unwrap_or_default();

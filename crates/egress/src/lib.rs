@@ -10,6 +10,8 @@ mod agent;
 mod claim;
 pub mod echo;
 mod firewall;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod group;
 mod http;
 mod kernel;

@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bessemer_service::Service;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, COOKIE};
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use prometheus_client::registry::Registry;
 use serde_json::Value;
 
 pub use crate::beanstalkd::fuzz::commands as beanstalkd;
+use crate::console::cookies;
 pub use crate::grpc::fuzz::call;
+use crate::handlers::{redrive, stats};
 use crate::limits::{BodyReader, HttpOptions};
 use crate::listen::Doors;
 use crate::metrics::DoorMetrics;
@@ -206,6 +208,39 @@ fn check_coded(found: &Value, posted: &Value) {
     }
 }
 
+/// Returns 0 for a `Cookie` header with `session`, 1 for a redrive cursor and 2 for a usage cursor.
+pub fn text_field(bytes: &[u8]) -> Option<u8> {
+    let text = String::from_utf8_lossy(bytes);
+    let read = [cookie(bytes), redrive_cursor(&text), usage_cursor(&text)];
+    (0..).zip(read).find_map(|(kind, read)| read.map(|()| kind))
+}
+
+/// A cookie reads back as it was set, whatever other cookies precede it.
+fn cookie(bytes: &[u8]) -> Option<()> {
+    let mut head = Request::new(()).into_parts().0;
+    // Too long to occur in the input.
+    let name = "n".repeat(bytes.len() + 1);
+    let own = cookies::set(&head, &name, bytes, 1);
+    let all = [bytes, b"; ".as_slice(), own.as_bytes()].concat();
+    head.headers.insert(COOKIE, http::HeaderValue::from_bytes(&all).ok()?);
+    assert_eq!(cookies::get(&head, &name).as_deref(), Some(bytes));
+    cookies::get(&head, "session").map(drop)
+}
+
+fn redrive_cursor(text: &str) -> Option<()> {
+    let cursor = redrive::cursor(text).ok()?;
+    assert_eq!(redrive::cursor(&format!("{}-{}", cursor.from, cursor.until)).ok(), Some(cursor));
+    Some(())
+}
+
+fn usage_cursor(text: &str) -> Option<()> {
+    let cursor = stats::cursor(text).ok()??;
+    let code = cursor.code.as_ref().map(|code| format!(".{code}")).unwrap_or_default();
+    assert!(text.ends_with(&code));
+    assert_eq!(stats::cursor(&format!("{}{code}", cursor.day)).ok(), Some(Some(cursor)));
+    Some(())
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -216,6 +251,11 @@ mod tests {
 
     fn request(input: &[u8]) -> Option<u8> {
         super::request(|| World::start().service, ADMIN, input)
+    }
+
+    #[test]
+    fn cookies_and_cursors_read_back() {
+        check("text_field", 0..=2, 500, super::text_field);
     }
 
     #[test]

@@ -9,6 +9,8 @@ mod address;
 mod client;
 mod connector;
 mod destinations;
+#[cfg(test)]
+mod fuzz;
 mod oidc;
 mod proxy;
 mod request;

@@ -12,7 +12,9 @@ use bessemer_timetable::{first_slot, local_time, timestamp};
 
 use crate::authorize::Secret;
 use crate::push::url::{self, Target};
+use crate::routes::redact::masked;
 use crate::routes::signature::{Signed, verify};
+use crate::subscribers::MASK;
 
 /// Input: text that may be a token. What is read is shown as the very same text.
 pub fn token(bytes: &[u8]) -> Option<u8> {
@@ -35,6 +37,19 @@ pub fn signature(bytes: &[u8]) -> Option<u8> {
             assert!(verify(scheme, "secret", request, 0).is_err(), "{scheme:?} accepts {value}");
         }
     }
+    Some(0)
+}
+
+/// Input: a header's value. It is hidden in signature headers, and unchanged in those around them.
+pub fn redaction(bytes: &[u8]) -> Option<u8> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let once = masked(text);
+    assert_eq!(masked(&once), once);
+    let value = text.replace('\\', r"\\").replace('"', "\\\"");
+    let headers = |secret: &str| {
+        format!(r#"{{"a":"{value}","hmac":"{secret}","b":"{value}","{value}-sig":"{secret}"}}"#)
+    };
+    assert_eq!(masked(&headers(&value)), headers(MASK));
     Some(0)
 }
 
@@ -99,6 +114,11 @@ mod tests {
 
     #[global_allocator]
     static HEAP: Heap = Heap;
+
+    #[test]
+    fn no_header_value_reveals_a_signature() {
+        check("text_field", [0], 500, super::redaction);
+    }
 
     #[test]
     fn text_fields_keep_their_meaning_and_bounds() {

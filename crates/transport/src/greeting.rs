@@ -19,7 +19,7 @@ const PREAMBLE: [u8; 8] = *b"BSMpeer\x02";
 pub const TOKENS_MAX: usize = 4;
 /// Says for what the keys are.
 const PURPOSE: &str = "bessemer 2026-12-21 nodes know each other";
-const NONCE_BYTES: usize = 32;
+pub(crate) const NONCE_BYTES: usize = 32;
 /// Who proves: what one side says is no proof for the other.
 const CONNECTS: u8 = 0;
 const ACCEPTS: u8 = 1;

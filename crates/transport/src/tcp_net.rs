@@ -316,6 +316,8 @@ fn oversize(bytes: usize) -> io::Error {
     )
 }
 
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -5,6 +5,8 @@
 mod certificates;
 mod configure;
 mod files;
+#[cfg(test)]
+mod fuzz;
 mod host;
 mod init;
 mod inventory;

@@ -3,6 +3,8 @@
 //! Not here: whether this process can isolate tasks, which only a start can tell (`shim.rs`).
 
 mod endpoint;
+#[cfg(test)]
+mod fuzz;
 mod user;
 
 use std::ffi::OsStr;

@@ -1,12 +1,38 @@
-//! Properties that hold for any result of a handler. Each function panics on a violation.
+//! Properties that hold for any route request or result. Each function panics on a violation.
 
-use bessemer_model::MessageId;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bessemer_model::ids::MESSAGE_ID_MIN;
 use bessemer_model::limits::RESPONSE_HEADERS_BYTES_MAX;
-use bessemer_model::work::TaskResult;
+use bessemer_model::route::QUERY_VARIABLE;
 use bessemer_model::work::response::HEADERS;
+use bessemer_model::work::{CodeSettings, Job, TaskResult, Variables};
+use bessemer_model::{CodeName, MessageId, Millis, ProjectId, TaskId};
 
-use super::{http, queue};
+use super::{REGION, http, queue};
+use crate::sqs::Account;
+
+/// Input: both the query and the body of a route's request. Returns 0 if it has parameters.
+///
+/// The handler can recover the query and the body from the event.
+pub fn route_event(bytes: &[u8]) -> Option<u8> {
+    let query = String::from_utf8_lossy(bytes).into_owned();
+    let mut job = Job::new(TaskId(1), CodeName::new("c"), CodeSettings::default(), Millis(1));
+    job.payload = bytes.to_vec();
+    let variables: Variables = vec![(QUERY_VARIABLE.into(), query.as_str().into())];
+    let account = Account { region: REGION, number: 1 };
+    let event = http::event(&job, &variables, Millis(0), &ProjectId::new("p"), account);
+    assert_eq!(event["rawQueryString"], query);
+    let body = event["body"].as_str().unwrap_or_default();
+    if event["isBase64Encoded"].as_bool() == Some(true) {
+        assert_eq!(STANDARD.decode(body).ok(), Some(job.payload));
+    } else {
+        assert_eq!(body.as_bytes(), bytes);
+    }
+    let parameters = event["queryStringParameters"].as_object()?;
+    assert!((1..=query.split('&').count()).contains(&parameters.len()));
+    Some(0)
+}
 
 /// Input: a partial batch response. Returns 0 if it lists a failure.
 ///
@@ -45,6 +71,11 @@ mod tests {
 
     #[global_allocator]
     static HEAP: Heap = Heap;
+
+    #[test]
+    fn a_route_event_keeps_the_query_and_the_body() {
+        check("text_field", [0], 200, super::route_event);
+    }
 
     #[test]
     fn a_batch_response_lists_only_its_own_messages() {

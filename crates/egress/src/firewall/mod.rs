@@ -4,7 +4,7 @@
 //! that has the newest ruleset, so an outdated table stops forwarding by itself.
 
 mod nft;
-mod render;
+pub(crate) mod render;
 mod ruleset;
 
 use std::collections::BTreeMap;

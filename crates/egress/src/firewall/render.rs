@@ -22,12 +22,12 @@ const LEASE_SETS: [&str; 2] = ["lease", "address_lease"];
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// A table is named after its subnet, so that it replaces one that another runner left there.
-pub(super) fn table_name(subnet: Ipv4Net) -> String {
+pub(crate) fn table_name(subnet: Ipv4Net) -> String {
     format!("{TABLE_PREFIX}{subnet}").replace(['.', '/'], "_")
 }
 
 /// The subnets of the Bessemer tables in the output of `nft list tables`.
-pub(super) fn table_subnets(listing: &str) -> impl Iterator<Item = Ipv4Net> {
+pub(crate) fn table_subnets(listing: &str) -> impl Iterator<Item = Ipv4Net> {
     listing.lines().filter_map(|line| {
         let name = line.strip_prefix("table inet ")?.strip_prefix(TABLE_PREFIX)?;
         let (address, prefix) = name.rsplit_once('_')?;
@@ -329,7 +329,7 @@ fn source_checks(ruleset: &Ruleset, bridge: &str) -> Vec<String> {
 
 /// The output of `nft list table`, split into what must stay the same and what changes.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Listing {
+pub(crate) struct Listing {
     pub rules: String,
     /// Packets denied since the table was written, by project.
     pub denied: BTreeMap<u64, u64>,

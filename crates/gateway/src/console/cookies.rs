@@ -11,7 +11,7 @@ use http::request::Parts;
 
 use super::origin;
 
-pub(super) fn get(head: &Parts, name: &str) -> Option<Vec<u8>> {
+pub(crate) fn get(head: &Parts, name: &str) -> Option<Vec<u8>> {
     let start = format!("{name}=");
     // Another program's cookie on the same host need not be ASCII.
     let headers = head.headers.get_all(COOKIE).into_iter();
@@ -21,7 +21,7 @@ pub(super) fn get(head: &Parts, name: &str) -> Option<Vec<u8>> {
 }
 
 /// A `Set-Cookie` value for the response to `head`.
-pub(super) fn set(head: &Parts, name: &str, value: &[u8], age_s: u64) -> HeaderValue {
+pub(crate) fn set(head: &Parts, name: &str, value: &[u8], age_s: u64) -> HeaderValue {
     let value = URL_SAFE_NO_PAD.encode(value);
     let secure = if origin::is_secure(head) { "; Secure" } else { "" };
     let text = format!("{name}={value}; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}");

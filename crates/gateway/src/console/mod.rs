@@ -4,7 +4,7 @@
 //! the console's own scripts; an API request then takes the router and pipeline of `/v1`.
 
 mod assets;
-mod cookies;
+pub(crate) mod cookies;
 mod gzip;
 mod origin;
 mod session;

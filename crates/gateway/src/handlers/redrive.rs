@@ -46,7 +46,7 @@ fn id(cx: &Context, text: &str) -> Result<MessageId, Refusal> {
     cx.message_id(text).or_else(|why| text.parse().map_err(|()| Refusal::Bad(why.to_string())))
 }
 
-fn cursor(text: &str) -> Result<RedriveCursor, Refusal> {
+pub(crate) fn cursor(text: &str) -> Result<RedriveCursor, Refusal> {
     let position = |text: &str| text.parse().ok().map(Position);
     let parsed = text.split_once('-').and_then(|(from, until)| position(from).zip(position(until)));
     let (from, until) = parsed.ok_or_else(|| {

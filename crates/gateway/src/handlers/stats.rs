@@ -163,7 +163,7 @@ fn optional_day(name: &str, text: &str) -> Result<Option<u64>, Refusal> {
     days.and_then(|days| u64::try_from(days).ok()).map(Some).ok_or_else(why)
 }
 
-fn cursor(previous: &str) -> Result<Option<UsageCursor>, Refusal> {
+pub(crate) fn cursor(previous: &str) -> Result<Option<UsageCursor>, Refusal> {
     if previous.is_empty() {
         return Ok(None);
     }

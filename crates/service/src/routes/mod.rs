@@ -5,7 +5,7 @@
 //! rate limit or reaches its target.
 
 mod rates;
-mod redact;
+pub(crate) mod redact;
 mod repeats;
 pub(crate) mod signature;
 

@@ -36,7 +36,7 @@ pub(crate) fn hide_signatures<'a>(
 
 /// `json` is an object of strings, as a route writes it. This crate has no JSON parser, and needs
 /// only to find the strings: it splits the text at the quotes that are not escaped.
-fn masked(json: &str) -> String {
+pub(crate) fn masked(json: &str) -> String {
     let mut is_escaped = false;
     let is_quote = |character| {
         let is_quote = character == '"' && !is_escaped;

@@ -11,6 +11,7 @@ use toml::Spanned;
 
 use super::{directory_of, errors, has_extension, invalid, location, read, run, shown};
 use crate::commands::what::warn;
+use crate::syntax::requirements::{leading_name, logical_lines, name_of, option};
 
 const INCLUDE_DEPTH_MAX: usize = 8;
 /// The distributions of the SDK and of this program.
@@ -218,53 +219,6 @@ impl Line {
     pub fn is_source(&self) -> bool {
         let is_direct = self.local.is_some() || self.text.contains("://");
         is_direct && !self.is_option() && !self.text.contains(".whl")
-    }
-}
-
-/// Numbered lines without comments, joined where they end in a backslash.
-fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let (mut lines, mut continues) = (Vec::<(usize, String)>::new(), false);
-    for (index, line) in text.replace("\r\n", "\n").split(['\n', '\r']).enumerate() {
-        let line = format!(" {}", line.replace('\t', " "));
-        let line = line.split(" #").next().unwrap_or_default().trim();
-        let part = line.trim_end_matches('\\').trim_end();
-        match lines.last_mut() {
-            Some((_, last)) if continues => last.extend([" ", part]),
-            _ if part.is_empty() => {}
-            _ => lines.push((index + 1, part.to_owned())),
-        }
-        continues = line.ends_with('\\');
-    }
-    lines
-}
-
-fn option<'a>(line: &'a str, short: &str, long: &str) -> Option<&'a str> {
-    let value = line.strip_prefix(long).or_else(|| line.strip_prefix(short))?;
-    Some(value.trim_start_matches([' ', '=']))
-}
-
-fn is_name_char(char: char) -> bool {
-    char.is_ascii_alphanumeric() || "-_.".contains(char)
-}
-
-/// The distribution name at the start of `text`, normalized.
-pub fn leading_name(text: &str) -> String {
-    let name = text.split(|char| !is_name_char(char)).next().unwrap_or_default();
-    name.to_ascii_lowercase().replace(['_', '.'], "-")
-}
-
-/// The distribution that a requirement, a wheel's path or a URL names; empty if it shows none.
-fn name_of(text: &str) -> String {
-    let is_place = text.trim_start_matches(is_name_char).starts_with(['/', ':', '+']);
-    if text.starts_with('-') {
-        String::new()
-    } else if let Some((path, _)) = text.split_once(".whl") {
-        let file = path.rsplit('/').next().unwrap_or(path);
-        leading_name(file.split('-').next().unwrap_or(file))
-    } else if is_place || text.starts_with('.') {
-        text.split_once("egg=").map(|(_, name)| leading_name(name)).unwrap_or_default()
-    } else {
-        leading_name(text)
     }
 }
 

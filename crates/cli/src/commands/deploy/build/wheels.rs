@@ -10,8 +10,9 @@ use serde_json::json;
 use super::cache::{self, Key};
 use super::platform::Platform;
 use super::python::Python;
-use super::requirements::{Line, Requirements, leading_name};
+use super::requirements::{Line, Requirements};
 use super::{errors, has_extension, invalid, run, select, shown};
+use crate::syntax::requirements::leading_name;
 
 /// The start of the SDK's wheel and metadata names.
 const SDK: &str = concat!("bessemer-", env!("CARGO_PKG_VERSION"));
