@@ -1,4 +1,4 @@
-//! Short texts of the APIs: references, permissions, routes, cursors, headers, URLs, times and rates.
+//! Short API texts: references, permissions, routes, cursors, headers, URLs, times and rates.
 #![no_main]
 
 bessemer_fuzz::target!(|input| {
