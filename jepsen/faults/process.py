@@ -83,7 +83,7 @@ class Paused(Fault):
         self.stopped = wait(1, lambda: harness.stands_still(self.pid))
 
     def end(self):
-        if self.pid and clusters.process_is(self.pid, "bessemer"):
+        if self.pid and self.machine.pid == self.pid:
             os.kill(self.pid, signal.SIGCONT)
 
     def shown(self):
