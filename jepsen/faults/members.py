@@ -1,5 +1,6 @@
 """Members that come and go, and leadership that is handed on and on."""
 
+import concurrent.futures
 import contextlib
 import time
 
@@ -18,12 +19,17 @@ def outrun(lab, behind, index):
     """Fills the logs of all but the machine `behind` until they have nothing up to `index` any more."""
     others = [machine for machine in lab.machines.values() if machine is not behind]
 
+    def send(method, body):
+        with contextlib.suppress(clusters.Unsent, clusters.Unknown):
+            lab.ask(lab.index(others[0]), method, "/ballast/messages", body)
+
     def is_purged():
         if all(machine.metric("purged_index") > index for machine in others):
             return True
-        with contextlib.suppress(clusters.Unsent, clusters.Unknown):
-            for method, body in [("POST", BALLAST)] * 16 + [("DELETE", {})]:
-                lab.ask(lab.index(others[0]), method, "/ballast/messages", body)
+        # Concurrently: beside all workloads, a commit can take a second.
+        with concurrent.futures.ThreadPoolExecutor(8) as threads:
+            list(threads.map(send, ["POST"] * 16, [BALLAST] * 16))
+        send("DELETE", {})
         return False
 
     clusters.wait_until(f"logs begin after {index}", OUTRUN_WITHIN_S, is_purged)
