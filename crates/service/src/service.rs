@@ -199,7 +199,10 @@ impl Service {
             self.check_still_valid(caller)?;
             self.authorize_command(caller, &project, &request.command).await?;
             let consensus = &self.groups.of_project(&project).consensus;
-            let is_audited = !changes.is_empty() && Box::pin(self.is_at_v2(&project)).await?;
+            // An upgrade can commit before this is proposed. A command that needs it is audited.
+            let is_audited = !changes.is_empty()
+                && (Box::pin(self.is_at_v2(&project)).await?
+                    || request.command.min_version() >= ClusterVersion::V2);
             if is_audited || caller.fence().is_some() {
                 let audit = audit::events(caller, &changes, "ok");
                 let origin = Origin::new(caller.fence(), audit, self.version_of(&project));

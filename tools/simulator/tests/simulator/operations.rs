@@ -259,6 +259,34 @@ fn a_new_cluster_with_a_node_of_the_last_release_starts_at_its_version() {
 }
 
 #[test]
+fn seed_436_a_change_that_races_with_the_upgrade_it_needs_is_audited() {
+    on_cluster(3, &[3], |cluster| async move {
+        restart_with(&cluster, NodeId(3), NEWEST).await;
+        let create = async |number: u64| {
+            for _ in 0..1_000 {
+                cluster.sim.sleep(Duration::from_micros(100 * number)).await;
+                let created = call(&cluster, NodeId(1 + number % 3), |service| {
+                    Box::pin(service.create_operator_token(Caller::admin(), "racing", None, None))
+                });
+                if created.await.is_ok() {
+                    return;
+                }
+            }
+        };
+        let creations = futures_util::future::join_all((1..=12).map(create));
+        let (raised, _) = futures_util::future::join(upgrade(&cluster, NodeId(1)), creations).await;
+        raised.expect("all support it");
+        let listed = call(&cluster, NodeId(1), |service| {
+            Box::pin(service.audit_records(Caller::admin(), None, Vec::new(), usize::MAX))
+        });
+        let events = listed.await.unwrap().0.into_iter().map(|(_, record)| record.event);
+        let audited =
+            events.filter(|one| (&*one.action, &*one.result) == ("create_operator_token", "ok"));
+        assert_eq!(audited.count(), 12);
+    });
+}
+
+#[test]
 fn the_version_is_raised_only_when_every_member_confirms_it() {
     on_cluster(3, &[2, 3], |cluster| async move {
         let [one, two, three] = [1, 2, 3].map(NodeId);
