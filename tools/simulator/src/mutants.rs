@@ -10,16 +10,11 @@ use bessemer_seam::mutants::Mutant;
 use crate::faults::Fault;
 use crate::run::Plan;
 
-/// Where to begin to look for `mutant`: what one seed in thousands shows is looked for there.
-pub fn first_seed(mutant: Mutant) -> u64 {
-    if mutant == Mutant::LateJoinReplaces { 5490 } else { 0 }
-}
-
 impl Plan {
     /// The same with `mutant` having its way, and faults that bring it to light.
     pub fn with_mutant(mut self, mutant: Mutant) -> Plan {
         self.mutant = Some(mutant);
-        // Only `More::Ordering` needs one of these, and `first_seed` names runs without them.
+        // Only `More::Ordering` needs one of these.
         (self.push, self.egress, self.ordering) = (false, false, false);
         (self.upgrade_released, self.flow) = (false, false);
         let Hint { kinds, more } = hint(mutant);

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use bessemer_history::{Check, Verdict};
 use bessemer_seam::mutants::{ALL, About, COMPILED, IN_LIBRARY, Mutant};
-use bessemer_simulator::mutants::first_seed;
 use bessemer_simulator::run::{Plan, Report, run};
 use bessemer_simulator::trace::TraceTo;
 use clap::Parser;
@@ -137,7 +136,7 @@ fn row_of(about: &About) -> Row {
 fn hunt(arguments: &Arguments, about: &About) -> Row {
     let mut row = row_of(about);
     let began = Instant::now();
-    let first = arguments.seed.saturating_add(first_seed(about.mutant));
+    let first = arguments.seed;
     for seed in first..first.saturating_add(arguments.seeds) {
         if began.elapsed().as_secs() >= arguments.seconds {
             break;
