@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { Client, remote, TaskHandle } from "bessemer";
 
 /** Starts a node for each behavior. `keys` collects the idempotency keys that they receive. */
-async function cluster(t, behaviors) {
+async function cluster(t, behaviors, timeoutMs = 30_000) {
   const keys = [];
   const start = async (behavior) => {
     const server = createServer((request, response) => {
@@ -25,7 +25,7 @@ async function cluster(t, behaviors) {
     return `${behavior === "no TLS" ? "https" : "http"}://127.0.0.1:${server.address().port}`;
   };
   const url = await Promise.all(behaviors.map(start));
-  return { keys, client: new Client({ url, project: "p", token: "t", timeoutMs: 3000 }) };
+  return { keys, client: new Client({ url, project: "p", token: "t", timeoutMs }) };
 }
 
 const OUTCOMES = [
@@ -47,7 +47,8 @@ const OUTCOMES = [
 describe("failover", { concurrency: true }, () => {
   for (const [behaviors, expected] of OUTCOMES) {
     test(`${behaviors.join(", ")}: ${expected}`, async (t) => {
-      const { client, keys } = await cluster(t, behaviors);
+      const awaitsTimeout = behaviors.includes("hangs") || !["1", "Rejected"].includes(expected);
+      const { client, keys } = await cluster(t, behaviors, awaitsTimeout ? 3000 : undefined);
       const outcome = await remote("a")
         .options({ client })
         .submit()
@@ -60,18 +61,18 @@ describe("failover", { concurrency: true }, () => {
     });
   }
 
-  test("later requests skip the node that failed, and have keys of their own", async (t) => {
-    const { client, keys } = await cluster(t, ["lost", "ok"]);
-    const call = remote("a").options({ client }).prepare();
-    await call.submit();
-    await Promise.all(Array.from({ length: 70 }, () => call.submit()));
-    assert.deepEqual([keys.length, new Set(keys).size], [72, 71]);
-  });
-
   test("a failed wait never claims that the task was not applied", async (t) => {
-    const { client } = await cluster(t, ["no TLS"]);
+    const { client } = await cluster(t, ["no TLS"], 3000);
     const handle = new TaskHandle("1", { client });
     await assert.rejects(handle.result(), { name: "Unavailable" });
     await assert.rejects(handle.result({ timeoutMs: 10 }), { name: "ResultTimeout" });
   });
+});
+
+test("later requests skip the node that failed, and have keys of their own", async (t) => {
+  const { client, keys } = await cluster(t, ["lost", "ok"]);
+  const call = remote("a").options({ client }).prepare();
+  await call.submit();
+  await Promise.all(Array.from({ length: 70 }, () => call.submit()));
+  assert.deepEqual([keys.length, new Set(keys).size], [72, 71]);
 });
