@@ -102,7 +102,6 @@ def measure(options: argparse.Namespace) -> dict[str, Figures]:
 
 
 def table(rounds: dict[str, Figures]) -> driver.Table:
-    """As it stands in docs/performance.md."""
     old, new = rounds["released"], rounds["current"]
 
     def medians(label: str, form: str) -> list[str]:
