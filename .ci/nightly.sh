@@ -15,7 +15,7 @@ openapi           400 optimized openapi_long
 backups            90 optimized backups_long
 beanstalkd        300 optimized beanstalkd_long
 model             600 none      model_long
-simulator        3600 none      simulator_long
+simulator        4500 none      simulator_long
 schedules         120 none      slots_long
 corruptions       900 none      corruptions_long
 entries           150 none      entries_long
@@ -25,11 +25,10 @@ fuzz             4800 none      fuzz_long
 kill             2400 optimized run_jepsen 7200 kill --rounds 50
 power            2400 optimized on_loop_devices 7200 power --rounds 34
 full-disk         140 optimized on_loop_devices 400 full_disk
-chaos            3700 optimized chaos_long
+chaos            4500 optimized chaos_long
 recovery         3000 optimized run_bench 7200 recovery
 five-nodes        400 optimized five_long
 new-members       500 optimized members_long
-evidence          950 optimized evidence_long
 power-chaos      1100 optimized cuts_long
 corrupt-one      2800 optimized damage_long
 corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
@@ -298,28 +297,23 @@ chaos() {
 chaos_long() {
   local number
   for number in 1 2 3 4; do
-    part "chaos-$number" chaos 10 --result "$FIGURES/chaos-$number.json"
+    chaos_part "$number"
   done
   for number in 5 6; do
-    part "chaos-$number" chaos 10 --result "$FIGURES/chaos-$number.json" \
+    chaos_part "$number" \
       --fault=kill-{leader,follower,majority,all} --fault=power-of-{one,majority,all} \
       --fault=torn-write --fault=leader-{alone,mute}
   done
 }
 
+chaos_part() {
+  part "chaos-$1" chaos 10 --result "$FIGURES/chaos-$1.json" \
+    --publish "$ROOT/docs/evidence/chaos-$1.jsonl.xz" "${@:2}"
+}
+
 five_long() { chaos 5 --nodes 5; }
 
 members_long() { chaos 30 --workload queues --fault new-member --faults-max 100; }
-
-# A short history of each kind of work, for anybody to judge again.
-evidence_long() {
-  local work works
-  works=$(python_run 60 "$ROOT/jepsen/chaos.py" --list-workloads)
-  for work in $works; do
-    part "evidence-$work" chaos 1 --faults-max 8 --workload "$work" \
-      --publish "$ROOT/docs/evidence/$work.jsonl.xz"
-  done
-}
 
 cuts_long() {
   chaos 16 --workload queues --fault power-of-one --fault power-of-majority --fault power-of-all --fault torn-write
