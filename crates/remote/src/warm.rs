@@ -32,6 +32,7 @@ pub fn plan_of(WarmPlan { stale, standby }: WarmPlan) -> v1::GetWarmPlanResponse
 }
 
 /// Leaves out standby jobs that this release cannot read. Their tasks report that.
+#[cfg(any(test, feature = "calls"))]
 pub(crate) fn plan(
     v1::GetWarmPlanResponse { stale, standby }: v1::GetWarmPlanResponse,
 ) -> WarmPlan {
