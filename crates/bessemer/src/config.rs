@@ -10,6 +10,8 @@ mod check;
 mod drain;
 mod egress;
 mod encryption;
+#[cfg(test)]
+mod fuzz;
 mod given;
 mod handlers;
 pub mod help;
@@ -23,6 +25,7 @@ mod otlp;
 mod policy;
 mod push;
 mod runner_keys;
+mod syntax;
 mod table;
 mod tasks;
 pub mod tls;

@@ -249,7 +249,7 @@ async fn follow_services(shared: Arc<Shared>) {
 }
 
 /// Without those on loopback, which the engine queries for its containers.
-fn resolvers(resolv_conf: &str) -> Vec<Ipv4Addr> {
+pub(crate) fn resolvers(resolv_conf: &str) -> Vec<Ipv4Addr> {
     let servers = resolv_conf.lines().filter_map(|line| {
         line.strip_prefix("nameserver")?.split_whitespace().next()?.parse::<Ipv4Addr>().ok()
     });

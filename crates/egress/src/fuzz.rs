@@ -1,15 +1,33 @@
-//! Properties that hold for any setting, echo response and `nft` listing. Each function panics on a
-//! violation, and none does I/O.
+//! Properties that hold for any setting, file, response and `nft` listing. Each function panics on
+//! a violation, and none does I/O.
 
+use aws_credential_types::Credentials;
+use bessemer_shim::netlink::read_datagram;
+use http::StatusCode;
+
+use crate::agent::resolvers;
 use crate::echo::reported_address;
 use crate::firewall::render::{Listing, table_name, table_subnets};
-use crate::http::Url;
+use crate::http::{Response, Url};
+use crate::kernel::{conntrack, routing};
+use crate::provider::aws::query::Query;
 use crate::settings::{Keys, Settings, overlap};
+use crate::slices::Saved;
 
-/// Returns 0 for settings, 1 for a URL, 2 for an echo response and 3 for a listing with counters.
+/// Returns 0 for settings, 1 for a URL, 2 for an echo response, 3 for a listing with counters, 4
+/// for netlink responses, 5 for a slices file, 6 for `resolv.conf` and 7 for an EC2 error.
 pub fn text(bytes: &[u8]) -> Option<u8> {
     let text = String::from_utf8_lossy(bytes);
-    let read = [settings(&text), url(&text), echo(bytes), listing(&text)];
+    let read = [
+        settings(&text),
+        url(&text),
+        echo(bytes),
+        listing(&text),
+        netlink(bytes),
+        slices(&text),
+        resolv_conf(&text),
+        ec2_error(bytes),
+    ];
     (0..).zip(read).find_map(|(kind, read)| read.map(|()| kind))
 }
 
@@ -72,6 +90,53 @@ fn listing(text: &str) -> Option<()> {
     (!listing.denied.is_empty()).then_some(())
 }
 
+/// Each address of a flow, and each source of a route, is in the datagram.
+fn netlink(bytes: &[u8]) -> Option<()> {
+    let (mut routes, mut primaries, mut found) = (Vec::new(), Vec::new(), Vec::new());
+    let each = |body: &[u8]| {
+        routes.extend(routing::route(body));
+        primaries.extend(routing::primary_address(body));
+        if let Some(flow) = body.get(4..).and_then(conntrack::flow) {
+            found.extend([*flow.from.ip(), *flow.to.ip(), flow.translated]);
+        }
+    };
+    read_datagram(bytes, 1, each).ok()?;
+    let sources = routing::sources(&routes, &primaries);
+    for address in sources.iter().chain(&found) {
+        assert!(bytes.windows(4).any(|window| window == address.octets()));
+    }
+    (!sources.is_empty() && !found.is_empty()).then_some(())
+}
+
+/// Slices are inside the subnet, and read back as written.
+fn slices(text: &str) -> Option<()> {
+    let saved = Saved::parse(text)?;
+    assert!(saved.owners.keys().all(|slice| saved.subnet.contains(slice)));
+    let again = Saved::parse(&saved.text()).expect("a written file is valid");
+    assert_eq!((again.subnet, again.owners), (saved.subnet, saved.owners));
+    Some(())
+}
+
+/// No server is on loopback or comes from a comment.
+fn resolv_conf(text: &str) -> Option<()> {
+    let servers = resolvers(text);
+    assert!(servers.iter().all(|it| !it.is_loopback() && text.contains(&it.to_string())));
+    assert!(resolvers(&format!("#{}", text.replace('\n', "\n#"))).is_empty());
+    (!servers.is_empty()).then_some(())
+}
+
+/// The message is printable ASCII, without credentials.
+fn ec2_error(body: &[u8]) -> Option<()> {
+    let secrets @ [id, key, token] = ["AKIDTEST", "hunter2", "token3"];
+    let credentials = Credentials::new(id, key, Some(token.to_owned()), None, "fuzz");
+    let response = Response { status: StatusCode::BAD_REQUEST, body: body.to_vec().into() };
+    let query = Query { action: "AssociateAddress", params: &[], lease_end: None };
+    let error = query.explain(&response, &credentials, "the role");
+    assert!(error.message.bytes().all(|byte| matches!(byte, b' '..=b'~')));
+    assert!(secrets.into_iter().all(|secret| !error.message.contains(secret)));
+    (!error.code.is_empty()).then_some(())
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -81,6 +146,6 @@ mod tests {
 
     #[test]
     fn settings_and_program_output_keep_their_invariants() {
-        check("config_text", 0..=3, 1000, super::text);
+        check("config_text", 0..=7, 1000, super::text);
     }
 }

@@ -94,7 +94,10 @@ pub(crate) struct Saved {
 impl Saved {
     /// `None` if the file is missing or damaged. Running containers then have no network access.
     pub fn read(file: &Path) -> Option<Saved> {
-        let text = fs::read_to_string(file).ok()?;
+        Saved::parse(&fs::read_to_string(file).ok()?)
+    }
+
+    pub fn parse(text: &str) -> Option<Saved> {
         let mut lines = text.lines().map(|line| line.split_once(' '));
         let (subnet, bridge) = lines.next()??;
         let subnet: Ipv4Net = subnet.parse().ok()?;
@@ -106,11 +109,15 @@ impl Saved {
         Some(Saved { subnet, bridge: bridge.to_owned(), owners: owners.collect::<Option<_>>()? })
     }
 
-    pub fn write(&self, file: &Path) -> io::Result<()> {
+    pub fn text(&self) -> String {
         let mut text = format!("{} {}\n", self.subnet, self.bridge);
         text.extend(self.owners.iter().map(|(slice, project)| format!("{slice} {project}\n")));
+        text
+    }
+
+    pub fn write(&self, file: &Path) -> io::Result<()> {
         let new = file.with_extension("new");
-        fs::write(&new, text)?;
+        fs::write(&new, self.text())?;
         fs::rename(new, file)
     }
 }

@@ -2,14 +2,17 @@
 //!
 //! `tests/fuzz` compiles this file, and those it uses, without the OpenID Connect client.
 
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bessemer_model::Millis;
 use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
 use http::header::{DATE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Uri};
+use tokio::io::AsyncReadExt;
 
-use crate::proxy::Proxy;
+use crate::proxy::{Proxy, read_connect_response};
 use crate::request::split_user;
 use crate::response::{Reply, one_line};
 use crate::retry_after::retry_after;
@@ -19,6 +22,7 @@ pub fn text(bytes: &[u8]) -> Option<u8> {
     let text = String::from_utf8_lossy(bytes);
     let quoted = one_line(&text);
     assert!(quoted.len() <= PUSH_DETAIL_BYTES_MAX && !quoted.contains(char::is_control));
+    tunnel(bytes);
     let (first, rest) = text.split_once('\n').unwrap_or((&*text, ""));
     let read = [response(bytes), wait(first, rest), proxy(first, rest)];
     (0..).zip(read).find_map(|(kind, read)| read.map(|()| kind))
@@ -69,6 +73,22 @@ fn proxy(url: &str, exceptions: &str) -> Option<()> {
     proxy.redact(&mut reply);
     assert!(reply.body.is_empty());
     Some(())
+}
+
+/// The result of `CONNECT` does not depend on the size of reads, and an error is one short line.
+fn tunnel(bytes: &[u8]) {
+    let read = |at: usize| {
+        let (first, rest) = bytes.split_at(at);
+        let future = pin!(read_connect_response(AsyncReadExt::chain(first, rest)));
+        future.poll(&mut Context::from_waker(Waker::noop()))
+    };
+    let whole = read(0);
+    assert_eq!(read(bytes.len() / 2), whole);
+    match whole {
+        Poll::Ready(Ok(())) => assert!(bytes.starts_with(b"HTTP/1.")),
+        Poll::Ready(Err(why)) => assert!(why.len() <= 100 && !why.contains(char::is_control)),
+        Poll::Pending => panic!("reading from memory does not wait"),
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use http::{HeaderValue, StatusCode, Uri};
 use ipnet::IpNet;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::request::{host_of, split_user};
@@ -124,25 +124,33 @@ impl Proxy {
     /// Asks the proxy at `socket` for a tunnel to `target`, which is `HOST:PORT`. The caller limits
     /// the time. hyper-util's `Tunnel` would not report the status of a refusal.
     pub(crate) async fn tunnel(&self, socket: &mut TcpStream, target: &str) -> Result<(), String> {
-        let failed = |error| format!("the connection to the proxy failed: {error}");
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
         request.extend(self.basic.iter().map(|basic| format!("Proxy-Authorization: {basic}\r\n")));
         request.push_str("\r\n");
         socket.write_all(request.as_bytes()).await.map_err(failed)?;
-        // In TLS the client sends first, so the buffer takes nothing that belongs to the tunnel.
-        let mut reader = BufReader::new(socket.take(HEAD_BYTES_MAX as u64));
-        let mut head = Vec::new();
-        while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
-            if reader.read_until(b'\n', &mut head).await.map_err(failed)? == 0 {
-                return Err("the proxy sent no complete response".to_owned());
-            }
+        read_connect_response(socket).await
+    }
+}
+
+fn failed(error: std::io::Error) -> String {
+    format!("the connection to the proxy failed: {error}")
+}
+
+/// Succeeds if the proxy opened the tunnel. Reads at most `HEAD_BYTES_MAX`.
+pub(crate) async fn read_connect_response(socket: impl AsyncRead + Unpin) -> Result<(), String> {
+    // In TLS the client sends first, so the buffer takes nothing that belongs to the tunnel.
+    let mut reader = BufReader::new(socket.take(HEAD_BYTES_MAX as u64));
+    let mut head = Vec::new();
+    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
+        if reader.read_until(b'\n', &mut head).await.map_err(failed)? == 0 {
+            return Err("the proxy sent no complete response".to_owned());
         }
-        match status_of(&String::from_utf8_lossy(&head)) {
-            Some(status) if status.is_success() => Ok(()),
-            Some(StatusCode::PROXY_AUTHENTICATION_REQUIRED) => Err(UNAUTHORIZED.to_owned()),
-            Some(status) => Err(format!("the proxy responded to CONNECT with {status}")),
-            None => Err("the proxy's response is not valid HTTP".to_owned()),
-        }
+    }
+    match status_of(&String::from_utf8_lossy(&head)) {
+        Some(status) if status.is_success() => Ok(()),
+        Some(StatusCode::PROXY_AUTHENTICATION_REQUIRED) => Err(UNAUTHORIZED.to_owned()),
+        Some(status) => Err(format!("the proxy responded to CONNECT with {status}")),
+        None => Err("the proxy's response is not valid HTTP".to_owned()),
     }
 }
 

@@ -1,8 +1,10 @@
-//! Properties that hold for anything a worker sends or prints. Each function panics on a violation.
+//! Properties that hold for any worker output and netlink response. Each panics on a violation.
 
 use std::io::{self, BufRead, BufReader};
 
+use crate::fence::sock_diag;
 use crate::mask::Masker;
+use crate::netlink::{attribute, push_attribute, read_datagram};
 use crate::protocol::tell;
 use crate::warm::http::{Call, Request};
 use crate::warm::retry;
@@ -75,6 +77,26 @@ pub fn secret_mask(bytes: &[u8]) -> Option<u8> {
     Some(u8::from(whole != output))
 }
 
+/// Input: a netlink datagram. Returns 0 if it lists a connection of cgroup 1.
+///
+/// An attribute reads back as written, and a connection belongs to only one cgroup.
+pub fn netlink(bytes: &[u8]) -> Option<u8> {
+    let mut kind = None;
+    let each = |body: &[u8]| {
+        if let Some(value) = body.get(4..).and_then(|all| attribute(all, 1)) {
+            let mut written = Vec::new();
+            push_attribute(&mut written, 1, value);
+            assert_eq!(attribute(&written, 1), Some(value));
+        }
+        if sock_diag::parse(body, 1).is_some() {
+            assert!(sock_diag::parse(body, 2).is_none());
+            kind = Some(0);
+        }
+    };
+    read_datagram(bytes, 1, each).ok()?;
+    kind
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -90,5 +112,10 @@ mod tests {
     #[test]
     fn a_secret_is_masked_in_writes_of_any_size() {
         check("secret_mask", 0..=1, 500, super::secret_mask);
+    }
+
+    #[test]
+    fn a_listed_connection_belongs_to_one_cgroup() {
+        check("config_text", [0], 500, super::netlink);
     }
 }

@@ -57,19 +57,33 @@ impl Socket {
         loop {
             let (length, _) =
                 retry_on_intr(|| recv(&self.fd, &mut self.buffer[..], RecvFlags::empty()))?;
-            let mut rest = &self.buffer[..length];
-            while !rest.is_empty() {
-                let malformed = || io::Error::other("malformed netlink response");
-                let (kind, sequence, body) = next_message(&mut rest).ok_or_else(malformed)?;
-                match (kind, bytes_at(body, 0).map_or(0, i32::from_ne_bytes)) {
-                    _ if sequence != self.sequence => {}
-                    (ERROR | DONE, 0..) => return Ok(()),
-                    (ERROR | DONE, code) => return Err(io::Error::from_raw_os_error(-code)),
-                    _ => each(body),
-                }
+            if read_datagram(&self.buffer[..length], self.sequence, &mut each)? {
+                return Ok(());
             }
         }
     }
+}
+
+/// Passes each response with the sequence number `wanted` to `each`. Returns whether the request
+/// is complete.
+pub fn read_datagram(
+    mut rest: &[u8],
+    wanted: u32,
+    mut each: impl FnMut(&[u8]),
+) -> io::Result<bool> {
+    while !rest.is_empty() {
+        let malformed = || io::Error::other("malformed netlink response");
+        let (kind, sequence, body) = next_message(&mut rest).ok_or_else(malformed)?;
+        match (kind, bytes_at(body, 0).map_or(0, i32::from_ne_bytes)) {
+            _ if sequence != wanted => {}
+            (ERROR | DONE, 0..) => return Ok(true),
+            (ERROR | DONE, code) => {
+                return Err(io::Error::from_raw_os_error(code.saturating_neg()));
+            }
+            _ => each(body),
+        }
+    }
+    Ok(false)
 }
 
 /// Type, sequence number and payload.
@@ -140,5 +154,14 @@ mod tests {
         assert_eq!(attribute(&payload, 3), None);
         assert_eq!(attribute(&payload[..payload.len() - 1], 2), None);
         assert_eq!(attribute(&[0; 8], 3), None);
+    }
+
+    #[test]
+    fn the_lowest_error_code_does_not_overflow() {
+        let mut message = 20_u32.to_ne_bytes().to_vec();
+        message.extend(ERROR.to_ne_bytes());
+        message.resize(HEADER_BYTES, 0);
+        message.extend(i32::MIN.to_ne_bytes());
+        assert_eq!(read_datagram(&message, 0, |_| {}).unwrap_err().raw_os_error(), Some(i32::MAX));
     }
 }

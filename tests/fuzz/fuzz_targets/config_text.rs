@@ -1,4 +1,4 @@
-//! `.env`, requirements and token files, hosts, and the settings and inputs of egress.
+//! Settings, CLI arguments and files, netlink responses, and the inputs of egress.
 //!
 //! Compiles these files of `bessemer` and `bessemer-cli` alone: the crates are slow to build.
 #![no_main]
@@ -9,16 +9,24 @@ mod cluster {
     pub(crate) mod fuzz;
     pub(crate) mod host;
 }
+#[path = "../../../crates/bessemer/src/config"]
+mod config {
+    pub(crate) mod fuzz;
+    pub(crate) mod syntax;
+}
 #[path = "../../../crates/cli/src/syntax"]
 mod syntax {
+    pub(crate) mod egress_rule;
     pub(crate) mod env_file;
     pub(crate) mod fuzz;
     pub(crate) mod requirements;
+    pub(crate) mod url;
 }
 #[path = "../../../crates/bessemer/src/config/tasks"]
 mod tasks {
     pub(crate) mod endpoint;
     pub(crate) mod fuzz;
+    pub(crate) mod user;
 }
 #[path = "../../../crates/cli/src/text.rs"]
 mod text;
@@ -27,5 +35,11 @@ bessemer_fuzz::target!(|input| {
     bessemer_egress::fuzz::text(input);
     cluster::fuzz::host(input);
     tasks::fuzz::endpoint(input);
+    tasks::fuzz::user(input);
+    config::fuzz::key_file(input);
+    config::fuzz::otlp_headers(input);
+    config::fuzz::oidc_role(input);
+    bessemer_shim::fuzz::netlink(input);
+    syntax::fuzz::arguments(input);
     syntax::fuzz::file(input)
 });

@@ -1,4 +1,4 @@
-//! Subscribers' responses, `Retry-After` and proxy settings.
+//! Responses of subscribers and proxies, `Retry-After` and proxy settings.
 //!
 //! Compiles these files of `bessemer-outbound` alone: the crate would bring `openidconnect`.
 #![no_main]

@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bessemer_model::limits::PROJECT_ID_BYTES_MAX;
 use bessemer_model::sign_in::SIGN_IN_TEXT_BYTES_MAX;
-use bessemer_model::{ProjectId, Role};
 use bessemer_outbound::{OidcOptions, OidcProvider};
 use bessemer_seam::identity::IdentityProvider;
-use bessemer_service::{GroupRole, SESSION_LIFE, SignInPolicy};
+use bessemer_service::{SESSION_LIFE, SignInPolicy};
 
 use super::NodeConfig;
+use super::syntax::{group_role, is_name};
 
 const SESSION_MS_MIN: u64 = 1_000;
 
@@ -74,22 +73,4 @@ impl NodeConfig {
         }
         Ok(())
     }
-}
-
-fn is_name(text: &str, bytes_max: usize) -> bool {
-    (1..=bytes_max).contains(&text.len()) && text.trim() == text
-}
-
-/// Splits from the right, because a group may be an LDAP name such as `cn=ops,dc=example`.
-fn group_role(text: &str) -> Option<GroupRole> {
-    let (group, grant) = text.rsplit_once('=')?;
-    let (project, role) = grant.rsplit_once(':')?;
-    let role = match role {
-        "reader" => Role::Reader,
-        "member" => Role::Member,
-        "owner" => Role::Owner,
-        _ => return None,
-    };
-    (is_name(group, SIGN_IN_TEXT_BYTES_MAX) && is_name(project, PROJECT_ID_BYTES_MAX))
-        .then(|| GroupRole { group: group.to_owned(), project: ProjectId::new(project), role })
 }

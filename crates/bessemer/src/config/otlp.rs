@@ -5,18 +5,13 @@
 
 use bessemer_model::work::Headers;
 use bessemer_outbound::HttpOutbound;
-use hyper::header::{HeaderName, HeaderValue};
-use percent_encoding::percent_decode_str;
 
 use super::NodeConfig;
+use super::syntax::headers;
 use super::tasks::is_base_url;
 
 const TRACES_PATH: &str = "/v1/traces";
-const HEADERS_MAX: usize = 32;
 const SERVICE_NAME_BYTES_MAX: usize = 255;
-/// They describe the request's body or its connection.
-const FIXED_HEADERS: [&str; 5] =
-    ["connection", "content-encoding", "content-length", "content-type", "transfer-encoding"];
 
 /// Where spans go. It has no `Debug`, because the headers may be credentials.
 pub struct Collector {
@@ -65,50 +60,9 @@ impl NodeConfig {
     }
 }
 
-/// The format of `OTEL_EXPORTER_OTLP_HEADERS`, also in several lines and with comment lines.
-fn headers(text: &str) -> Result<Headers, String> {
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let entries = lines.flat_map(|line| line.split(',')).filter(|entry| !entry.trim().is_empty());
-    let mut headers = Headers::new();
-    for (number, entry) in (1..).zip(entries) {
-        let Some((name, value)) = header(entry) else {
-            return Err(format!(
-                "header {number} is invalid. Write NAME=VALUE, with a comma in VALUE as %2C"
-            ));
-        };
-        if FIXED_HEADERS.contains(&&*name) || headers.iter().any(|(known, _)| *known == name) {
-            return Err(format!("header {number} is given twice, or is one that the node sets"));
-        }
-        if number > HEADERS_MAX {
-            return Err(format!("there are more than {HEADERS_MAX} headers"));
-        }
-        headers.push((name, value));
-    }
-    Ok(headers)
-}
-
-/// With its name in lower case.
-fn header(entry: &str) -> Option<(Box<str>, Box<str>)> {
-    let (name, value) = entry.split_once('=')?;
-    let name = HeaderName::try_from(name.trim()).ok()?;
-    let value = percent_decode_str(value.trim()).decode_utf8().ok()?;
-    HeaderValue::from_str(&value).ok()?;
-    Some((name.as_str().into(), value.into()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn headers_are_decoded_and_never_quoted() {
-        let read = headers("# for the vendor\nAuthorization=Basic%20YQ==, a = b%2Cc\n\n").unwrap();
-        let expected = [("authorization", "Basic YQ=="), ("a", "b,c")];
-        assert_eq!(read, expected.map(|(name, value)| (name.into(), value.into())));
-        for text in ["secret", "a secret=b", "a=secret%0A", "secret=1,SECRET=2", "Content-Type=a"] {
-            assert!(!headers(text).unwrap_err().contains("secret"), "{text}");
-        }
-    }
 
     #[test]
     fn the_path_is_added_once() {

@@ -265,20 +265,7 @@ fn no_token() -> anyhow::Result<String> {
 /// The address of `http[s]://host[:port][/]`.
 fn host_port(url: &str) -> anyhow::Result<String> {
     let wrong = |why: &str| ended(Exit::Usage, format!("the URL {url:?} {why}"));
-    let (scheme, default_port, rest) = match url.split_once("://") {
-        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https://", 443, rest),
-        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("", 80, rest),
-        Some(_) | None => ("", 80, url),
-    };
-    let rest = rest.trim_end_matches('/');
-    if rest.is_empty() || rest.contains(['/', '?', '#', '@']) {
-        return Err(wrong("is not http://host:port or https://host:port"));
-    }
-    match rest.rsplit_once(':') {
-        Some((_, port)) if port.parse::<u16>().is_ok() => Ok(format!("{scheme}{rest}")),
-        Some((_, end)) if !end.ends_with(']') => Err(wrong("has no valid port")),
-        _ => Ok(format!("{scheme}{rest}:{default_port}")),
-    }
+    crate::syntax::url::host_port(url).map_err(wrong)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Properties that hold for any file that the CLI reads. Each function panics on a violation.
+//! Properties that hold for any file or argument. Each function panics on a violation.
 
-use super::env_file;
 use super::requirements::{leading_name, logical_lines, name_of, option};
+use super::url::host_port;
+use super::{egress_rule, env_file};
 use crate::text::{lines, tokens, whole_number};
 
 /// Returns 0 for a `.env` file, 1 for requirements that include a file, and 2 for a number. Any
@@ -55,6 +56,27 @@ fn number(text: &str) -> bool {
     true
 }
 
+/// Input: one argument per line. Returns 0 if one is a destination rule.
+///
+/// A node's address and a rule with a numeric network read back as written.
+pub fn arguments(bytes: &[u8]) -> Option<u8> {
+    let mut kind = None;
+    for text in str::from_utf8(bytes).ok()?.lines() {
+        if let Ok(address) = host_port(text) {
+            assert_eq!(host_port(&address).as_ref(), Ok(&address));
+        }
+        let Ok(rule) = egress_rule::parse(text) else { continue };
+        assert!(rule.first_port.iter().chain(&rule.last_port).all(|it| (1..=65_535).contains(it)));
+        let is_numeric = rule.network.split(['.', '/']).all(|part| part.parse::<u8>().is_ok());
+        // `/32` is not written.
+        if is_numeric && !rule.network.ends_with("/32") {
+            assert_eq!(egress_rule::parse(&egress_rule::written(&rule)), Ok(rule));
+            kind = Some(0);
+        }
+    }
+    kind
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -65,5 +87,10 @@ mod tests {
     #[test]
     fn files_keep_their_meaning_and_errors_quote_no_secret() {
         check("config_text", 0..=2, 1000, super::file);
+    }
+
+    #[test]
+    fn arguments_read_back_as_written() {
+        check("config_text", [0], 500, super::arguments);
     }
 }

@@ -1,8 +1,10 @@
-//! Parsers of users' files.
+//! Parsers of users' files and arguments.
 //!
 //! Invariant: they import nothing of this crate but `text`, so `tests/fuzz` compiles them alone.
 
+pub mod egress_rule;
 pub mod env_file;
 #[cfg(test)]
 mod fuzz;
 pub mod requirements;
+pub mod url;

@@ -54,7 +54,7 @@ pub(crate) fn delete(is_stale: impl Fn(&Flow) -> bool) -> io::Result<()> {
     Ok(())
 }
 
-fn flow(entry: &[u8]) -> Option<Flow> {
+pub(crate) fn flow(entry: &[u8]) -> Option<Flow> {
     let (from, to, protocol) = tuple(attribute(entry, ORIGINAL)?)?;
     let (_, translated, _) = tuple(attribute(entry, REPLY)?)?;
     Some(Flow { from, to, protocol, translated: *translated.ip() })

@@ -90,7 +90,7 @@ pub(crate) fn interface_exists(name: &str) -> bool {
 }
 
 /// A unicast route of the main table, or one next hop of it.
-struct Route {
+pub(crate) struct Route {
     destination: Ipv4Net,
     interface: u32,
     gateway: Option<Ipv4Addr>,
@@ -106,7 +106,7 @@ fn routes(socket: &mut Socket) -> io::Result<Vec<Route>> {
     Ok(routes)
 }
 
-fn route(body: &[u8]) -> Option<Route> {
+pub(crate) fn route(body: &[u8]) -> Option<Route> {
     const DESTINATION: u16 = 1;
     const INTERFACE: u16 = 4;
     const GATEWAY: u16 = 5;
@@ -156,7 +156,7 @@ pub(crate) fn masquerade_sources() -> io::Result<Vec<Ipv4Addr>> {
 }
 
 /// The interface and the address, unless that is secondary or not global.
-fn primary_address(body: &[u8]) -> Option<(u32, Ipv4Net)> {
+pub(crate) fn primary_address(body: &[u8]) -> Option<(u32, Ipv4Net)> {
     const LOCAL: u16 = 2;
     const SECONDARY: u8 = 1;
     let ([INET, prefix, flags, 0, ..], all) = body.split_first_chunk::<8>()? else { return None };
@@ -166,7 +166,7 @@ fn primary_address(body: &[u8]) -> Option<(u32, Ipv4Net)> {
 
 /// As the kernel's `inet_select_addr`: the interface's first primary address in the gateway's
 /// subnet, or else its first.
-fn sources(routes: &[Route], primaries: &[(u32, Ipv4Net)]) -> Vec<Ipv4Addr> {
+pub(crate) fn sources(routes: &[Route], primaries: &[(u32, Ipv4Net)]) -> Vec<Ipv4Addr> {
     let mut best: BTreeMap<Ipv4Net, &Route> = BTreeMap::new();
     for route in routes.iter().filter(|it| it.gateway.is_some() || it.destination.prefix_len() == 0)
     {

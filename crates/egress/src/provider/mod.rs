@@ -3,7 +3,7 @@
 //! Invariant: no provider starts a change after the caller's lease has ended. A change that was
 //! started in time can still take effect late, so the holder keeps calling [`Attacher::attach`].
 
-mod aws;
+pub(crate) mod aws;
 mod links;
 mod local;
 mod program;

@@ -5,7 +5,7 @@
 //! reset on close, which needs no privileges. Closed ones are found by their cgroup and destroyed.
 //! Invariant: sockets of other workers are not touched, although they share the network namespace.
 
-mod sock_diag;
+pub(crate) mod sock_diag;
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;

@@ -23,7 +23,7 @@ const ATTRIBUTES_AT: usize = 72;
 
 pub(super) struct SockDiag(Socket);
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     family: u8,
     /// Includes the socket's cookie, so it never names a later socket with the same ports.
     id: [u8; ID_BYTES],
@@ -65,7 +65,7 @@ fn request(family: u8, id: &[u8; ID_BYTES]) -> Vec<u8> {
     [&[family, TCP, 0, 0][..], &STATES.to_ne_bytes()[..], &id[..]].concat()
 }
 
-fn parse(message: &[u8], cgroup_id: u64) -> Option<Connection> {
+pub(crate) fn parse(message: &[u8], cgroup_id: u64) -> Option<Connection> {
     let [family, _state, timer, retransmits] = bytes_at(message, 0)?;
     let id = bytes_at(message, ID_AT)?;
     let queued = u32::from_ne_bytes(bytes_at(message, SEND_QUEUE_AT)?);

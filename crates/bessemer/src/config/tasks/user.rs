@@ -5,6 +5,14 @@ use std::process::Command;
 /// Accepts `USER[:GROUP]`, each a name or a number. The default group is the user's primary group,
 /// or its uid if it has no account. Refuses root.
 pub fn resolve(text: &str) -> Result<(u32, u32), String> {
+    resolve_with(text, entry)
+}
+
+/// `entry` takes a database and a name or id, and returns the matching line.
+pub fn resolve_with(
+    text: &str,
+    entry: impl Fn(&str, &str) -> Option<String>,
+) -> Result<(u32, u32), String> {
     let (user, group) = text.split_once(':').map_or((text, None), |(u, g)| (u, Some(g)));
     let unknown = |kind: &str, name: &str| {
         format!(
@@ -37,10 +45,14 @@ fn number(text: &str) -> Option<u32> {
 
 /// The line for a name or id in `/etc/DATABASE`, or else in a directory service such as LDAP.
 fn entry(database: &str, key: &str) -> Option<String> {
-    let matches = |line: &&str| line.split(':').step_by(2).take(2).any(|field| field == key);
-    let find = |text: Vec<u8>| String::from_utf8_lossy(&text).lines().find(matches).map(Into::into);
+    let find = |text: Vec<u8>| find_line(&String::from_utf8_lossy(&text), key);
     let local = std::fs::read(format!("/etc/{database}")).ok().and_then(find);
     local.or_else(|| find(Command::new("getent").args(["--", database, key]).output().ok()?.stdout))
+}
+
+pub fn find_line(database: &str, key: &str) -> Option<String> {
+    let matches = |line: &&str| line.split(':').step_by(2).take(2).any(|field| field == key);
+    database.lines().find(matches).map(Into::into)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@
 mod account;
 mod ec2;
 mod metadata;
-mod query;
+pub(crate) mod query;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};

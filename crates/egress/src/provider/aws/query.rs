@@ -26,14 +26,14 @@ const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Pauses before the retries of a request that failed for a transient reason.
 const RETRY_PAUSES_MS: [u64; 2] = [250, 1_000];
 
-pub(super) struct Query<'a> {
+pub(crate) struct Query<'a> {
     pub action: &'static str,
     pub params: &'a [(&'a str, &'a str)],
     /// For a change: nothing is sent from this time on.
     pub lease_end: Option<Instant>,
 }
 
-pub(super) struct QueryError {
+pub(crate) struct QueryError {
     /// EC2's error code, or empty.
     pub code: String,
     pub message: String,
@@ -52,7 +52,7 @@ impl QueryError {
 
 impl Query<'_> {
     /// `read` gets the response's root element, and returns `None` if something is missing in it.
-    pub async fn send<T>(
+    pub(super) async fn send<T>(
         &self,
         account: &Account,
         read: impl Fn(Node<'_, '_>) -> Option<T>,
@@ -116,7 +116,12 @@ impl Query<'_> {
         Err(error)
     }
 
-    fn explain(&self, response: &Response, credentials: &Credentials, source: &str) -> QueryError {
+    pub(crate) fn explain(
+        &self,
+        response: &Response,
+        credentials: &Credentials,
+        source: &str,
+    ) -> QueryError {
         let (action, status, document) = (self.action, response.status, parse(&response.body));
         let field = |name: &str| {
             let node = document.as_ref()?.descendants().find(|n| n.tag_name().name() == name)?;
