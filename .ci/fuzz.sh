@@ -99,5 +99,5 @@ fuzz_keep() {
     "$ROOT/tests/fuzz/corpus/$1" "$FUZZ_WORK/$1/corpus" 2>&1 | grep 'MERGE-OUTER' >&2
   say "$(find "$ROOT/tests/fuzz/corpus" -type f | wc -l) files," \
     "$(find "$ROOT/tests/fuzz/corpus" -type f -printf '%s\n' | awk '{ sum += $1 } END { print sum }')" \
-    "bytes in tests/fuzz/corpus; keep it under 300 files and 200000 bytes"
+    "bytes in tests/fuzz/corpus; keep it within 300 files and 200000 bytes"
 }

@@ -7,6 +7,8 @@ use std::{fs, io, process};
 use bessemer_model::work::response::HEADERS;
 use bessemer_package::{Error, Start, check, unpack};
 
+pub use crate::containers::fuzz::image;
+
 /// Input: a package. Unpacks it in a temporary folder: it is refused, or is files and folders there, and
 /// links to these or to the system's Python; either way nothing is written beside it, and the check at
 /// upload agrees. Returns 0 for what was unpacked.
@@ -74,6 +76,11 @@ mod tests {
     #[test]
     fn a_response_file_sets_only_allowed_headers() {
         check("worker_output", [0], 2000, super::response_file);
+    }
+
+    #[test]
+    fn no_image_makes_a_worker_root() {
+        check("worker_output", [0], 500, super::image);
     }
 
     #[test]

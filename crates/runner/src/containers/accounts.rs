@@ -162,7 +162,7 @@ fn id(text: &str) -> Option<u32> {
 /// Reads `USER` as `docker run` does. Root, an unknown user and no user become `DEFAULT_UID`. A
 /// runner that is not root can only measure and remove its own files, so its workers keep its uid,
 /// which is `own_uid` in a container.
-fn resolve(
+pub(super) fn resolve(
     config: &ImageConfig,
     passwd: Option<&str>,
     group: &str,

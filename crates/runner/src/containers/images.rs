@@ -93,7 +93,7 @@ pub(super) fn tagged(name: &str) -> String {
 }
 
 /// The file in `archives` that may have an image: its name, with `_` for what no name of a file has.
-fn archive(archives: &Path, name: &str) -> Option<PathBuf> {
+pub(super) fn archive(archives: &Path, name: &str) -> Option<PathBuf> {
     let file = format!("{}.tar", tagged(name)).replace(['/', ':'], "_");
     (!archives.as_os_str().is_empty()).then(|| archives.join(file))
 }

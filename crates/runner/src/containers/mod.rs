@@ -12,6 +12,8 @@ mod choice;
 mod daemon;
 mod egress;
 mod engine;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) mod fuzz;
 mod images;
 mod journal;
 mod layers;

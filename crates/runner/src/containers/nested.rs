@@ -54,7 +54,7 @@ async fn own_mounts(socket: &str) -> Option<Vec<MountPoint>> {
 }
 
 /// Docker mounts `/etc/hostname` and its siblings from a directory named by the container's id.
-fn container_id(mountinfo: &str) -> Option<&str> {
+pub(super) fn container_id(mountinfo: &str) -> Option<&str> {
     mountinfo.lines().find_map(|line| {
         let mut fields = line.split(' ').skip(3);
         let (source, target) = (fields.next()?, fields.next()?);
