@@ -157,6 +157,7 @@ pub(crate) fn unreserve(
     }
     let queue = &mut place.queue;
     placement::detach(state, &mut queue.row, position, &row)?;
+    expiry::rearm(state, queue, position, &mut row)?;
     row.details.attempt = None;
     if delay > Millis::ZERO {
         let until = state.now().after(delay);

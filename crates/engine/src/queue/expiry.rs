@@ -6,7 +6,7 @@
 //! two of one run, so settling it reads no rows but those that joined it.
 
 use bessemer_model::limits::EXPIRY_BUCKET;
-use bessemer_model::{Millis, Position};
+use bessemer_model::{ClusterVersion, Millis, Position};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
@@ -115,6 +115,28 @@ pub(crate) fn renew(
     // Every earlier run named after this position is due earlier, so the name is free.
     if due > row.expires_at {
         leave(state, queue, row)?;
+        begin_own_run(state, queue, position, row, due);
+    }
+    rearm(state, queue, position, row)
+}
+
+/// A reserved or buried message returns before its expiration. If its run skipped it before a clock
+/// rewind, it gets a run of its own. The caller saves the message and the queue.
+pub(crate) fn rearm(
+    state: &mut State,
+    queue: &mut OpenQueue,
+    position: Position,
+    row: &mut MessageRow,
+) -> Result<(), Fault> {
+    let latest = state.now().after(state.core.cluster.rewound);
+    if row.expires_at > latest || !state.is_at_least(ClusterVersion::V3) {
+        return Ok(());
+    }
+    let timer = Timer::Expiry { due: row.expires_at, store: queue.row.store, first: row.run };
+    if open(state, queue, timer)?.is_none_or(|run| run.cursor > position) {
+        leave(state, queue, row)?;
+        // Other skipped messages still refer to the old run, which may be named after this one.
+        let due = row.expires_at.after(EXPIRY_BUCKET);
         begin_own_run(state, queue, position, row, due);
     }
     Ok(())
