@@ -195,6 +195,9 @@ def runner_tests(options):
 
 def hunt(options):
     """Runs the tests with each planted bug, or that one; gives those that no test has found."""
+    # Control: a test that fails without a mutant would appear to detect all of them.
+    with Engine(options.dir) as engine:
+        subprocess.run(runner_tests(options), env=environment(options, engine), timeout=500, check=True)
     survivors = []
     for name in [options.only] if options.only else planted():
         # A new one: tests that fail leave their networks, and on an engine that has no more, all fail for any bug.
