@@ -18,6 +18,20 @@ from testkit import skips
 import workers
 from testkit.engine import IMAGE, Engine, NoEngine, Registry, emptied, missing
 
+# The test in crates/runner/tests/containers that must fail with each mutant.
+DETECTED_BY = {
+    "container-of-another-project": "projects_do_not_reach_each_other",
+    "container-of-old-revision": "reuse::a_container_that_is_used_again_has_nothing_of_before",
+    "used-container-not-cleared": "reuse::a_container_that_is_used_again_has_nothing_of_before",
+    "capabilities-kept": "a_worker_in_a_container_has_what_others_have_and_no_more",
+    "processes-unbounded": "each_end_in_a_container_is_told_apart",
+    "worker-is-root": "a_worker_in_a_container_has_what_others_have_and_no_more",
+    "health-check-runs": "images::the_health_check_of_an_image_does_not_run",
+    "metadata-reachable": "escape::a_container_has_no_route_to_metadata_services",
+    "network-removed-under-worker": "left::a_worker_in_a_container_outlives_its_runner",
+    "others-containers-removed": "left::what_a_runner_left_is_removed_and_nothing_of_others",
+}
+
 
 def private_images(cluster, registry):
     """What is wrong with images that need a password, or an empty text."""
@@ -193,21 +207,25 @@ def runner_tests(options):
     return [*options.tests, "--", "--ignored"]
 
 
-def hunt(options):
-    """Runs the tests with each planted bug, or that one; gives those that no test has found."""
-    # Control: a test that fails without a mutant would appear to detect all of them.
+def outcome(options, test, mutant=None):
+    """Runs one test on a new engine, because a failed test leaves its networks behind."""
     with Engine(options.dir) as engine:
-        subprocess.run(runner_tests(options), env=environment(options, engine), timeout=500, check=True)
+        env = environment(options, engine) | ({"BESSEMER_TEST_MUTANT": mutant} if mutant else {})
+        command = [*runner_tests(options), "--exact", test]
+        return subprocess.run(command, env=env, timeout=300, capture_output=True, text=True).stdout
+
+
+def hunt(options):
+    """Returns the mutants whose test passes. Exits if a test does not pass without its mutant."""
+    tests = {name: DETECTED_BY[name] for name in ([options.only] if options.only else planted())}
+    for test in sorted(set(tests.values())):
+        if " 1 passed;" not in (output := outcome(options, test)):
+            sys.exit(f"{test} does not pass without a mutant:\n{output}")
     survivors = []
-    for name in [options.only] if options.only else planted():
-        # A new one: tests that fail leave their networks, and on an engine that has no more, all fail for any bug.
-        with Engine(options.dir) as engine:
-            env = {**environment(options, engine), "BESSEMER_TEST_MUTANT": name}
-            done = subprocess.run(runner_tests(options), env=env, timeout=300, capture_output=True, text=True)
-        found = sorted(set(re.findall(r"^test ([\w:]+) \.\.\. FAILED|^([\w:]+) --- FAILED", done.stdout, flags=re.M)))
-        names = ", ".join(one or other for one, other in found)
-        print(f"    {'found   ' if names else 'SURVIVED'} {name}{': ' if names else ''}{names}", flush=True)
-        survivors += [] if names else [name]
+    for name, test in tests.items():
+        failure = re.search(r"panicked at (\S+):$.* 1 failed;", outcome(options, test, name), re.M | re.S)
+        print(f"    found    {name}: {failure[1]}" if failure else f"    SURVIVED {name}", flush=True)
+        survivors += [] if failure else [name]
     return survivors
 
 

@@ -148,3 +148,20 @@ async fn a_volume_is_within_the_limit_whatever_it_is_called() {
     assert!(why.contains("task_disk_bytes_max"), "{why}: {log}");
     processes.end().await;
 }
+
+#[tokio::test]
+#[ignore = "needs a container engine: tests/containers.py runs it"]
+async fn the_health_check_of_an_image_does_not_run() {
+    let machine = Machine::new();
+    let (processes, _) = machine.start(1).await;
+    let worker = begin(&processes, job(1, "sleep 60"), 60 * SECOND).await;
+    // A spare container may have its directory before the engine knows it.
+    let inspect = format!(
+        "docker inspect --format '{{{{json .Config.Healthcheck.Test}}}}' $(ls {}) || true",
+        machine.path("a/boxes").display()
+    );
+    let checks = machine.by_hand(inspect).await;
+    assert!(checks.contains("NONE") && !checks.contains("CMD"), "{checks}");
+    worker.remove().await;
+    processes.end().await;
+}
