@@ -28,8 +28,9 @@
 //! Each record states the *watermark*: how far the log was synced when the record was written.
 //! At open the sequence ends at the first record that cannot be read. If any record after it
 //! states a watermark beyond it, synced bytes are damaged and the log refuses to open
-//! ([`LogError::Corrupt`]). Otherwise it is the torn tail of an unfinished write: it is
-//! overwritten with zeros, durably, before anything is appended.
+//! ([`LogError::Corrupt`]). It also refuses if the sequence ends within the summaries that replace
+//! removed segments. Otherwise it is the torn tail of an unfinished write: it is overwritten with
+//! zeros, durably, before anything is appended.
 //!
 //! What remains: damage to the records of the *last* sync, when nothing was written after it, looks
 //! like a torn tail. `seal` closes that window (the owner calls it after a moment of idleness

@@ -101,7 +101,7 @@ pub(crate) fn recover<D: LogDisk>(
     let end = replay_all(&mut replay, &segments, salt)?;
     let torn_bytes = check_tail(&segments[last], &behind, salt, end)?;
     let last = &segments[last];
-    replay.check_complete(last.number)?;
+    replay.check_complete(segments[0].number, end)?;
     if torn_bytes > 0 {
         zero(last, end.offset)?;
     }
@@ -169,13 +169,14 @@ fn read_head<F: LogFile>(segment: &Segment<F>) -> Result<Option<Head>, LogError>
 }
 
 /// No segment has a head: either the very first one was never finished, or all are damaged. The
-/// first head is synced before anything follows, so anything behind it means damage.
+/// first head is synced before anything follows, so anything behind it means damage, as does a
+/// log that starts after segment 1.
 fn check_never_used<F: LogFile>(segments: &[Segment<F>]) -> Result<(), LogError> {
     let head_bytes = Record::Segment { salt: 0, previous_end: Position::default() }.stride() as u32;
     for segment in segments {
         let rest = scan::search(&mut segment.window(), 0, segment.number, head_bytes)
             .map_err(segment.error("read"))?;
-        if rest.written_end.is_some() {
+        if rest.written_end.is_some() || segments[0].number > 1 {
             return Err(corrupt(segment.at(0), "the segment's first record is not readable"));
         }
     }

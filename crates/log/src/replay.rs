@@ -21,6 +21,8 @@ pub(crate) struct Replay {
     pub records: u64,
     /// The newest watermark any record states.
     pub stated: Position,
+    /// A mark was read. The first one follows the summaries of all groups.
+    summarized: bool,
 }
 
 impl Replay {
@@ -33,6 +35,7 @@ impl Replay {
     ) -> Result<(), LogError> {
         self.records += 1;
         self.stated = self.stated.max(header.watermark);
+        self.summarized |= matches!(record, Record::Mark);
         if matches!(record, Record::Segment { .. } | Record::Mark) {
             return Ok(());
         }
@@ -47,8 +50,14 @@ impl Replay {
         Ok(())
     }
 
-    /// Refuses a log that lacks entries in segments before the first one there is.
-    pub fn check_complete(&self, segment: u32) -> Result<(), LogError> {
+    /// Refuses a log that lacks what the segments before `first` held.
+    pub fn check_complete(&self, first: u32, end: Position) -> Result<(), LogError> {
+        let Position { segment, offset } = end;
+        // A segment is removed only after later summaries are durable, so they cannot be torn.
+        if first > 1 && !self.summarized {
+            let reason = "the summaries of removed segments are unreadable";
+            return Err(LogError::Corrupt { segment, offset, reason });
+        }
         if self.views.values().any(View::misses_entries) {
             let reason = "entries in older segments are missing";
             return Err(LogError::Corrupt { segment, offset: 0, reason });

@@ -169,3 +169,29 @@ fn a_record_of_a_newer_program_is_not_skipped() {
     let refused = Log::open(disk, options).err();
     assert!(matches!(refused, Some(LogError::UnknownRecord { kind: 200, version: 1, .. })));
 }
+
+/// Once older segments are removed, the summaries are the only copy of a vote.
+#[test]
+fn zeros_over_the_only_summaries_are_refused() {
+    let disk = MemoryDisk::default();
+    let (log, _) = Log::open(disk.clone(), options()).unwrap();
+    let mut model = Model::new(empty());
+    let busy = log.group(GROUPS[0]);
+    model.vote(&log.group(GROUPS[1]), b"vote".to_vec());
+    while log.durable().segment == 1 {
+        let index = model.group(GROUPS[0]).next_index();
+        model.append(&busy, vec![vec![7; 900]]);
+        model.purge(&busy, index, vec![1]);
+        drain_all(&log);
+    }
+    log.upkeep().unwrap();
+    let name = disk.list().unwrap().remove(0);
+    assert!(name.ends_with("02.log"), "{name}");
+    let mut opened = 0;
+    for offset in (0..u64::from(log.durable().offset)).rev() {
+        let damaged = disk.fork();
+        damaged.zero(&name, offset, options().segment_bytes - offset);
+        opened += u32::from(check(&damaged, &model.states[1..], &format!("from byte {offset}")));
+    }
+    assert!(opened > 0, "records after the summaries can be a torn tail");
+}
