@@ -68,7 +68,7 @@ pub fn response_file(bytes: &[u8]) -> Option<u8> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_corpus::{Heap, check};
+    use bessemer_corpus::{Heap, bounded, check};
 
     #[global_allocator]
     static HEAP: Heap = Heap;
@@ -86,5 +86,12 @@ mod tests {
     #[test]
     fn a_package_is_unpacked_inside_or_refused() {
         check("runner_package", [0], 1000, super::package);
+    }
+
+    #[test]
+    fn a_zip_that_only_claims_entries_is_refused_in_bounded_memory() {
+        // An end record: 65,535 entries on this disk, none in total, a directory at 1 MiB.
+        let zip = b"PK\x05\x06\0\0\0\0\xff\xff\0\0\0\0\0\0\0\0\x10\0\0\0";
+        assert_eq!(bounded("runner_package", zip, super::package), None);
     }
 }

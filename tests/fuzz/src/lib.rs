@@ -13,7 +13,7 @@ macro_rules! target {
         static HEAP: $crate::Heap = $crate::Heap;
 
         $crate::fuzz_target!(|input: &[u8]| {
-            $crate::bounded(input, $target);
+            $crate::bounded(env!("CARGO_BIN_NAME"), input, $target);
         });
     };
 }
