@@ -182,7 +182,7 @@ impl Supervisor {
 
     fn ended(&mut self, id: u64, status: std::io::Result<ExitStatus>) -> anyhow::Result<()> {
         let shown = status.map_or_else(|e| e.to_string(), |status| status.to_string());
-        tracing::warn!(node = id, "node exited: {shown}");
+        tracing::warn!(node = id, log = %self.dir.log(id).display(), "node exited: {shown}");
         self.forget(id);
         self.keep_file();
         if !self.ready {
