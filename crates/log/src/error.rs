@@ -8,6 +8,8 @@ use std::io;
 
 use bessemer_model::GroupId;
 
+use crate::position::Position;
+
 /// Every one is final: the log refuses all later work with the same error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogError {
@@ -15,6 +17,8 @@ pub enum LogError {
     Io { action: &'static str, file: String, kind: io::ErrorKind, detail: String },
     /// Bytes that were durable are not what was written.
     Corrupt { segment: u32, offset: u32, reason: &'static str },
+    /// The log is missing, or ends before a position that was durable.
+    Lost { durable: Position },
     /// A whole record that this version does not know.
     UnknownRecord { segment: u32, offset: u32, kind: u8, version: u8 },
     /// The device did not keep up for so long that memory ran out.
@@ -54,6 +58,12 @@ impl fmt::Display for LogError {
                 f,
                 "log segment {segment} is damaged at byte {offset}: {reason}; this node must be \
                  replaced under a new node id"
+            ),
+            LogError::Lost { durable: Position { segment, offset } } => write!(
+                f,
+                "the log is missing or truncated: it reached byte {offset} of segment {segment} \
+                 when this node last started; mount its disk if it has its own, or else replace \
+                 this node under a new node id"
             ),
             LogError::UnknownRecord { segment, offset, kind, version } => write!(
                 f,

@@ -154,8 +154,18 @@ impl<D: LogDisk> Log<D> {
     /// Refuses damaged logs (`Corrupt`), logs of newer programs (`UnknownRecord`) and failing
     /// devices. Cuts a torn tail.
     pub fn open(disk: D, options: LogOptions) -> Result<(Log<D>, Recovered), LogError> {
+        Log::reopen(disk, options, Position::default())
+    }
+
+    /// As `open`, for a log that was once durable up to `durable`. Refuses one that now ends
+    /// earlier (`Lost`), and leaves it unchanged.
+    pub fn reopen(
+        disk: D,
+        options: LogOptions,
+        durable: Position,
+    ) -> Result<(Log<D>, Recovered), LogError> {
         options.check()?;
-        let found = recover::recover(&disk, &options)?;
+        let found = recover::recover(&disk, &options, durable)?;
         let state = State {
             groups: found.groups,
             cache: Cache::default(),

@@ -88,10 +88,13 @@ impl<F: LogFile> Segment<F> {
 pub(crate) fn recover<D: LogDisk>(
     disk: &D,
     options: &LogOptions,
+    durable: Position,
 ) -> Result<Found<D::File>, LogError> {
+    let check_end = |end| if end < durable { Err(LogError::Lost { durable }) } else { Ok(()) };
     let mut segments = open_segments(disk)?;
     let Some(last) = segments.iter().rposition(|segment| segment.head.is_some()) else {
         check_never_used(&segments)?;
+        check_end(Position::default())?;
         remove(disk, segments)?;
         return make(disk, options);
     };
@@ -102,6 +105,7 @@ pub(crate) fn recover<D: LogDisk>(
     let torn_bytes = check_tail(&segments[last], &behind, salt, end)?;
     let last = &segments[last];
     replay.check_complete(segments[0].number, end)?;
+    check_end(end)?;
     if torn_bytes > 0 {
         zero(last, end.offset)?;
     }

@@ -9,6 +9,7 @@ pub mod disk;
 mod files;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
+pub mod log_end;
 mod private;
 mod rebuild;
 mod sealed;

@@ -96,7 +96,7 @@ async fn recover(
     config: &NodeConfig,
     directory: &Stopped,
 ) -> anyhow::Result<Report> {
-    let (log, states) = (open_log(config)?, States::open(config)?);
+    let (log, states) = (open_log(config, directory.data)?, States::open(config)?);
     let groups = (0..).map(GroupId).zip(&states.maps);
     let groups = groups.map(|(group, map)| reseed::inspect(map, &log.group(group), directory.data));
     let groups: Vec<Survivor> = groups.collect::<Result<_, _>>().context("cannot read the data")?;

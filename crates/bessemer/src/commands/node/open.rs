@@ -2,10 +2,10 @@
 //!
 //! Not here: replay (crate `replica`). Everything blocks, so it runs off the async threads.
 
-use bessemer_log::{Log, LogOptions};
+use bessemer_log::{Log, LogOptions, Position};
 use bessemer_model::{DataId, NodeId};
 use bessemer_storage::disk::FileDisk;
-use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, open_boot};
+use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, log_end, open_boot};
 
 use super::Machine;
 use crate::config::NodeConfig;
@@ -37,20 +37,26 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     }
     Machine::make_private(dir, |name| {
         let is_state = (0..config.groups).any(|group| name == state_dir(group));
-        is_state || [LOG_DIR, "node", "runner", "lock"].contains(&name)
+        is_state || [LOG_DIR, log_end::FILE, "node", "runner", "lock"].contains(&name)
     });
     let new_data = DataId(u64::from_le_bytes(random_bytes()));
     let boot = open_boot(dir, NodeId(config.node_id), &config.cluster_name(), new_data)
         .map_err(|e| failed(config, "the node identity", e.into()))?;
-    Ok(Opened { boot, log: open_log(config)?, states: open_states(config, files)? })
+    let log = open_log(config, boot.data)?;
+    let Position { segment, offset } = log.durable();
+    log_end::write(dir, boot.data, segment, offset)
+        .map_err(|e| failed(config, "the log", e.into()))?;
+    Ok(Opened { boot, log, states: open_states(config, files)? })
 }
 
 fn failed(config: &NodeConfig, what: &str, error: anyhow::Error) -> anyhow::Error {
     ended(Exit::Fatal, format!("cannot open {what} in {}: {error:#}", config.data_dir.display()))
 }
 
-/// The caller holds the data directory.
-pub fn open_log(config: &NodeConfig) -> anyhow::Result<Log<FileDisk>> {
+/// The caller holds the data directory, whose identity is `data`.
+pub fn open_log(config: &NodeConfig, data: DataId) -> anyhow::Result<Log<FileDisk>> {
+    let end = log_end::read(&config.data_dir, data);
+    let (segment, offset) = end.map_err(|e| failed(config, "the log", e.into()))?.unwrap_or((0, 0));
     let disk = FileDisk::open(&config.data_dir.join(LOG_DIR));
     let disk = disk.map_err(|e| failed(config, "the log", e.into()))?;
     let options = LogOptions {
@@ -60,8 +66,8 @@ pub fn open_log(config: &NodeConfig) -> anyhow::Result<Log<FileDisk>> {
         salt: u64::from_le_bytes(random_bytes()),
         ..LogOptions::default()
     };
-    let (log, recovered) =
-        Log::open(disk, options).map_err(|e| failed(config, "the log", e.into()))?;
+    let (log, recovered) = Log::reopen(disk, options, Position::new(segment, offset))
+        .map_err(|e| failed(config, "the log", e.into()))?;
     tracing::info!(?recovered, "log opened");
     Ok(log)
 }
