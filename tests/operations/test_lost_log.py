@@ -54,8 +54,17 @@ class LostLogTest(RecoveryTest):
         node.process.terminate()
         self.assertEqual(node.process.wait(60), 0)
         shutil.rmtree(node.directory / "data/log")
-        (node.directory / "data/log-end").unlink()
+        (node.directory / "data/durable-end").unlink()
         self.offline(node, "cluster", "recover", "--yes")
         node.start()
         self.wait_ready()
         self.assertEqual(list(self.consume_all(node, "shop", "q").values()), ["kept"])
+
+    def test_a_link_to_an_unmounted_disk_is_explained(self):
+        self.start_cluster(1)
+        node = self.nodes[0]
+        node.kill()
+        log = node.directory / "data/log"
+        shutil.rmtree(log)
+        log.symlink_to(node.directory / "unmounted/log")
+        self.assert_does_not_start(node, "mount its disk")

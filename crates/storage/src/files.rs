@@ -70,6 +70,10 @@ pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
             result => result,
         };
     }
+    if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
+        let why = format!("{} links to a missing directory; mount its disk", path.display());
+        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+    }
     if !parent.is_dir() {
         create_dir(parent)?;
     }

@@ -10,8 +10,9 @@ use bessemer_model::DataId;
 
 use crate::{files, sealed};
 
-/// Its name in a data directory. Releases up to 0.2.0 neither write nor read it.
-pub const FILE: &str = "log-end";
+/// Its name in a data directory, which `rm -r log*` must not match. Releases up to 0.2.0 neither
+/// write nor read it.
+pub const FILE: &str = "durable-end";
 const FIRST_LINE: &str = "bessemer-log-end 1";
 
 /// Records the position durably. `data` is the identity of `dir`.

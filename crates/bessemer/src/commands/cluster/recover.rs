@@ -102,7 +102,7 @@ async fn recover(
     let groups: Vec<Survivor> = groups.collect::<Result<_, _>>().context("cannot read the data")?;
     if let Some(group) = groups.iter().position(|group| group.log_time.0 == 0) {
         return Err(usage(format!(
-            "this node never received the state of group {group}. Recover another node, or restore \
+            "this node has no state of group {group} on its disk. Recover another node, or restore \
              a backup"
         )));
     }
