@@ -238,11 +238,16 @@ fn limit(plan: &Plan, notes: Option<PathBuf>) -> mpsc::Sender<()> {
             println!("a run does not end\n  repeat: {command} --trace\n1 of 1 seeds failed");
             let notes = notes.and_then(|path| OpenOptions::new().append(true).open(path).ok());
             // The exit status tells, too.
-            let _ = notes.map(|mut notes| writeln!(notes, "{seed} {:016x} failed", 0));
+            let _ = notes.map(|mut notes| record(&mut notes, seed, 0, "failed"));
             std::process::exit(1);
         }
     });
     running
+}
+
+/// Appends a line in one write, since threads and processes share the file.
+fn record(notes: &mut File, seed: u64, hash: u64, verdict: &str) -> io::Result<()> {
+    notes.write_all(format!("{seed} {hash:016x} {verdict}\n").as_bytes())
 }
 
 /// Says what broke and how to see it again.
@@ -337,9 +342,7 @@ impl Campaign {
 
     fn write_down(&mut self, seed: u64, hash: u64, valid: bool) -> io::Result<()> {
         let Some(file) = &mut self.file else { return Ok(()) };
-        let word = if valid { "valid" } else { "failed" };
-        // In one write: another program may add to the same file.
-        file.write_all(format!("{seed} {hash:016x} {word}\n").as_bytes())
+        record(file, seed, hash, if valid { "valid" } else { "failed" })
     }
 
     /// Tells of all runs; gives how many failed.
