@@ -1,13 +1,14 @@
-"""Writes the operation layer of each SDK. With --check, fails if one is out of date."""
+"""Writes the generated files of the SDKs and the console. With --check, fails if one is stale."""
 
 import argparse
 import sys
 
 import python
+import settings
 import typescript
-from model import SDK, load
+from model import ROOT, load
 
-EMITTERS = [python.emit, typescript.emit]
+EMITTERS = [python.emit, typescript.emit, settings.emit]
 
 
 def main() -> None:
@@ -17,11 +18,11 @@ def main() -> None:
     api = load()
     for emit in EMITTERS:
         for name, text in emit(api).items():
-            path = SDK / name
+            path = ROOT / name
             if path.exists() and path.read_text(encoding="utf-8") == text:
                 continue
             if check:
-                sys.exit(f"sdk/{name} is out of date. Run ./dev fix.")
+                sys.exit(f"{name} is out of date. Run ./dev fix.")
             path.write_text(text, encoding="utf-8")
 
 

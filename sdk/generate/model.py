@@ -1,13 +1,15 @@
-"""The operations that the SDKs use, read from the OpenAPI document that the protos generate."""
+"""The generator's input: the protos' OpenAPI document, and the manifest's task settings."""
 
 import json
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-SDK = Path(__file__).resolve().parents[1]
-DOCUMENT = SDK.parent / "crates/wire-core/generated/openapi.json"
+ROOT = Path(__file__).resolve().parents[2]
+SETTINGS = ROOT / "sdk/generate/settings.json"
+DOCUMENT = ROOT / "crates/wire-core/generated/openapi.json"
 OPERATIONS = (
     "SubmitTasks",
     "GetTask",
@@ -52,10 +54,41 @@ class Operation:
 
 
 @dataclass(frozen=True)
+class Setting:
+    """A row of crates/cli/src/commands/deploy/keys.rs."""
+
+    key: str
+    path: str
+    """In the JSON of PutCode: `NAME` or `limits.NAME`."""
+    kind: str
+    help: str
+    bounds: Sequence[int] = ()
+    """Minimum and maximum of a count, or of a duration in milliseconds."""
+    words: Sequence[str] = ()
+    sdk_note: str | None = None
+    """None if the SDKs do not offer it."""
+    label: str | None = None
+    """None if the console has no plain input for it."""
+    placeholder: str = ""
+
+    @property
+    def field(self) -> str:
+        return self.path.removeprefix("limits.")
+
+    @property
+    def is_limit(self) -> bool:
+        return self.field != self.path
+
+
+@dataclass(frozen=True)
 class Api:
     operations: list[Operation]
     schemas: dict[str, Schema]
     """Those that the operations need. Each comes after the ones that it refers to."""
+    settings: list[Setting]
+    revision_fields: dict[str, Schema]
+    """The fields of PutCode that a revision stores."""
+    limit_fields: dict[str, Schema]
 
 
 def references(schema: object) -> list[str]:
@@ -106,4 +139,14 @@ def load() -> Api:
                 schemas[name] = document["components"]["schemas"][name]
 
     collect([sources[name] for name in OPERATIONS])
-    return Api([read_operation(*sources[name]) for name in OPERATIONS], schemas)
+    components = document["components"]["schemas"]
+    upload = read_operation(*sources["PutCode"]).body
+    assert upload, "PutCode takes JSON"
+    stored = components["Code"]["properties"].keys() - {"limits"}
+    return Api(
+        operations=[read_operation(*sources[name]) for name in OPERATIONS],
+        schemas=schemas,
+        settings=[Setting(**row) for row in json.loads(SETTINGS.read_bytes())["settings"]],
+        revision_fields={name: one for name, one in upload["properties"].items() if name in stored},
+        limit_fields=components["CodeLimits"]["properties"],
+    )

@@ -89,7 +89,8 @@ def emit(api: Api) -> dict[str, str]:
     bodies = {f"{one.name}Request": one.body for one in api.operations if one.body}
     types = [typed_dict(*named) for named in {**api.schemas, **bodies}.items()]
     functions = map(function, api.operations)
+    package = "sdk/python/src/bessemer"
     return {
-        "python/src/bessemer/_schemas.py": "\n\n".join([HEADER + TYPES, *types]),
-        "python/src/bessemer/_operations.py": "\n\n".join([HEADER + OPERATIONS, *functions]),
+        f"{package}/_schemas.py": "\n\n".join([HEADER + TYPES, *types]),
+        f"{package}/_operations.py": "\n\n".join([HEADER + OPERATIONS, *functions]),
     }

@@ -69,7 +69,9 @@ def emit(api: Api) -> dict[str, str]:
             schemas[f"{one.name}Request"] = one.body
         if one.query:
             schemas[f"{one.name}Query"] = {"properties": one.query}
+    types = (interface(*one) for one in schemas.items())
+    functions = map(function, api.operations)
     return {
-        "node/lib/schemas.d.ts": "\n".join([HEADER, *(interface(*one) for one in schemas.items())]),
-        "node/lib/operations.js": "\n".join([HEADER, IMPORTS, *map(function, api.operations)]),
+        "sdk/node/lib/schemas.d.ts": "\n".join([HEADER, *types]),
+        "sdk/node/lib/operations.js": "\n".join([HEADER, IMPORTS, *functions]),
     }

@@ -1,37 +1,10 @@
 // The public API. test/types.mts checks that index.js implements it.
 
 import type * as schemas from "./schemas.js";
+import type { TaskSettings } from "./task-settings.js";
 
-export type { schemas };
+export type { schemas, TaskSettings };
 export type Priority = "low" | "medium" | "high";
-
-/** Settings of a function's code package. `bessemer deploy` applies them. */
-export interface TaskSettings {
-  /** Retries after the first try, up to 100. Without a delay, they back off up to 10 minutes. */
-  retries?: number;
-  retryDelayMs?: number;
-  /** Limit of the exponential backoff. */
-  retryDelayMaxMs?: number;
-  timeoutMs?: number;
-  priority?: Priority;
-  pool?: string;
-  memoryMib?: number;
-  /** Instances that each runner keeps ready. */
-  warmMin?: number;
-  /** Maximum number of running tasks in the cluster. */
-  maxConcurrency?: number;
-  /** Maximum number of running tasks with the same `key`. */
-  keyConcurrency?: number;
-  /** Maximum rate of starts, such as `"100/s"`. */
-  rate?: string;
-  burst?: number;
-  keyRate?: string;
-  keyBurst?: number;
-  /** Names of secrets, which become environment variables. */
-  secrets?: readonly string[];
-  /** Further permissions of the task's token, such as `"post:emails"`. */
-  allow?: readonly string[];
-}
 
 export interface RequestOptions {
   /** For 24 hours, a repeat with this key returns the first result. */

@@ -6,6 +6,7 @@ const { existsSync, readFileSync } = require("node:fs");
 const { join, relative } = require("node:path");
 const timers = require("node:timers/promises");
 const { fileURLToPath, pathToFileURL } = require("node:url");
+const { codeFields, limitFields } = require("./settings.js");
 const { DEFINITION } = require("./task.js");
 
 /** @typedef {{ file: string, line: number }} Location */
@@ -76,26 +77,11 @@ async function exportsOf(file) {
 /** The JSON of PutCode. @param {import("./api.js").TaskSettings} given */
 function codeSettings(given) {
   const backsOff = given.retries && given.retryDelayMs === undefined;
-  const limits = {
-    key_concurrency: given.keyConcurrency,
-    rate: given.rate,
-    burst: given.burst,
-    key_rate: given.keyRate,
-    key_burst: given.keyBurst,
-  };
+  const limits = limitFields(given);
   return {
-    retries: given.retries,
-    retry_delay_ms: given.retryDelayMs,
+    ...codeFields(given),
     retry_delay_max_ms:
       given.retryDelayMaxMs ?? (backsOff ? RETRY_DELAY_MAX_MS_DEFAULT : undefined),
-    timeout_ms: given.timeoutMs,
-    priority: given.priority,
-    pool: given.pool,
-    memory_mib: given.memoryMib,
-    warm_min: given.warmMin,
-    concurrency_max: given.maxConcurrency,
-    secrets: given.secrets,
-    allow: given.allow,
     limits: Object.values(limits).some((limit) => limit !== undefined) ? limits : undefined,
   };
 }

@@ -10,6 +10,12 @@ const between = (min, max) => [
   (value) => Number.isInteger(value) && value >= min && value <= max,
 ];
 
+/** @type {(words: string[]) => Kind} */
+const oneOf = (words) => [
+  words.join(", ").replace(/, (\S+)$/, " or $1"),
+  (value) => words.includes(value),
+];
+
 const COUNT = between(0, 2 ** 32 - 1);
 /** @type {Kind} */
 const DURATION = ["a number of milliseconds, 0 or more", (ms) => Number.isFinite(ms) && ms >= 0];
@@ -31,8 +37,7 @@ const OBJECT = ["an object", (value) => typeof value === "object" && value !== n
 const ITERABLE = ["an array or iterable", (value) => OBJECT[1](value) && Symbol.iterator in value];
 /** @type {Kind} */
 const SIGNAL = ["an AbortSignal", (value) => typeof value?.aborted === "boolean"];
-/** @type {Kind} */
-const PRIORITY = ["low, medium or high", (value) => ["low", "medium", "high"].includes(value)];
+const PRIORITY = oneOf(["low", "medium", "high"]);
 
 /** @type {<T>(what: string, value: T, kind: Kind) => T} */
 function expect(what, value, [description, accepts]) {
@@ -76,4 +81,5 @@ module.exports = {
   between,
   check,
   expect,
+  oneOf,
 };

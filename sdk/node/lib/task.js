@@ -6,19 +6,18 @@ const { TaskHandle, invoke, submission } = require("./handles.js");
 const { encodeArguments, parameterNames } = require("./json.js");
 const operations = require("./operations.js");
 const {
-  COUNT,
   DURATION,
   FLAG,
   FUNCTION,
   HEADER,
   ITERABLE,
   NAME,
-  NAMES,
   PRIORITY,
   TEXT,
   check,
   expect,
 } = require("./options.js");
+const { SETTINGS } = require("./settings.js");
 const { handleEvent, isLambdaContext } = require("./worker.js");
 
 /** @import * as api from "./api.js" */
@@ -30,24 +29,6 @@ const { handleEvent, isLambdaContext } = require("./worker.js");
 /** The property of a task function that `describe` reads, also from another copy of the SDK. */
 const DEFINITION = Symbol.for("bessemer.definition");
 
-const SETTINGS = {
-  retries: COUNT,
-  retryDelayMs: DURATION,
-  retryDelayMaxMs: DURATION,
-  timeoutMs: DURATION,
-  priority: PRIORITY,
-  pool: NAME,
-  memoryMib: COUNT,
-  warmMin: COUNT,
-  maxConcurrency: COUNT,
-  keyConcurrency: COUNT,
-  rate: NAME,
-  burst: COUNT,
-  keyRate: NAME,
-  keyBurst: COUNT,
-  secrets: NAMES,
-  allow: NAMES,
-};
 const REQUEST_OPTIONS = { idempotencyKey: HEADER, client: CLIENT };
 const SUBMIT_OPTIONS = {
   key: TEXT,

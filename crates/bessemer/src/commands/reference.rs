@@ -1,10 +1,11 @@
 //! The hidden `bessemer reference`.
 //!
-//! All output is derived from the clap tree and the configuration key tables.
+//! All output is derived from the clap tree and the key tables of configuration and manifest.
 
 mod cli_page;
 mod config_page;
 
+use bessemer_cli::commands::deploy::settings_json;
 use bessemer_cli::commands::manual::{CompletionsArgs, ManArgs, completions, man};
 use clap::CommandFactory;
 
@@ -23,6 +24,9 @@ pub enum ReferenceCommand {
     /// Print the configuration reference as Markdown.
     #[command(after_help = "Example:\n  bessemer reference configuration")]
     Configuration,
+    /// Print the task settings as JSON, for the SDK generator.
+    #[command(after_help = "Example:\n  bessemer reference settings")]
+    Settings,
 }
 
 pub fn run(command: &ReferenceCommand) -> anyhow::Result<()> {
@@ -31,6 +35,7 @@ pub fn run(command: &ReferenceCommand) -> anyhow::Result<()> {
         ReferenceCommand::Man(args) => return man(args, Cli::command()),
         ReferenceCommand::Cli => cli_page::render(Cli::command()),
         ReferenceCommand::Configuration => config_page::render()?,
+        ReferenceCommand::Settings => settings_json(),
     };
     output::print(page.trim_end());
     Ok(())

@@ -22,7 +22,7 @@ from ._messages import Message
 from ._queues import Queue
 from ._tasks import Call, TaskHandle, asubmit_all, submit_all
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 __all__ = [
     "Attempt",
     "Call",

@@ -8,7 +8,8 @@ import typing
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
-from ._options import CallOptions, Settings, api_fields, code_settings
+from ._options import CallOptions, api_fields, code_settings
+from ._settings import Settings
 from ._tasks import Call, TaskHandle
 from ._values import check_json, encode
 from ._worker import Handler, is_lambda_context

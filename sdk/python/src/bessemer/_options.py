@@ -7,31 +7,10 @@ from collections.abc import Mapping
 from typing import Any, Literal, TypedDict
 
 from ._client import Client
+from ._settings import LIMITS, RENAMED, SETTING_KINDS, Settings
 from ._values import Duration, milliseconds
 
 Priority = Literal["low", "medium", "high"]
-
-
-class Settings(TypedDict, total=False):
-    """The settings of a function's code package, which `bessemer deploy` applies."""
-
-    name: str
-    retries: int
-    retry_delay: Duration
-    retry_delay_max: Duration
-    timeout: Duration
-    priority: Priority
-    pool: str
-    memory_mib: int
-    warm_min: int
-    max_concurrency: int
-    key_concurrency: int
-    rate: str
-    burst: int
-    key_rate: str
-    key_burst: int
-    secrets: list[str]
-    allow: list[str]
 
 
 class CallOptions(TypedDict, total=False):
@@ -61,29 +40,36 @@ class MessageOptions(TypedDict, total=False):
     idempotency_key: str | None
 
 
-DURATIONS = {"retry_delay", "retry_delay_max", "timeout", "delay", "delay_max", "expiration"}
-IDENTIFIERS = {"key", "unique", "member", "ordering_key", "deduplication_id", "idempotency_key"}
-LIMITS = ("key_concurrency", "rate", "burst", "key_rate", "key_burst")
-RATE = (r"[1-9]\d*/\d*[a-z]+", 'a rate such as "100/s" or "20/15m"')
-TEXTS = {
-    "name": (".+", "a string"),
-    "pool": (".+", "a string"),
-    "priority": ("low|medium|high", '"low", "medium" or "high"'),
-    "rate": RATE,
-    "key_rate": RATE,
+IDENTIFIERS = ("key", "unique", "member", "ordering_key", "deduplication_id", "idempotency_key")
+OPTION_KINDS: dict[str, str | list[str]] = {
+    **dict.fromkeys(IDENTIFIERS, "identifier"),
+    **dict.fromkeys(("delay", "delay_max", "expiration"), "duration"),
+    "label": "string",
+    "traceparent": "string",
+    "replace": "flag",
+    "client": "client",
+    "attributes": "dict",
+}
+KINDS: dict[type, dict[str, str | list[str]]] = {
+    Settings: SETTING_KINDS,
+    CallOptions: {**SETTING_KINDS, **OPTION_KINDS},
+    MessageOptions: {**OPTION_KINDS, "priority": "count"},
+}
+PATTERNS = {
+    "text": (".+", "a string"),
+    "rate": (r"[1-9]\d*/\d*[a-z]+", 'a rate such as "100/s" or "20/15m"'),
 }
 TYPES: dict[str, tuple[type, str]] = {
-    "label": (str, "a string"),
-    "traceparent": (str, "a string"),
-    "replace": (bool, "True or False"),
+    "string": (str, "a string"),
+    "flag": (bool, "True or False"),
     "client": (Client, "a bessemer.Client"),
-    "attributes": (Mapping, "a dict"),
+    "dict": (Mapping, "a dict"),
 }
 RETRY_DELAY_MS_MAX = 600_000
 
 
 def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
-    """Checks the names against a TypedDict above, converts the values, and omits None."""
+    """Checks the names against a TypedDict of KINDS, converts the values, and omits None."""
     fields: dict[str, Any] = {}
     for name, value in options.items():
         if name not in declared.__annotations__:
@@ -91,25 +77,29 @@ def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
             raise TypeError(f"Unknown option {name!r}. The options are {known}.")
         if value is None:
             continue
-        if name in DURATIONS:
+        kind = KINDS[declared][name]
+        if kind == "duration":
             fields[f"{name}_ms"] = milliseconds(value, name)
-        elif name in IDENTIFIERS:
+        elif kind == "identifier":
             fields[name] = str(value)
         else:
-            check_option(name, value, declared)
+            check_option(name, value, kind)
             fields[name] = value
     return fields
 
 
-def check_option(name: str, value: object, declared: type) -> None:
+def check_option(name: str, value: object, kind: str | list[str]) -> None:
     """Checks the form. The ranges are checked by `bessemer deploy` or the cluster."""
-    if name in TYPES:
-        kind, expected = TYPES[name]
-        is_valid = isinstance(value, kind)
-    elif name in TEXTS and declared is not MessageOptions:  # A message's priority is a number.
-        pattern, expected = TEXTS[name]
+    if isinstance(kind, list):
+        expected = " or ".join(", ".join(f'"{word}"' for word in kind).rsplit(", ", 1))
+        is_valid = isinstance(value, str) and value in kind
+    elif kind in TYPES:
+        required, expected = TYPES[kind]
+        is_valid = isinstance(value, required)
+    elif kind in PATTERNS:
+        pattern, expected = PATTERNS[kind]
         is_valid = isinstance(value, str) and bool(re.fullmatch(pattern, value))
-    elif name in ("secrets", "allow"):
+    elif kind == "list":
         expected = "a list of strings"
         is_valid = isinstance(value, (list, tuple)) and all(isinstance(one, str) for one in value)
     else:
@@ -123,10 +113,9 @@ def code_settings(settings: Settings) -> dict[str, Any]:
     """The fields of the PutCode operation."""
     fields = api_fields(settings, Settings)
     fields.pop("name", None)
-    if "max_concurrency" in fields:
-        fields["concurrency_max"] = fields.pop("max_concurrency")
+    fields.update({field: fields.pop(name) for name, field in RENAMED.items() if name in fields})
     if fields.get("retries") and "retry_delay_ms" not in fields:
         fields.setdefault("retry_delay_max_ms", RETRY_DELAY_MS_MAX)
-    if limits := {name: fields.pop(name) for name in LIMITS if name in fields}:
+    if limits := {field: fields.pop(name) for name, field in LIMITS.items() if name in fields}:
         fields["limits"] = limits
     return fields

@@ -7,6 +7,7 @@ use bessemer_wire_core::reflect::Object;
 use serde_json::Value;
 
 use super::app::{Id, Spec};
+use super::keys;
 use super::schema::duration;
 
 /// Their values are long, or may hold credentials that do not belong in a CI log.
@@ -15,8 +16,10 @@ const HIDDEN: [&str; 9] =
 
 /// The manifest's key for a field of the API.
 pub fn manifest_key(field: &str) -> &str {
+    if let Some(setting) = keys::settings().find(|setting| setting.field() == field) {
+        return setting.key.0;
+    }
     match field.strip_suffix("_ms").unwrap_or(field) {
-        "concurrency_max" => "max_concurrency",
         "file_name" => "file",
         "package_checksum" => "package",
         "retries_delay" => "retry_delay",

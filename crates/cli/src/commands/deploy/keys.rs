@@ -1,9 +1,10 @@
 //! Every key of `bessemer.app.toml`, with its type and description.
+//!
+//! The row of a task setting also declares it for the SDKs and the console (`setting.rs`).
 
 use bessemer_model::limits::{self, DELAY_MAX, LONG_TIME_MAX, WORK_TEXT_BYTES_MAX};
 use bessemer_model::route::RouteKey;
 use bessemer_model::security::check_secret_name;
-use bessemer_model::work::Rate;
 use bessemer_model::work::schedule::check_name;
 use bessemer_model::work::warm::{HANDLER_BYTES_MAX, WARM_MIN_MAX};
 use bessemer_model::{Millis, Permission};
@@ -12,9 +13,10 @@ use serde_json::Value;
 
 use super::build::{check_platform, check_python_version};
 use super::schema::Type::{
-    Count, Duration, Flag, List, Map, Name, OneOf, Parsed, Payload, Scalar, Table, Text,
+    Count, Duration, Flag, List, Map, Name, OneOf, Parsed, Payload, Rate, Scalar, Table, Text,
 };
 use super::schema::{Key, Type};
+use super::setting::{Setting, keys_of};
 
 pub const CODE_NAME: Type = Name(limits::CODE_NAME_BYTES_MAX);
 const QUEUE_NAME: Type = Name(limits::QUEUE_NAME_BYTES_MAX);
@@ -23,7 +25,6 @@ const LINE: Type = Name(4096);
 const POSITIVE: Type = Count(1, u32::MAX);
 const DELAY: Type = Duration(Millis::ZERO, DELAY_MAX);
 const PRIORITY: Type = OneOf(&["low", "medium", "high"]);
-const RATE: Type = Parsed(|text| text.parse::<Rate>().map(drop));
 const SECRET: Type = Parsed(|name| check_secret_name(name).map_err(|why| why.to_string()));
 
 pub static MANIFEST: Type = Table(&[SECTIONS, TOP]);
@@ -62,42 +63,99 @@ static PACKAGE: &[Key] = &[
     Key("python_version", Parsed(check_python_version), "Python version of the runners."),
 ];
 
-static PLACEMENT: &[Key] = &[
-    Key("pool", Name(limits::POOL_NAME_BYTES_MAX), "Runner pool of the tasks."),
+static PLACEMENT: &[Key] = &keys_of::<{ PLACEMENT_ROWS.len() }>(PLACEMENT_ROWS);
+static SETTINGS: &[Key] = &keys_of::<{ SETTING_ROWS.len() }>(SETTING_ROWS);
+
+/// The task settings that triggers have too.
+const PLACEMENT_ROWS: &[Setting] = &[
+    Key("pool", Name(limits::POOL_NAME_BYTES_MAX), "Runner pool of the tasks.")
+        .api("pool")
+        .sdk("Default: the pool `default`.")
+        .console("Default pool", "default"),
     Key(
         "timeout",
         Duration(limits::TASK_TIMEOUT_MIN, limits::RUN_TIME_CEILING),
         "Maximum run time of a task.",
-    ),
+    )
+    .api("timeout_ms")
+    .sdk("Default: 1 hour, or the project's quota if that is lower.")
+    .console("Default timeout", "1h"),
 ];
 
-static SETTINGS: &[Key] = &[
-    Key("retries", Count(0, limits::TASK_RETRIES_MAX), "Retries of a failed task."),
-    Key("retry_delay", DELAY, "Delay before a retry."),
-    Key("retry_delay_max", DELAY, "The retry delay doubles up to this."),
-    Key("priority", PRIORITY, "Priority of tasks that specify none."),
-    Key("memory_mib", Count(limits::TASK_MEMORY_MIB_MIN, limits::TASK_MIB_MAX), "Memory per task."),
-    Key("max_concurrency", POSITIVE, "Tasks that run at once."),
-    Key("key_concurrency", POSITIVE, "Tasks with the same key that run at once."),
-    Key("rate", RATE, "Maximum rate of task starts, such as \"100/s\"."),
-    Key("burst", POSITIVE, "Tasks that may start at once under the rate."),
-    Key("key_rate", RATE, "As rate, for tasks with the same key."),
-    Key("key_burst", POSITIVE, "As burst, with key_rate."),
-    Key("warm_min", Count(0, WARM_MIN_MAX), "Instances that each runner keeps ready."),
-    Key("image", LINE, "Container image."),
-    Key("stack", Name(limits::STACK_NAME_BYTES_MAX), "Stack that provides the root or image."),
-    Key("reuse", Flag, "Reuse a container for successive tasks."),
-    Key("writable_root", Flag, "Let tasks write to the root file system of their container."),
-    Key("config", Payload(WORK_TEXT_BYTES_MAX), "Contents of $CONFIG_FILE."),
-    Key("env", Map(&Parsed(variable), &Scalar), "Environment variables."),
-    Key("secrets", List(&SECRET), "Secrets that tasks get as environment variables."),
+/// The other task settings. Run `./dev fix` after a change.
+const SETTING_ROWS: &[Setting] = &[
+    Key("retries", Count(0, limits::TASK_RETRIES_MAX), "Retries of a failed task.")
+        .api("retries")
+        .sdk("Default: 0. Without retry_delay, they back off from 1 second to 10 minutes.")
+        .console("Retries", "0"),
+    Key("retry_delay", DELAY, "Delay before a retry.")
+        .api("retry_delay_ms")
+        .sdk("Without retry_delay_max, it is fixed.")
+        .console("Retry delay", "0s"),
+    Key("retry_delay_max", DELAY, "The retry delay doubles up to this.")
+        .api("retry_delay_max_ms")
+        .sdk("Default: 10 minutes, unless retry_delay is set.")
+        .console("Back off up to", "Fixed delay"),
+    Key("priority", PRIORITY, "Priority of tasks that specify none.")
+        .api("priority")
+        .sdk("Default: low.")
+        .console("Priority", ""),
+    Key("memory_mib", Count(limits::TASK_MEMORY_MIB_MIN, limits::TASK_MIB_MAX), "Memory per task.")
+        .api("memory_mib")
+        .sdk("In MiB. Default: the limit of the pool or runner.")
+        .console("Memory in MiB", "Runner's limit"),
+    Key("max_concurrency", POSITIVE, "Tasks that run at once.")
+        .api("concurrency_max")
+        .sdk("Counted across the cluster. Default: unlimited.")
+        .console("Concurrency", "Unlimited"),
+    Key("key_concurrency", POSITIVE, "Tasks with the same key that run at once.")
+        .api("limits.key_concurrency")
+        .sdk("Default: unlimited.")
+        .console("Concurrency per key", "Unlimited"),
+    Key("rate", Rate, "Maximum rate of task starts, such as \"100/s\".")
+        .api("limits.rate")
+        .sdk("Default: unlimited.")
+        .console("Rate", "Unlimited"),
+    Key("burst", POSITIVE, "Tasks that may start at once under the rate.")
+        .api("limits.burst")
+        .sdk("Default: the starts of a tenth of a second.")
+        .console("Burst", "Automatic"),
+    Key("key_rate", Rate, "As rate, for tasks with the same key.")
+        .api("limits.key_rate")
+        .sdk("Default: unlimited.")
+        .console("Rate per key", "Unlimited"),
+    Key("key_burst", POSITIVE, "As burst, with key_rate.")
+        .api("limits.key_burst")
+        .sdk("Default: the starts of a tenth of a second.")
+        .console("Burst per key", "Automatic"),
+    Key("warm_min", Count(0, WARM_MIN_MAX), "Instances that each runner keeps ready.")
+        .api("warm_min")
+        .sdk("Default: 0.")
+        .console("Instances kept ready per runner", "0"),
+    Key("image", LINE, "Container image.").api("image"),
+    Key("stack", Name(limits::STACK_NAME_BYTES_MAX), "Stack that provides the root or image.")
+        .api("stack"),
+    Key("reuse", Flag, "Reuse a container for successive tasks.")
+        .api("reuse")
+        .console("Reuse a container for consecutive tasks", ""),
+    Key("writable_root", Flag, "Let tasks write to the root file system of their container.")
+        .api("writable_root"),
+    Key("config", Payload(WORK_TEXT_BYTES_MAX), "Contents of $CONFIG_FILE.").api("config"),
+    Key("env", Map(&Parsed(variable), &Scalar), "Environment variables.").api("env"),
+    Key("secrets", List(&SECRET), "Secrets that tasks get as environment variables.")
+        .api("secrets")
+        .sdk("Give their names. They add to the manifest's."),
     Key(
         "allow",
         List(&Parsed(|text| text.parse::<Permission>().map(drop))),
         "Permissions of the tasks' tokens, such as \"post:results\".",
-    ),
-    Key("on_success", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets each result."),
-    Key("on_failure", Parsed(destination), "As on_success, for the payloads of failed tasks."),
+    )
+    .api("allow")
+    .sdk("They add to those that the application has."),
+    Key("on_success", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets each result.")
+        .api("on_success"),
+    Key("on_failure", Parsed(destination), "As on_success, for the payloads of failed tasks.")
+        .api("on_failure"),
 ];
 
 static CODE: &[Key] = &[
@@ -201,6 +259,16 @@ static ROUTE: &[Key] = &[
     Key("rate_per_s", Count(0, u32::MAX), "Requests per second and node. 0 disables the limit."),
     Key("dedupe_header", Parsed(dedupe_header), "Header that identifies repeats; empty for none."),
 ];
+
+pub fn settings() -> impl Iterator<Item = &'static Setting> {
+    SETTING_ROWS.iter().chain(PLACEMENT_ROWS)
+}
+
+/// The task settings as a JSON array, one per line, for `sdk/generate`.
+pub fn settings_json() -> String {
+    let rows: Vec<String> = settings().map(|setting| setting.to_json().to_string()).collect();
+    format!("[\n{}\n]", rows.join(",\n"))
+}
 
 pub fn json_schema() -> Value {
     let mut schema = MANIFEST.schema("#", &mut Vec::new());

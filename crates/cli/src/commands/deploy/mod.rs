@@ -16,6 +16,7 @@ mod live;
 mod lock;
 mod plan;
 mod schema;
+mod setting;
 #[cfg(test)]
 mod tests;
 mod triggers;
@@ -32,6 +33,7 @@ use serde_json::json;
 use self::app::{App, Id, Kind};
 use self::apply::Applier;
 use self::document::Node;
+pub use self::keys::settings_json;
 use self::live::Live;
 use self::lock::Lock;
 use self::plan::{Options, Plan, Step};

@@ -3,6 +3,7 @@
 //! Not here: rules that concern several keys (`codes.rs`, `triggers.rs`).
 
 use bessemer_model::Millis;
+use bessemer_model::work::Rate;
 use bessemer_wire_core::reflect::Word;
 use jiff::{Span, SpanRelativeTo};
 use serde_json::{Map, Value, json};
@@ -12,6 +13,7 @@ use super::document::{Node, Problems, suggest};
 const UNITS: [(&str, u64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
 
 /// A key's name, type and description.
+#[derive(Clone, Copy)]
 pub struct Key(pub &'static str, pub Type, pub &'static str);
 
 #[derive(Clone, Copy)]
@@ -27,6 +29,8 @@ pub enum Type {
     Name(usize),
     /// Text that the function accepts. Its error is for the user.
     Parsed(fn(&str) -> Result<(), String>),
+    /// Text such as `100/s`.
+    Rate,
     OneOf(&'static [&'static str]),
     /// Text, a whole number or a boolean. Becomes text.
     Scalar,
@@ -102,6 +106,7 @@ impl Type {
                 format!("expected 1 to {max} bytes without control characters"),
             ),
             Type::Parsed(parse) => parse(text()?).map(|()| value.clone()),
+            Type::Rate => text()?.parse::<Rate>().map(|_| value.clone()),
             Type::OneOf(words) => keep_if(
                 text().is_ok_and(|word| words.contains(&word)),
                 format!("expected one of {}, not {value}", words.join(", ")),
@@ -130,7 +135,7 @@ impl Type {
             Type::Duration(..) => json!({"type": ["string", "number"]}),
             Type::Text(max) => json!({"type": "string", "maxLength": max}),
             Type::Name(max) => json!({"type": "string", "minLength": 1, "maxLength": max}),
-            Type::Parsed(_) => json!({"type": "string"}),
+            Type::Parsed(_) | Type::Rate => json!({"type": "string"}),
             Type::OneOf(words) => json!({"enum": words}),
             Type::Scalar => json!({"type": ["string", "integer", "boolean"]}),
             Type::Payload(_) => json!({}),

@@ -178,6 +178,12 @@ fn secrets_add_up_unless_they_are_removed() {
 }
 
 #[test]
+fn the_clients_are_generated_from_the_current_settings() {
+    let exported = include_str!("../../../../../sdk/generate/settings.json");
+    assert!(exported.contains(&keys::settings_json()), "settings.json is stale; run ./dev fix");
+}
+
+#[test]
 fn the_manual_names_every_key() {
     let manual = include_str!("../../../../../docs/manifest.md");
     let schema = keys::json_schema();

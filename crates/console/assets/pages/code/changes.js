@@ -2,17 +2,9 @@
 // other setting, including those that the form does not show.
 
 import { isSameLine, restoreLineEnds } from "../tasks/line-ends.js";
+import { SETTING_INPUTS } from "./inputs.js";
 
 /** @typedef {import("./settings.js").Settings} Settings */
-
-/** The settings that an empty field removes. */
-const OPTIONAL = /** @type {const} */ ([
-  "concurrency_max",
-  "retry_delay_max_ms",
-  "pool",
-  "timeout_ms",
-  "memory_mib",
-]);
 
 /** The variables that fit on a line of the form. The others are left alone. @param {Settings} settings */
 export function editableVariables({ env = {} }) {
@@ -48,15 +40,12 @@ export function settingChanges(previous, values) {
     const text = restoreLineEnds(previous[name] ?? "", values[name]);
     if (text !== (previous[name] ?? "")) body[name] = text;
   }
-  for (const name of /** @type {const} */ (["retries", "retry_delay_ms", "warm_min"])) {
-    if ((values[name] ?? 0) !== (previous[name] ?? 0)) body[name] = values[name] ?? 0;
-  }
-  if (values.priority !== (previous.priority ?? "low")) body.priority = values.priority;
-  if (values.reuse !== Boolean(previous.reuse)) body.reuse = values.reuse;
   if (values.warm !== Boolean(previous.warm)) body.warm = values.warm;
-  for (const name of OPTIONAL) {
-    const value = values[name] || undefined;
-    if (value === (previous[name] || undefined)) continue;
+  for (const [name, { type, options }] of Object.entries(SETTING_INPUTS)) {
+    // An empty input removes the setting.
+    const unset = type === "checkbox" ? false : options?.[0];
+    const value = values[name] || unset;
+    if (value === (previous[/** @type {keyof Settings} */ (name)] || unset)) continue;
     body[name] = value;
     drop.push(name);
   }

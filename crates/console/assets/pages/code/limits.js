@@ -20,29 +20,23 @@ import {
   useSession,
 } from "../../kit.js";
 import { KeyLink } from "../tasks/common.js";
+import { LIMIT_INPUTS } from "./inputs.js";
 
 /**
  * @typedef {import("./settings.js").CodeProps} Props
- * @typedef {{concurrency_max?: number, key_concurrency?: number, rate?: string, burst?: number,
- *   key_rate?: string, key_burst?: number}} Limits
+ * @typedef {import("./inputs.js").Limits} Limits
  * @typedef {{key: string, waiting: number, running: number, limited_by?: string}} Key
  */
 
 const KEYS_SHOWN = 30;
-/** @type {Record<string, string>} */
-const LABELS = {
-  concurrency_max: "Concurrency",
-  key_concurrency: "Concurrency per key",
-  rate: "Rate",
-  burst: "Burst",
-  key_rate: "Rate per key",
-  key_burst: "Burst per key",
-};
-const CONCURRENCIES = /** @type {const} */ (["concurrency_max", "key_concurrency"]);
 const RATES = /** @type {const} */ ([
   ["rate", "burst"],
   ["key_rate", "key_burst"],
 ]);
+/** Every other limit is a count, which 0 removes. */
+const CONCURRENCIES = /** @type {Exclude<keyof Limits, (typeof RATES)[number][number]>[]} */ (
+  Object.keys(LIMIT_INPUTS).filter((name) => !RATES.flat().some((other) => other === name))
+);
 
 /** @param {Props["code"]} code @returns {Limits} */
 const limitsOf = ({ concurrency_max, limits }) => ({ concurrency_max, ...limits });
@@ -57,7 +51,7 @@ function limitChanges(before, values) {
   for (const [rate, burst] of RATES) {
     const text = values[rate].trim();
     if (text === (before[rate] ?? "") && values[burst] === before[burst]) continue;
-    if (!text && !before[rate]) throw new Error(`${LABELS[burst]} needs a rate.`);
+    if (!text && !before[rate]) throw new Error(`${LIMIT_INPUTS[burst].label} needs a rate.`);
     body[rate] = text || "none";
     if (text) body[burst] = values[burst];
   }
@@ -74,16 +68,9 @@ function LimitsDialog({ project, code, onClose }) {
     await api.patch(path`/v1/projects/${project}/codes/${code.name}/limits`, body, { key });
     toast(`Saved the limits of ${code.name}`);
   }
-  /** @param {keyof Limits} name @param {Partial<Parameters<typeof Field>[0]>} rest */
-  const field = (name, rest) =>
-    h(Field, {
-      key: name,
-      name,
-      label: LABELS[name],
-      defaultValue: before[name],
-      placeholder: "Unlimited",
-      ...rest,
-    });
+  /** @param {keyof Limits} name @param {string} [hint] */
+  const field = (name, hint) =>
+    h(Field, { key: name, name, defaultValue: before[name], hint, ...LIMIT_INPUTS[name] });
   return h(
     FormDialog,
     {
@@ -96,19 +83,14 @@ function LimitsDialog({ project, code, onClose }) {
     h(
       "div",
       { className: "field-row" },
-      CONCURRENCIES.map((name) => field(name, { type: "number", min: 1 })),
+      CONCURRENCIES.map((name) => field(name)),
     ),
     RATES.map(([rate, burst]) =>
       h(
         "div",
         { key: rate, className: "field-row" },
-        field(rate, { hint: "Starts, such as 100/s or 5/m" }),
-        field(burst, {
-          type: "number",
-          min: 1,
-          placeholder: "Automatic",
-          hint: "Starts at once after idle time",
-        }),
+        field(rate, "Starts, such as 100/s or 5/m"),
+        field(burst, "Starts at once after idle time"),
       ),
     ),
   );
@@ -136,7 +118,7 @@ function BusiestKeys({ project, code: { name: code } }) {
         {
           label: "Limited by",
           cell: ({ limited_by: limit }) =>
-            limit && h(Badge, { tone: "warn" }, LABELS[limit] ?? limit),
+            limit && h(Badge, { tone: "warn" }, LIMIT_INPUTS[limit]?.label ?? limit),
         },
       ],
     });
@@ -158,12 +140,12 @@ export function LimitsView({ project, code }) {
     h(Button, { icon: "edit", onClick }, "Edit limits");
   const items = [
     ...CONCURRENCIES.map((name) => [
-      LABELS[name],
+      LIMIT_INPUTS[name].label,
       limits[name] ? `At most ${formatCount(limits[name])}` : "Unlimited",
     ]),
     ...RATES.flatMap(([rate, burst]) => [
-      [LABELS[rate], limits[rate] || "Unlimited"],
-      [LABELS[burst], limits[burst]],
+      [LIMIT_INPUTS[rate].label, limits[rate] || "Unlimited"],
+      [LIMIT_INPUTS[burst].label, limits[burst]],
     ]),
   ];
   return h(

@@ -12,45 +12,19 @@ import {
   Time,
 } from "../../kit.js";
 import { DestinationLink, formatMib } from "../tasks/common.js";
+import { SETTING_INPUTS } from "./inputs.js";
 
 /**
- * @typedef {import("../tasks/common.js").Destination} Destination
- *
- * @typedef {object} Settings
- * @property {string} [command]
- * @property {string} [file_name]
- * @property {string} [handler]
- * @property {boolean} [warm]
- * @property {number} [warm_min]
- * @property {string} [runtime]
- * @property {string} [stack]
- * @property {string} [image]
- * @property {string} [config]
- * @property {Record<string, string>} [env]
- * @property {string[]} [secrets]
- * @property {string[]} [allow]
- * @property {number} [concurrency_max]
- * @property {number} [retries]
- * @property {number} [retry_delay_ms]
- * @property {number} [retry_delay_max_ms]
- * @property {string} [pool]
- * @property {number} [timeout_ms]
- * @property {number} [memory_mib]
- * @property {string} [priority]
- * @property {boolean} [reuse]
- * @property {boolean} [writable_root]
- * @property {Destination} [on_success]
- * @property {Destination} [on_failure]
- *
+ * @typedef {import("./inputs.js").Settings} Settings
  * @typedef {Settings & {revision: number, package_bytes?: number, package_checksum?: string,
- *   git_commit?: string, created_at_ms: number}} Revision
+ *   created_at_ms: number}} Revision
  * @typedef {Revision & {name: string, paused: boolean, changed_at_ms: number, waiting: number,
- *   running: number, limits?: import("./limits.js").Limits}} Code
+ *   running: number, limits?: import("./inputs.js").Limits}} Code
  * @typedef {{project: string, code: Code}} CodeProps
  */
 
-/** @type {[keyof Revision, string][]} */
-const COMPARED = [
+/** What has its own wording, here and in `SettingsView`. @type {[keyof Revision, string][]} */
+const WORDED = [
   ["package_checksum", "files"],
   ["command", "command"],
   ["file_name", "file to run"],
@@ -77,6 +51,18 @@ const COMPARED = [
   ["on_success", "on success"],
   ["on_failure", "on failure"],
 ];
+
+/** Any other setting is shown under the label of its input. */
+const PLAIN = Object.entries(SETTING_INPUTS)
+  .map(([name, input]) => ({ ...input, name: /** @type {keyof Settings} */ (name) }))
+  .filter(({ name }) => !WORDED.some(([key]) => key === name));
+const COMPARED = WORDED.concat(PLAIN.map(({ name, label }) => [name, label.toLowerCase()]));
+
+/** @param {string} type @param {any} value */
+function plainValue(type, value) {
+  if (type === "checkbox") return value ? "On" : "Off";
+  return type === "duration" && value !== undefined ? formatDuration(value) : value;
+}
 
 /** The names of what differs. @param {Revision} a @param {Revision} b */
 export function differences(a, b) {
@@ -131,6 +117,7 @@ export function SettingsView({ project, code }) {
       ["Process", code.warm ? "Warm" : "New for each task"],
       code.warm_min && ["Kept ready", `${code.warm_min} per runner`],
       ["Container reuse", code.reuse ? "On" : "Off"],
+      ...PLAIN.map(({ name, label, type }) => [label, plainValue(type, code[name])]),
       ["On success", code.on_success && h(DestinationLink, { project, to: code.on_success })],
       ["On failure", code.on_failure && h(DestinationLink, { project, to: code.on_failure })],
     ],

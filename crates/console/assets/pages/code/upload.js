@@ -17,6 +17,7 @@ import {
   toast,
 } from "../../kit.js";
 import { editableVariables, settingChanges } from "./changes.js";
+import { SETTING_INPUTS } from "./inputs.js";
 import { zipOf } from "./zip.js";
 
 /** @typedef {import("./settings.js").Settings} Settings */
@@ -24,6 +25,16 @@ import { zipOf } from "./zip.js";
 const RUNTIMES = ["sh", "bash", "python", "node", "ruby", "php", "perl", "java", "binary"];
 /** The highest value of the quota `package_bytes_max`. */
 const PACKAGE_BYTES_MAX = 256 << 20;
+/** The plain inputs that share a row. */
+const ROWS = [
+  ["retries", "retry_delay_ms", "retry_delay_max_ms"],
+  ["pool", "timeout_ms", "memory_mib"],
+  ["concurrency_max", "priority"],
+];
+/** The plain inputs without a place of their own, which end the form. */
+const TRAILING = Object.keys(SETTING_INPUTS).filter(
+  (name) => ![...ROWS.flat(), "reuse"].includes(name),
+);
 
 /**
  * Reports a new revision. Warnings and removed settings need more time to read than a toast gives.
@@ -82,6 +93,9 @@ function MoreFields({ settings }) {
   /** @param {keyof Settings} name @param {string} label @param {Partial<Parameters<typeof Field>[0]>} rest */
   const field = (name, label, rest) =>
     h(Field, { name, label, defaultValue: settings[name], ...rest });
+  /** @param {string} name */
+  const plain = (name) =>
+    field(/** @type {keyof Settings} */ (name), SETTING_INPUTS[name].label, SETTING_INPUTS[name]);
   return h(
     "details",
     { className: "code-more" },
@@ -89,37 +103,7 @@ function MoreFields({ settings }) {
     h(
       "div",
       { className: "stack" },
-      h(
-        "div",
-        { className: "field-row" },
-        field("retries", "Retries", { type: "number", min: 0, max: 100, placeholder: "0" }),
-        field("retry_delay_ms", "Retry delay", { type: "duration", placeholder: "0s" }),
-        field("retry_delay_max_ms", "Back off up to", {
-          type: "duration",
-          placeholder: "Fixed delay",
-        }),
-      ),
-      h(
-        "div",
-        { className: "field-row" },
-        field("pool", "Default pool", { placeholder: "default" }),
-        field("timeout_ms", "Default timeout", { type: "duration", min: 1000, placeholder: "1h" }),
-        field("memory_mib", "Memory in MiB", {
-          type: "number",
-          min: 16,
-          placeholder: "Runner's limit",
-        }),
-      ),
-      h(
-        "div",
-        { className: "field-row" },
-        field("concurrency_max", "Concurrency", {
-          type: "number",
-          min: 1,
-          placeholder: "Unlimited",
-        }),
-        field("priority", "Priority", { type: "select", options: ["low", "medium", "high"] }),
-      ),
+      ...ROWS.map((row) => h("div", { className: "field-row" }, ...row.map(plain))),
       field("env", "Environment", {
         type: "textarea",
         mono: true,
@@ -138,14 +122,9 @@ function MoreFields({ settings }) {
         rows: 3,
         hint: "The task reads it from $CONFIG_FILE.",
       }),
-      field("reuse", "Reuse a container for consecutive tasks", { type: "checkbox" }),
+      plain("reuse"),
       field("warm", "Keep the process warm, as a client of the Lambda API", { type: "checkbox" }),
-      field("warm_min", "Instances kept ready per runner", {
-        type: "number",
-        min: 0,
-        max: 100,
-        placeholder: "0",
-      }),
+      ...TRAILING.map(plain),
     ),
   );
 }

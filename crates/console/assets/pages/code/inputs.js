@@ -1,0 +1,70 @@
+// Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit.
+
+/**
+ * @typedef {import("../tasks/common.js").Destination} TaskDestination
+ * @typedef {{label: string, type: string, min?: number, max?: number, options?: string[],
+ *   placeholder?: string}} Input The props of a `Field`. The first option is the default.
+ */
+
+/**
+ * @typedef {object} Settings
+ * @property {string} [image]
+ * @property {string} [command]
+ * @property {string} [file_name]
+ * @property {string} [runtime]
+ * @property {string} [config]
+ * @property {Record<string, string>} [env]
+ * @property {number} [concurrency_max]
+ * @property {number} [retries]
+ * @property {number} [retry_delay_ms]
+ * @property {"low" | "medium" | "high"} [priority]
+ * @property {boolean} [reuse]
+ * @property {string} [stack]
+ * @property {boolean} [writable_root]
+ * @property {Array<string>} [secrets]
+ * @property {Array<string>} [allow]
+ * @property {TaskDestination} [on_success]
+ * @property {TaskDestination} [on_failure]
+ * @property {boolean} [warm]
+ * @property {string} [handler]
+ * @property {number} [warm_min]
+ * @property {number} [retry_delay_max_ms]
+ * @property {string} [pool]
+ * @property {number} [timeout_ms]
+ * @property {number} [memory_mib]
+ * @property {string} [git_commit]
+ */
+
+/**
+ * @typedef {object} Limits
+ * @property {number} [concurrency_max]
+ * @property {number} [key_concurrency]
+ * @property {string} [rate]
+ * @property {number} [burst]
+ * @property {string} [key_rate]
+ * @property {number} [key_burst]
+ */
+
+/** The plain settings of a revision, by API field. @type {Record<string, Input>} */
+export const SETTING_INPUTS = {
+  retries: { label: "Retries", type: "number", min: 0, max: 100, placeholder: "0" },
+  retry_delay_ms: { label: "Retry delay", type: "duration", placeholder: "0s" },
+  retry_delay_max_ms: { label: "Back off up to", type: "duration", placeholder: "Fixed delay" },
+  priority: { label: "Priority", type: "select", options: ["low", "medium", "high"] },
+  memory_mib: { label: "Memory in MiB", type: "number", min: 16, placeholder: "Runner's limit" },
+  concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
+  warm_min: { label: "Instances kept ready per runner", type: "number", min: 0, max: 100, placeholder: "0" },
+  reuse: { label: "Reuse a container for consecutive tasks", type: "checkbox" },
+  pool: { label: "Default pool", type: "text", placeholder: "default" },
+  timeout_ms: { label: "Default timeout", type: "duration", min: 1000, placeholder: "1h" },
+};
+
+/** The limits of a code package, by API field. @type {Record<string, Input>} */
+export const LIMIT_INPUTS = {
+  concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
+  key_concurrency: { label: "Concurrency per key", type: "number", min: 1, placeholder: "Unlimited" },
+  rate: { label: "Rate", type: "text", placeholder: "Unlimited" },
+  burst: { label: "Burst", type: "number", min: 1, placeholder: "Automatic" },
+  key_rate: { label: "Rate per key", type: "text", placeholder: "Unlimited" },
+  key_burst: { label: "Burst per key", type: "number", min: 1, placeholder: "Automatic" },
+};

@@ -1,0 +1,220 @@
+"""Emits the task settings of both SDKs and the console: their types, checks and API fields."""
+
+import json
+import re
+import textwrap
+from collections.abc import Iterable, Mapping
+
+import typescript
+from model import Api, Schema, Setting, without_null
+
+HEADER = "Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit."
+# The order shows in `describe` and in errors. The other settings follow in the manifest's order.
+SDK_FIRST = "retries retry_delay retry_delay_max timeout priority pool memory_mib warm_min".split()
+UNBOUNDED = 2**32 - 1
+# The console leaves higher maxima, and those of durations, to the server and its quotas.
+INPUT_COUNT_MAX = 10_000
+
+PYTHON_DURATION = 'Seconds, a timedelta, or text such as "30s".'
+PYTHON_TYPES = {
+    "flag": "bool",
+    "count": "int",
+    "duration": "Duration",
+    "text": "str",
+    "rate": "str",
+    "list": "list[str]",
+}
+# The type, and the check in options.js.
+NODE_TYPES = {
+    "flag": ("boolean", "FLAG"),
+    "count": ("number", "COUNT"),
+    "duration": ("number", "DURATION"),
+    "text": ("string", "NAME"),
+    "rate": ("string", "NAME"),
+    "list": ("readonly string[]", "NAMES"),
+}
+INPUT_TYPES = {
+    "flag": "checkbox",
+    "count": "number",
+    "duration": "duration",
+    "text": "text",
+    "rate": "text",
+    "choice": "select",
+}
+
+
+def key_with_unit(setting: Setting) -> str:
+    return f"{setting.key}_ms" if setting.kind == "duration" else setting.key
+
+
+def node_name(setting: Setting) -> str:
+    return re.sub("_(.)", lambda match: match[1].upper(), key_with_unit(setting))
+
+
+def documentation(setting: Setting, duration_unit: str) -> str:
+    sentences = [setting.help]
+    if setting.kind == "duration":
+        sentences.append(duration_unit)
+    elif setting.bounds:
+        low, high = setting.bounds
+        sentences.append(f"At least {low}." if high == UNBOUNDED else f"From {low} to {high:,}.")
+    return " ".join([*sentences, setting.sdk_note or ""])
+
+
+def python_dict(entries: Mapping[str, object]) -> str:
+    lines = (f'    "{key}": {json.dumps(value)},\n' for key, value in entries.items())
+    return f"{{\n{''.join(lines)}}}"
+
+
+def javascript_object(entries: Iterable[tuple[str, str]]) -> str:
+    return "{\n" + "".join(f"  {key}: {value},\n" for key, value in entries) + "}"
+
+
+def python_module(settings: list[Setting]) -> str:
+    members = ""
+    for one in settings:
+        kind = f"Literal{json.dumps(one.words)}" if one.words else PYTHON_TYPES[one.kind]
+        text = "\n    ".join(textwrap.wrap(documentation(one, PYTHON_DURATION), 90))
+        members += f'    {one.key}: {kind}\n    """{text}"""\n'
+    kinds = {one.key: one.words or one.kind for one in settings}
+    renamed = {key_with_unit(one): one.path for one in settings if not one.is_limit}
+    return f'''# {HEADER}
+# fmt: off
+"""The settings of `task`."""
+
+from __future__ import annotations
+
+from typing import Literal, TypedDict
+
+from ._values import Duration
+
+
+class Settings(TypedDict, total=False):
+    """The settings of a function's code package, which `bessemer deploy` applies."""
+
+    name: str
+    """Name of the code package, unique in the project. Default: the function's."""
+{members}
+
+# The kind of each value, or the words that it may be.
+SETTING_KINDS: dict[str, str | list[str]] = {python_dict({"name": "text", **kinds})}
+# The fields of PutCode that are not named as their settings.
+RENAMED = {python_dict({key: field for key, field in renamed.items() if key != field})}
+# The fields of its `limits`.
+LIMITS = {python_dict({key_with_unit(one): one.field for one in settings if one.is_limit})}
+'''
+
+
+def node_types(settings: list[Setting]) -> str:
+    names = {one.key: node_name(one) for one in settings}
+    members = ""
+    for one in settings:
+        kind = " | ".join(map(json.dumps, one.words)) or NODE_TYPES[one.kind][0]
+        text = documentation(one, "In milliseconds.")
+        text = re.sub(r"\w+_\w+", lambda match: names.get(match[0], match[0]), text)
+        text = "\n   * ".join(textwrap.wrap(text, 90))
+        members += f"  /** {text} */\n  {names[one.key]}?: {kind};\n"
+    return f"""// {HEADER}
+
+/** Settings of a function's code package. `bessemer deploy` applies them. */
+export interface TaskSettings {{
+{members}}}
+"""
+
+
+def node_module(settings: list[Setting]) -> str:
+    def check(one: Setting) -> str:
+        return f"oneOf({json.dumps(one.words)})" if one.words else NODE_TYPES[one.kind][1]
+
+    def fields(is_limit: bool) -> str:
+        chosen = (one for one in settings if one.is_limit == is_limit)
+        return f"({javascript_object((one.field, f'given.{node_name(one)}') for one in chosen)})"
+
+    checks = javascript_object((node_name(one), f"options.{check(one)}") for one in settings)
+    return f"""// {HEADER}
+
+const options = require("./options.js");
+
+/** @import {{ TaskSettings }} from "./api.js" */
+
+exports.SETTINGS = {checks};
+
+/** The fields of PutCode, without `limits`. @param {{TaskSettings}} given */
+exports.codeFields = (given) => {fields(is_limit=False)};
+
+/** The fields of `limits`. @param {{TaskSettings}} given */
+exports.limitFields = (given) => {fields(is_limit=True)};
+"""
+
+
+def console_input(setting: Setting) -> str:
+    props: dict[str, object] = {"label": setting.label, "type": INPUT_TYPES[setting.kind]}
+    if setting.bounds:
+        low, high = setting.bounds
+        if setting.kind == "count" or low > 0:
+            props["min"] = low
+        if setting.kind == "count" and high <= INPUT_COUNT_MAX:
+            props["max"] = high
+    if setting.words:
+        props["options"] = setting.words
+    if setting.placeholder:
+        props["placeholder"] = setting.placeholder
+    return f"{{ {', '.join(f'{key}: {json.dumps(value)}' for key, value in props.items())} }}"
+
+
+def console_module(api: Api) -> str:
+    def properties(fields: dict[str, Schema]) -> str:
+        return "\n".join(
+            f" * @property {{{typescript.annotation(without_null(schema)[0])}}} [{name}]"
+            for name, schema in fields.items()
+        )
+
+    def inputs(fields: dict[str, Schema]) -> str:
+        chosen = (one for one in api.settings if one.label and one.field in fields)
+        return javascript_object((one.field, console_input(one)) for one in chosen)
+
+    return f"""// {HEADER}
+
+/**
+ * @typedef {{import("../tasks/common.js").Destination}} TaskDestination
+ * @typedef {{{{label: string, type: string, min?: number, max?: number, options?: string[],
+ *   placeholder?: string}}}} Input The props of a `Field`. The first option is the default.
+ */
+
+/**
+ * @typedef {{object}} Settings
+{properties(api.revision_fields)}
+ */
+
+/**
+ * @typedef {{object}} Limits
+{properties(api.limit_fields)}
+ */
+
+/** The plain settings of a revision, by API field. @type {{Record<string, Input>}} */
+export const SETTING_INPUTS = {inputs(api.revision_fields)};
+
+/** The limits of a code package, by API field. @type {{Record<string, Input>}} */
+export const LIMIT_INPUTS = {inputs(api.limit_fields)};
+"""
+
+
+def check_row(setting: Setting, api: Api) -> None:
+    fields = api.limit_fields if setting.is_limit else api.revision_fields
+    if setting.field not in fields:
+        raise ValueError(f"Setting {setting.key}: PutCode has no {setting.path}. Add it in proto/.")
+    if (setting.kind == "duration") != setting.field.endswith("_ms"):
+        raise ValueError(f"Setting {setting.key}: a field ends in _ms exactly if it is a duration.")
+
+
+def emit(api: Api) -> dict[str, str]:
+    for one in api.settings:
+        check_row(one, api)
+    offered = {one.key: one for one in api.settings if one.sdk_note is not None}
+    settings = [offered[key] for key in dict.fromkeys([*SDK_FIRST, *offered])]
+    return {
+        "sdk/python/src/bessemer/_settings.py": python_module(settings),
+        "sdk/node/lib/settings.js": node_module(settings),
+        "sdk/node/lib/task-settings.d.ts": node_types(settings),
+        "crates/console/assets/pages/code/inputs.js": console_module(api),
+    }

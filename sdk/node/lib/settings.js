@@ -1,0 +1,48 @@
+// Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit.
+
+const options = require("./options.js");
+
+/** @import { TaskSettings } from "./api.js" */
+
+exports.SETTINGS = {
+  retries: options.COUNT,
+  retryDelayMs: options.DURATION,
+  retryDelayMaxMs: options.DURATION,
+  timeoutMs: options.DURATION,
+  priority: options.oneOf(["low", "medium", "high"]),
+  pool: options.NAME,
+  memoryMib: options.COUNT,
+  warmMin: options.COUNT,
+  maxConcurrency: options.COUNT,
+  keyConcurrency: options.COUNT,
+  rate: options.NAME,
+  burst: options.COUNT,
+  keyRate: options.NAME,
+  keyBurst: options.COUNT,
+  secrets: options.NAMES,
+  allow: options.NAMES,
+};
+
+/** The fields of PutCode, without `limits`. @param {TaskSettings} given */
+exports.codeFields = (given) => ({
+  retries: given.retries,
+  retry_delay_ms: given.retryDelayMs,
+  retry_delay_max_ms: given.retryDelayMaxMs,
+  timeout_ms: given.timeoutMs,
+  priority: given.priority,
+  pool: given.pool,
+  memory_mib: given.memoryMib,
+  warm_min: given.warmMin,
+  concurrency_max: given.maxConcurrency,
+  secrets: given.secrets,
+  allow: given.allow,
+});
+
+/** The fields of `limits`. @param {TaskSettings} given */
+exports.limitFields = (given) => ({
+  key_concurrency: given.keyConcurrency,
+  rate: given.rate,
+  burst: given.burst,
+  key_rate: given.keyRate,
+  key_burst: given.keyBurst,
+});

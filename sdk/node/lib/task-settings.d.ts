@@ -1,0 +1,43 @@
+// Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit.
+
+/** Settings of a function's code package. `bessemer deploy` applies them. */
+export interface TaskSettings {
+  /** Retries of a failed task. From 0 to 100. Default: 0. Without retryDelayMs, they back off
+   * from 1 second to 10 minutes. */
+  retries?: number;
+  /** Delay before a retry. In milliseconds. Without retryDelayMaxMs, it is fixed. */
+  retryDelayMs?: number;
+  /** The retry delay doubles up to this. In milliseconds. Default: 10 minutes, unless
+   * retryDelayMs is set. */
+  retryDelayMaxMs?: number;
+  /** Maximum run time of a task. In milliseconds. Default: 1 hour, or the project's quota if
+   * that is lower. */
+  timeoutMs?: number;
+  /** Priority of tasks that specify none. Default: low. */
+  priority?: "low" | "medium" | "high";
+  /** Runner pool of the tasks. Default: the pool `default`. */
+  pool?: string;
+  /** Memory per task. From 16 to 67,108,864. In MiB. Default: the limit of the pool or runner. */
+  memoryMib?: number;
+  /** Instances that each runner keeps ready. From 0 to 100. Default: 0. */
+  warmMin?: number;
+  /** Tasks that run at once. At least 1. Counted across the cluster. Default: unlimited. */
+  maxConcurrency?: number;
+  /** Tasks with the same key that run at once. At least 1. Default: unlimited. */
+  keyConcurrency?: number;
+  /** Maximum rate of task starts, such as "100/s". Default: unlimited. */
+  rate?: string;
+  /** Tasks that may start at once under the rate. At least 1. Default: the starts of a tenth of
+   * a second. */
+  burst?: number;
+  /** As rate, for tasks with the same key. Default: unlimited. */
+  keyRate?: string;
+  /** As burst, with keyRate. At least 1. Default: the starts of a tenth of a second. */
+  keyBurst?: number;
+  /** Secrets that tasks get as environment variables. Give their names. They add to the
+   * manifest's. */
+  secrets?: readonly string[];
+  /** Permissions of the tasks' tokens, such as "post:results". They add to those that the
+   * application has. */
+  allow?: readonly string[];
+}

@@ -1,0 +1,89 @@
+# Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit.
+# fmt: off
+"""The settings of `task`."""
+
+from __future__ import annotations
+
+from typing import Literal, TypedDict
+
+from ._values import Duration
+
+
+class Settings(TypedDict, total=False):
+    """The settings of a function's code package, which `bessemer deploy` applies."""
+
+    name: str
+    """Name of the code package, unique in the project. Default: the function's."""
+    retries: int
+    """Retries of a failed task. From 0 to 100. Default: 0. Without retry_delay, they back off
+    from 1 second to 10 minutes."""
+    retry_delay: Duration
+    """Delay before a retry. Seconds, a timedelta, or text such as "30s". Without
+    retry_delay_max, it is fixed."""
+    retry_delay_max: Duration
+    """The retry delay doubles up to this. Seconds, a timedelta, or text such as "30s". Default:
+    10 minutes, unless retry_delay is set."""
+    timeout: Duration
+    """Maximum run time of a task. Seconds, a timedelta, or text such as "30s". Default: 1 hour,
+    or the project's quota if that is lower."""
+    priority: Literal["low", "medium", "high"]
+    """Priority of tasks that specify none. Default: low."""
+    pool: str
+    """Runner pool of the tasks. Default: the pool `default`."""
+    memory_mib: int
+    """Memory per task. From 16 to 67,108,864. In MiB. Default: the limit of the pool or runner."""
+    warm_min: int
+    """Instances that each runner keeps ready. From 0 to 100. Default: 0."""
+    max_concurrency: int
+    """Tasks that run at once. At least 1. Counted across the cluster. Default: unlimited."""
+    key_concurrency: int
+    """Tasks with the same key that run at once. At least 1. Default: unlimited."""
+    rate: str
+    """Maximum rate of task starts, such as "100/s". Default: unlimited."""
+    burst: int
+    """Tasks that may start at once under the rate. At least 1. Default: the starts of a tenth of
+    a second."""
+    key_rate: str
+    """As rate, for tasks with the same key. Default: unlimited."""
+    key_burst: int
+    """As burst, with key_rate. At least 1. Default: the starts of a tenth of a second."""
+    secrets: list[str]
+    """Secrets that tasks get as environment variables. Give their names. They add to the
+    manifest's."""
+    allow: list[str]
+    """Permissions of the tasks' tokens, such as "post:results". They add to those that the
+    application has."""
+
+
+# The kind of each value, or the words that it may be.
+SETTING_KINDS: dict[str, str | list[str]] = {
+    "name": "text",
+    "retries": "count",
+    "retry_delay": "duration",
+    "retry_delay_max": "duration",
+    "timeout": "duration",
+    "priority": ["low", "medium", "high"],
+    "pool": "text",
+    "memory_mib": "count",
+    "warm_min": "count",
+    "max_concurrency": "count",
+    "key_concurrency": "count",
+    "rate": "rate",
+    "burst": "count",
+    "key_rate": "rate",
+    "key_burst": "count",
+    "secrets": "list",
+    "allow": "list",
+}
+# The fields of PutCode that are not named as their settings.
+RENAMED = {
+    "max_concurrency": "concurrency_max",
+}
+# The fields of its `limits`.
+LIMITS = {
+    "key_concurrency": "key_concurrency",
+    "rate": "rate",
+    "burst": "burst",
+    "key_rate": "key_rate",
+    "key_burst": "key_burst",
+}
