@@ -191,6 +191,34 @@ class Packing(PackageTest):
 
 
 class Revisions(PackageTest):
+    def test_what_an_iron_upload_keeps(self):
+        kept = {
+            "on_success": {"queue": "done"},
+            "on_failure": {"queue": "failed"},
+            "handler": "job.handler",
+            "warm": True,
+            "warm_min": 1,
+            "pool": "gpu",
+            "timeout_ms": 5000,
+            "memory_mib": 64,
+            "limits": {"concurrency_max": 3, "key_concurrency": 2, "rate": "5/s"},
+        }
+        dropped = {
+            "writable_root": True,
+            "retries": 2,
+            "retry_delay_max_ms": 9000,
+            "reuse": True,
+            "allow": ["post:done"],
+        }
+        others = {"command": "true", "env": {"A": "1"}}
+        self.ok(self.call("PUT", f"{self.v1}/codes/job", kept | dropped | others))
+        status, body = self.upload_to_iron(zip_of({"run.sh": ""}), command="true", file_name="")
+        self.assertEqual(status, 200, body)
+        self.assertEqual(body["dropped_settings"], [*dropped, "env.A"])
+        info = self.info()
+        self.assertEqual({name: info[name] for name in kept}, kept)
+        self.assertEqual([name for name in [*dropped, "env"] if info.get(name)], [])
+
     def test_settings_are_reported_kept_and_restored(self):
         self.files({"job.sh": 'echo one "$TOKEN" "$@"', "config": "text"})
         settings = ["--env", "TOKEN=secret", "--config", "config", "--retries", "2"]

@@ -8,47 +8,57 @@ use bessemer_model::work::CodeSettings;
 const ENV_PREFIX: &str = "env.";
 const SECRET_PREFIX: &str = "secrets.";
 
+/// What an upload through `/2` does with a setting of the previous revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IronUpload {
+    Keeps,
+    /// With the default, if the upload does not give it or `/2` has no key for it.
+    Replaces,
+}
+
 /// A setting that is at its default unless an upload gives it.
 struct Setting {
     name: &'static str,
+    iron_upload: IronUpload,
     is_set: fn(&CodeSettings) -> bool,
     /// Copies it from the second argument to the first.
     copy: fn(&mut CodeSettings, &CodeSettings),
 }
 
 macro_rules! setting {
-    ($name:literal, $($field:ident).+) => {
+    ($name:literal, $($field:ident).+, $iron_upload:expr) => {
         Setting {
             name: $name,
+            iron_upload: $iron_upload,
             is_set: |settings| settings$(.$field)+ != CodeSettings::default()$(.$field)+,
             copy: |to, from| to$(.$field)+.clone_from(&from$(.$field)+),
         }
     };
 }
 
-const SETTINGS: [Setting; 22] = [
-    setting!("command", command),
-    setting!("file_name", file_name),
-    setting!("runtime", runtime),
-    setting!("stack", stack),
-    setting!("image", image),
-    setting!("writable_root", writable_root),
-    setting!("config", config),
-    setting!("concurrency_max", concurrency_max),
-    setting!("retries", retries),
-    setting!("retry_delay_ms", retry_delay),
-    setting!("retry_delay_max_ms", retry_delay_max),
-    setting!("priority", priority),
-    setting!("reuse", reuse),
-    setting!("allow", allow),
-    setting!("on_success", on_success),
-    setting!("on_failure", on_failure),
-    setting!("handler", handler),
-    setting!("warm", warm),
-    setting!("warm_min", warm_min),
-    setting!("pool", defaults.pool),
-    setting!("timeout_ms", defaults.timeout),
-    setting!("memory_mib", defaults.memory_mib),
+const SETTINGS: &[Setting] = &[
+    setting!("command", command, IronUpload::Replaces),
+    setting!("file_name", file_name, IronUpload::Replaces),
+    setting!("runtime", runtime, IronUpload::Replaces),
+    setting!("stack", stack, IronUpload::Replaces),
+    setting!("image", image, IronUpload::Replaces),
+    setting!("writable_root", writable_root, IronUpload::Replaces),
+    setting!("config", config, IronUpload::Replaces),
+    setting!("concurrency_max", concurrency_max, IronUpload::Replaces),
+    setting!("retries", retries, IronUpload::Replaces),
+    setting!("retry_delay_ms", retry_delay, IronUpload::Replaces),
+    setting!("retry_delay_max_ms", retry_delay_max, IronUpload::Replaces),
+    setting!("priority", priority, IronUpload::Replaces),
+    setting!("reuse", reuse, IronUpload::Replaces),
+    setting!("allow", allow, IronUpload::Replaces),
+    setting!("on_success", on_success, IronUpload::Keeps),
+    setting!("on_failure", on_failure, IronUpload::Keeps),
+    setting!("handler", handler, IronUpload::Keeps),
+    setting!("warm", warm, IronUpload::Keeps),
+    setting!("warm_min", warm_min, IronUpload::Keeps),
+    setting!("pool", defaults.pool, IronUpload::Keeps),
+    setting!("timeout_ms", defaults.timeout, IronUpload::Keeps),
+    setting!("memory_mib", defaults.memory_mib, IronUpload::Keeps),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -64,20 +74,11 @@ impl Keep {
         SETTINGS.iter().map(|setting| setting.name)
     }
 
-    /// For `/2`: keeps the settings that it cannot express, and nothing else.
+    /// For `/2`: keeps the settings whose rows say so, and no variables or secrets.
     pub fn for_iron() -> Keep {
-        let kept = [
-            "on_success",
-            "on_failure",
-            "handler",
-            "warm",
-            "warm_min",
-            "pool",
-            "timeout_ms",
-            "memory_mib",
-        ];
-        let others = Keep::names().filter(|name| !kept.contains(name));
-        Keep { except: others.chain(["env", "secrets"]).map(str::to_owned).collect() }
+        let replaced = SETTINGS.iter().filter(|it| it.iron_upload == IronUpload::Replaces);
+        let names = replaced.map(|setting| setting.name);
+        Keep { except: names.chain(["env", "secrets"]).map(str::to_owned).collect() }
     }
 
     /// The first name in `except` that names no setting.
@@ -100,7 +101,7 @@ impl Keep {
         // Without its handler, a code that used a loader has no client of the Runtime API.
         let ends_warm = !given.implies_warm()
             && (!is_kept("warm") || (previous.uses_loader() && !is_kept("handler")));
-        for Setting { name, is_set, copy } in SETTINGS {
+        for &Setting { name, is_set, copy, .. } in SETTINGS {
             let is_replaced = match name {
                 "handler" | "warm" | "warm_min" => ends_warm,
                 "command" if becomes_handler => true,
@@ -251,6 +252,16 @@ mod tests {
             ..given.clone()
         };
         assert_eq!(Keep::for_iron().merge(&full(), given), expected);
+    }
+
+    #[test]
+    fn the_iron_reference_lists_what_an_upload_keeps() {
+        let page = include_str!("../../../../docs/reference/ironworker-v2.md");
+        let row = page.lines().find(|line| line.starts_with("| kept |")).unwrap();
+        for Setting { name, iron_upload, .. } in SETTINGS {
+            let is_listed = row.contains(&format!("`{name}`"));
+            assert_eq!(is_listed, *iron_upload == IronUpload::Keeps, "{name}");
+        }
     }
 
     #[test]
