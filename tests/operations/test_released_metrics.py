@@ -1,12 +1,12 @@
-"""Nodes and runners export every metric of release 0.2.0, with its type and labels."""
+"""Nodes and runners export every released metric, with its type and labels."""
 
 import contextlib
 import os
-import pathlib
 import re
 import urllib.request
 from collections.abc import Iterator
 
+from released_support import assert_compatible, released
 from testkit import (
     ROOT,
     ClusterTest,
@@ -18,7 +18,6 @@ from testkit import (
     wait_until,
 )
 
-FROZEN = ROOT / "tests/compat/api-0.2.0/metrics.txt"
 # The values of these labels depend on the cluster or on timing.
 OPEN_LABELS = {
     "code",
@@ -27,6 +26,7 @@ OPEN_LABELS = {
     "peer",
     "pool",
     "project",
+    "project_name",
     "queue",
     "status",
     "verb",
@@ -43,13 +43,6 @@ def scrape(url: str) -> Iterator[tuple[str, str]]:
     for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):
         for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
             yield name, f"{label}={'*' if label in OPEN_LABELS else value}"
-
-
-def freeze(found: set[tuple[str, str]], path: pathlib.Path) -> None:
-    lines: dict[str, str] = {}
-    for name, item in sorted(found, key=lambda pair: (pair[0], "=" in pair[1], pair[1])):
-        lines[name] = f"{lines.get(name, name)} | {item}"
-    path.write_text("".join(f"{line}\n" for line in lines.values()))
 
 
 class ReleasedMetrics(ClusterTest):
@@ -88,8 +81,7 @@ class ReleasedMetrics(ClusterTest):
             bessemer(*command.split(), env={"BESSEMER_DIR": str(self.cluster.directory)})
 
     def test_released_metrics_are_exported(self) -> None:
-        lines = [line.split(" | ") for line in FROZEN.read_text().splitlines()]
-        released = {(name, item) for name, *items in lines for item in items}
+        expected = released("metrics.txt")
         urls, found = self.start(), set()
         self.create_series()
         target = os.environ.get("BESSEMER_FREEZE_DIR")
@@ -99,14 +91,12 @@ class ReleasedMetrics(ClusterTest):
                 # The runner may not listen yet.
                 with contextlib.suppress(OSError):
                     found.update(scrape(url))
-            return released <= found and not target
+            return expected <= found and not target
 
         with contextlib.suppress(Failed):
             wait_until("all metrics", 30, is_complete, 0.5)
-        if target:
-            freeze(found, pathlib.Path(target, FROZEN.name))
-        self.assertGreater(len(lines), 100)
-        self.assertEqual(sorted(released - found), [], "removed or changed since 0.2.0")
+        self.assertGreater(len(expected), 200)
+        assert_compatible("metrics.txt", found)
 
     def test_the_metric_that_needs_a_container_engine_is_registered(self) -> None:
         # The page is generated from the source.

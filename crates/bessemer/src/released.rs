@@ -1,4 +1,4 @@
-//! Tests that the commands, arguments and configuration keys of release 0.2.0 still exist.
+//! Tests that the commands, arguments and configuration keys of every release still exist.
 //!
 //! A line of a frozen list is a name and its properties, separated by ` | `. Both may be added to.
 
@@ -12,30 +12,32 @@ use crate::cli::Cli;
 use crate::config::{ENV_PREFIX, NodeConfig, RunnerConfig};
 use crate::reload::Reloadable;
 
+const RELEASES: [&str; 2] = ["api-0.2.0", "api-0.3.0"];
 const SEPARATOR: &str = " | ";
 const OPTIONAL: &str = "optional";
 
 type List = BTreeMap<String, Vec<String>>;
 
-/// Fails if `current` lacks anything in the frozen `file`, which it returns. With
-/// `BESSEMER_FREEZE_DIR`, it first writes `current` to that directory.
+/// Fails if `current` lacks anything in the frozen `file` of a release, and returns their union.
+/// With `BESSEMER_FREEZE_DIR`, it first writes `current` to that directory.
 fn compare(file: &str, current: &List) -> List {
     if let Some(directory) = env::var_os("BESSEMER_FREEZE_DIR") {
         let lines =
             current.iter().map(|(name, all)| format!("{name}{SEPARATOR}{}\n", all.join(SEPARATOR)));
         fs::write(Path::new(&directory).join(file), lines.collect::<String>()).expect("writable");
     }
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/api-0.2.0");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
+    let read = |release| fs::read_to_string(directory.join(release).join(file)).expect("readable");
     let (mut released, mut lost) = (List::new(), Vec::new());
-    for line in fs::read_to_string(directory.join(file)).expect("readable").lines() {
+    for line in RELEASES.map(read).concat().lines() {
         let (name, properties) = line.split_once(SEPARATOR).expect("a line has properties");
         let properties: Vec<String> = properties.split(SEPARATOR).map(str::to_owned).collect();
         let is_lost = |one: &&String| current.get(name).is_none_or(|now| !now.contains(one));
         lost.extend(properties.iter().filter(is_lost).map(|one| format!("{name}: {one}")));
-        released.insert(name.to_owned(), properties);
+        released.entry(name.to_owned()).or_default().extend(properties);
     }
     assert!(released.len() > 100, "{file} is incomplete");
-    assert!(lost.is_empty(), "removed or changed since 0.2.0: {lost:#?}");
+    assert!(lost.is_empty(), "released, but removed or changed: {lost:#?}");
     released
 }
 
@@ -97,7 +99,7 @@ fn released_command_lines_are_accepted() {
     for (name, properties) in current.iter().filter(|(name, _)| !released.contains_key(*name)) {
         let (command, _) = name.rsplit_once(' ').expect("it is below `bessemer`");
         let is_optional = properties.iter().any(|one| one == OPTIONAL || one == "command");
-        assert!(is_optional || !released.contains_key(command), "0.2.0 did not require {name}");
+        assert!(is_optional || !released.contains_key(command), "{name} is newly required");
     }
 }
 

@@ -1,15 +1,18 @@
-//! Every route of release 0.2.0 is still served.
+//! Every released route is still served.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::path::Path;
+use std::{env, fs};
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::client::{Server, read_answer, request};
 
-const RELEASED: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/api-0.2.0/routes.txt");
+const RELEASED: &str = concat!(
+    include_str!("../../../../tests/compat/api-0.2.0/routes.txt"),
+    include_str!("../../../../tests/compat/api-0.3.0/routes.txt"),
+);
 
 /// A line of `routes.txt`. Clients do not see the names of placeholders.
 fn line((method, path): (&str, String)) -> String {
@@ -22,10 +25,13 @@ async fn released_routes_are_served() {
     let server = Server::start().await;
     let routes = bessemer_gateway::routes(server.world.service.clone());
     let listed: BTreeSet<_> = routes.into_iter().map(line).collect();
-    let released = fs::read_to_string(RELEASED).unwrap();
-    assert!(released.lines().count() > 200);
+    if let Some(directory) = env::var_os("BESSEMER_FREEZE_DIR") {
+        let lines: Vec<&str> = listed.iter().map(String::as_str).collect();
+        fs::write(Path::new(&directory).join("routes.txt"), lines.join("\n") + "\n").unwrap();
+    }
+    assert!(RELEASED.lines().count() > 200);
     let mut lost = Vec::new();
-    for route in released.lines() {
+    for route in RELEASED.lines() {
         let is_served = match route.split_once(' ').unwrap() {
             (listener @ ("PROBE" | "OPS"), path) => {
                 let address = if listener == "OPS" { server.ops } else { server.http };
@@ -37,5 +43,5 @@ async fn released_routes_are_served() {
         };
         lost.extend((!is_served).then_some(route));
     }
-    assert!(lost.is_empty(), "removed since 0.2.0: {lost:#?}");
+    assert!(lost.is_empty(), "released, but removed: {lost:#?}");
 }

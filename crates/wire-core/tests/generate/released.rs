@@ -1,4 +1,4 @@
-//! The protos still have everything that those of release 0.2.0 had, on gRPC and in JSON.
+//! The protos still have everything that those of each release had, on gRPC and in JSON.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,8 +8,10 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, MessageDescriptor};
 use crate::model::{self, Options};
 use crate::{compile, repository};
 
-fn released() -> DescriptorPool {
-    let encoded = fs::read(repository("tests/compat/api-0.2.0/descriptors.bin")).unwrap();
+const RELEASES: [&str; 2] = ["api-0.2.0", "api-0.3.0"];
+
+fn released(release: &str) -> DescriptorPool {
+    let encoded = fs::read(repository(&format!("tests/compat/{release}/descriptors.bin"))).unwrap();
     // It has `descriptor.proto`, which the options extend.
     let mut pool = DescriptorPool::global();
     pool.decode_file_descriptor_set(&*encoded).unwrap();
@@ -79,28 +81,38 @@ fn declarations(pool: &DescriptorPool) -> BTreeSet<String> {
 
 #[test]
 fn released_declarations_are_unchanged() {
-    let (old, new) = (declarations(&released()), declarations(&compile().descriptor_pool()));
-    assert!(old.len() > 1500, "only {} declarations were read", old.len());
-    let lost: Vec<_> = old.difference(&new).collect();
-    assert!(lost.is_empty(), "removed or changed since 0.2.0: {lost:#?}");
+    let new = declarations(&compile().descriptor_pool());
+    for release in RELEASES {
+        let old = declarations(&released(release));
+        assert!(old.len() > 1500, "only {} declarations were read", old.len());
+        let lost: Vec<_> = old.difference(&new).collect();
+        assert!(lost.is_empty(), "removed or changed since {release}: {lost:#?}");
+    }
 }
 
 #[test]
 fn released_messages_are_not_validated_more_strictly() {
-    let released = released();
+    let current = compile().descriptor_pool();
+    for release in RELEASES {
+        assert_not_stricter(&current, release);
+    }
+}
+
+fn assert_not_stricter(current: &DescriptorPool, release: &str) {
+    let released = released(release);
     let items_max = |options: &Options| match options.number("items_max") {
         0 => u32::MAX,
         max => max,
     };
-    for message in messages(&compile().descriptor_pool()) {
+    for message in messages(current) {
         let Some(old) = released.get_message_by_name(message.full_name()) else { continue };
         for field in message.fields() {
             let (name, new) = (field.full_name(), json(&field));
             let old = old.get_field(field.number()).as_ref().map(json);
             let was_required = old.as_ref().is_some_and(|old| old.flag("required"));
-            assert!(was_required || !new.flag("required"), "0.2.0 did not require {name}");
+            assert!(was_required || !new.flag("required"), "{release} did not require {name}");
             let is_as_long = old.is_none_or(|old| items_max(&old) <= items_max(&new));
-            assert!(is_as_long, "0.2.0 accepted more items in {name}");
+            assert!(is_as_long, "{release} accepted more items in {name}");
         }
     }
 }

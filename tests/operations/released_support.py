@@ -1,0 +1,61 @@
+"""Reads, writes and compares the lists in `tests/compat/api-*`.
+
+A line is a name and its properties, separated by ` | `. The lists of all releases apply.
+"""
+
+import os
+import pathlib
+import re
+
+from testkit import ROOT
+
+COMPAT = ROOT / "tests/compat"
+SEPARATOR = " | "
+# The property of a parameter or key that the user must supply.
+REQUIRED = "required"
+
+# A name and one of its properties.
+Fact = tuple[str, str]
+
+
+def released(file: str) -> set[Fact]:
+    texts = [path.read_text() for path in COMPAT.glob(f"api-*/{file}")]
+    lines = [line.split(SEPARATOR) for text in texts for line in text.splitlines()]
+    return {(name, item) for name, *items in lines for item in items}
+
+
+def freeze(file: str, current: set[Fact]) -> None:
+    """Writes the list to `BESSEMER_FREEZE_DIR`, if that is set."""
+    if directory := os.environ.get("BESSEMER_FREEZE_DIR"):
+        lines: dict[str, str] = {}
+        for name, item in sorted(current, key=lambda fact: (fact[0], "=" in fact[1], fact[1])):
+            lines[name] = f"{lines.get(name, name)}{SEPARATOR}{item}"
+        pathlib.Path(directory, file).write_text("".join(f"{line}\n" for line in lines.values()))
+
+
+def is_relaxed(fact: Fact, current: set[Fact]) -> bool:
+    """Whether `fact` is a requirement that was dropped, or a bound that was widened."""
+    name, item = fact
+    if not (bound := re.fullmatch(r"((?:min|max)\w+ )(\S+)", item)):
+        return item == REQUIRED
+    kind, old = bound[1], float(bound[2])
+    now = [float(it[len(kind) :]) for one, it in current if one == name and it.startswith(kind)]
+    return all(new <= old if kind.startswith("min") else new >= old for new in now)
+
+
+def breaking_changes(old: set[Fact], current: set[Fact]) -> list[str]:
+    lost = [fact for fact in old - current if not is_relaxed(fact, current)]
+    found = [f"{name}: lost `{item}`" for name, item in lost]
+    names = {name for name, _ in old}
+    for name, item in current - old:
+        if item == REQUIRED and name.rpartition(".")[0] in names:
+            found.append(f"{name}: newly required")
+    return sorted(found)
+
+
+def assert_compatible(file: str, current: set[Fact]) -> None:
+    freeze(file, current)
+    old = released(file)
+    assert old, f"no release has {file}"
+    changes = breaking_changes(old, current)
+    assert not changes, "\n".join([f"incompatible with tests/compat/api-*/{file}:", *changes])
