@@ -35,12 +35,7 @@ fuzz_build() {
   local bins=() name
   for name in "$@"; do bins+=(--bin "$name"); done
   RUSTFLAGS=$FUZZ_FLAGS cargo build --release --locked --target "$(fuzz_triple)" \
-    --manifest-path "$ROOT/tests/fuzz/Cargo.toml" "${bins[@]}"
-}
-
-# Without the feature `link`, which compiles libFuzzer's C++.
-check_fuzz() {
-  cargo check --locked --manifest-path "$ROOT/tests/fuzz/Cargo.toml" --no-default-features --features fuzz
+    -p bessemer-fuzz --features link "${bins[@]}"
 }
 
 # Runs target $1 for $2 seconds over a copy of its corpus. Ends by itself.

@@ -40,7 +40,9 @@ fn watch_sources() {
 /// The shim is the first process of every task container, whose image may have no C library.
 fn build_shim() -> PathBuf {
     let given = |name: &str| env::var(name).expect("cargo sets it for a build script");
-    let (target, dir) = (given("TARGET"), PathBuf::from(given("OUT_DIR")).join("shim"));
+    let (target, out) = (given("TARGET"), PathBuf::from(given("OUT_DIR")));
+    // `out` is TARGET/PROFILE/build/PACKAGE/out. All profiles, and clippy, share one build.
+    let dir = out.ancestors().nth(4).unwrap_or(&out).join("shim");
     let mut command = Command::new(given("CARGO"));
     // The outer build's flags and wrappers, such as profiling or clippy, do not apply to the shim.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WRAPPER", "RUSTC_WORKSPACE_WRAPPER"] {
@@ -57,7 +59,10 @@ fn build_shim() -> PathBuf {
         "cannot build crates/shim as a static program; cargo's error is above. If the linker cannot \
          find -lc, install the static C library: libc6-dev on Debian, glibc-static on Fedora"
     );
-    dir.join(target).join("release/bessemer-shim")
+    // A copy, because another build may replace the shared file before this one embeds it.
+    let copy = out.join("bessemer-shim");
+    fs::copy(dir.join(target).join("release/bessemer-shim"), &copy).expect("cargo has built it");
+    copy
 }
 
 /// Twelve hex digits, with `-dirty` if the sources differ from that commit; or `unknown`.

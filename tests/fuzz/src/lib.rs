@@ -1,6 +1,7 @@
 //! What all fuzz targets share: libFuzzer's entry, and a bound on the memory an input may take.
 //!
 //! Not here: properties; they stand in `fuzz` of the crate whose bytes are read.
+#![cfg(feature = "fuzz")]
 
 pub use bessemer_corpus::{Heap, bounded};
 pub use libfuzzer_sys::fuzz_target;

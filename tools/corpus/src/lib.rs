@@ -24,8 +24,12 @@ const HEAP_BYTES_PER_BYTE: usize = 2048;
 /// the end record claims, before it reads any; a valid package may need as much.
 const HEAP_BYTES_FIXED_ZIP: usize = 16 << 20;
 
+/// Without `BESSEMER_TESTS=full`, one mutation in this many is run.
+const MUTATIONS_DIVISOR: u64 = 20;
+
 /// Runs `target` on every file of `tests/fuzz/corpus/<name>` and on `mutations` changes of each. A target
 /// returns the kind of what it accepted (0 where there is one), or `None`.
+/// Only the first twentieth of the changes runs unless `BESSEMER_TESTS=full` is set.
 ///
 /// Panics as the target does, after the input was printed; when an input took more memory than its
 /// length allows; when there is no corpus, or none of its files is accepted as one of `kinds`: what
@@ -36,6 +40,8 @@ pub fn check(
     mutations: u64,
     mut target: impl FnMut(&[u8]) -> Option<u8>,
 ) {
+    let is_full = std::env::var_os("BESSEMER_TESTS").is_some_and(|size| size == "full");
+    let mutations = if is_full { mutations } else { mutations.div_ceil(MUTATIONS_DIVISOR) };
     let corpus = corpus(name);
     let mut missing: BTreeSet<u8> = kinds.into_iter().collect();
     let files: Vec<Vec<u8>> = corpus.iter().map(|(_, bytes)| bytes.clone()).collect();

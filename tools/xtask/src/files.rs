@@ -51,6 +51,11 @@ pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
                 let shown = workspace.shown(&path);
                 findings.extend(header(&shown, &text));
                 findings.extend(length(&shown, &text, lines_max));
+                let has_tests = text.contains("#[test]") || text.contains("#[tokio::test");
+                if has_tests && package.untested.iter().any(|root| path.starts_with(root)) {
+                    let what = "has tests that never run; remove `test = false` from Cargo.toml";
+                    findings.push(Finding::new(&shown, what));
+                }
                 if !rules_themselves {
                     let product = *part == "src" && !source::is_test_file(&path);
                     findings.extend(words(&shown, product, &text));

@@ -24,6 +24,8 @@ pub struct Crate {
     pub rules: Option<Rules>,
     /// Package names of dependencies that are linked into the crate (normal and build).
     pub dependencies: Vec<String>,
+    /// The files and folders of libraries and programs with `test = false`.
+    pub untested: Vec<PathBuf>,
 }
 
 pub struct Rules {
@@ -72,12 +74,22 @@ impl Crate {
                 dependencies.push(text(dependency, "name")?);
             }
         }
+        let mut untested = Vec::new();
+        for target in list(package, "targets")?.iter().filter(|target| target["test"] == false) {
+            let is_library = target["kind"][0] == "lib";
+            untested.push(if is_library {
+                folder.join("src")
+            } else {
+                text(target, "src_path")?.into()
+            });
+        }
         Ok(Crate {
             name: text(package, "name")?,
             short: short.to_string_lossy().into_owned(),
             rules: Rules::from_metadata(&package["metadata"]["bessemer"]),
             folder,
             dependencies,
+            untested,
         })
     }
 

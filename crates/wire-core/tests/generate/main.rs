@@ -14,6 +14,11 @@ use std::path::{Path, PathBuf};
 
 use protox::prost::Message;
 
+/// The services whose tonic client the workspace uses. `bessemer-client` has all of them.
+const CLIENTS: [&str; 10] = [
+    "Cluster", "Code", "Pool", "Project", "Queue", "Runner", "Schedule", "Stream", "Task", "Token",
+];
+
 fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
@@ -34,6 +39,10 @@ fn compile() -> protox::Compiler {
 fn messages(compiler: &protox::Compiler) -> (Vec<u8>, Vec<u8>) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut set = compiler.file_descriptor_set();
+    let mut used = set.clone();
+    for file in &mut used.file {
+        file.service.retain(|it| CLIENTS.contains(&it.name().trim_end_matches("Service")));
+    }
     tonic_prost_build::configure()
         .out_dir(folder.path())
         .bytes(".")
@@ -41,7 +50,7 @@ fn messages(compiler: &protox::Compiler) -> (Vec<u8>, Vec<u8>) {
         .build_server(false)
         .build_transport(false)
         .codec_path("crate::codec::Codec")
-        .compile_fds(set.clone())
+        .compile_fds(used)
         .expect("code can be generated");
     set.file.iter_mut().for_each(|file| file.source_code_info = None);
     (fs::read(folder.path().join("bessemer.v1.rs")).expect("generated"), set.encode_to_vec())
