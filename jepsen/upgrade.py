@@ -1,8 +1,9 @@
 """Rolls three nodes from the last release to this checkout, back, and forward again under load.
 
-Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues and
-chains all the time, and `check.py` checks their history. The CLI and a dedicated runner stay on the
-release. At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
+Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues,
+chains, warm handlers, task limits and groups all the time, and `check.py` checks their history. The
+CLI and the dedicated runners stay on the release.
+At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
 refused while a member runs the release, and succeed at the end. After that the release must refuse
 a data directory and leave it usable. Finally, this checkout restores a backup that the release took
 under load.
@@ -31,6 +32,7 @@ import workloads
 from workloads.released import ReleasedRunner
 
 WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams", "fifo", "priorities", "push")
+WORKLOADS += ("flow", "handlers")
 
 
 class Violation(clusters.Failed):
@@ -63,6 +65,10 @@ class MixedCluster(clusters.ConfiguredCluster):
         self.info |= {"project_id": project, "token": token}
         self.write()
         return self
+
+    def without_disks(self):
+        """The prefix of a runner's command: there are no loop devices to hide."""
+        return []
 
     def write(self):
         with self.writing:

@@ -92,6 +92,22 @@ stats
 usage
 attention
 """
+SINCE_0_3_0 = """\
+code limits hello --key-concurrency 2 --rate 100/s
+task submit hello --key acme --unique once --delay-secs 3600
+code dependents hello
+task group list
+task cancel --all --code hello
+queue explain events.fifo
+app list
+token sign-ins
+"""
+# A token has one of these, depending on whether its use has been reported yet.
+VARYING = {"last_used_at_ms", "unused_since_ms"}
+
+
+def is_0_2_0(program: pathlib.Path) -> bool:
+    return " 0.2.0" in clusters.execute(program, "--version").stdout
 
 
 def missing(expected, found, path=""):
@@ -101,7 +117,9 @@ def missing(expected, found, path=""):
     if isinstance(expected, dict):
         absent = object()
         parts = [
-            (value, found.get(key, absent), f"{path}.{key}") for key, value in expected.items()
+            (value, found.get(key, absent), f"{path}.{key}")
+            for key, value in expected.items()
+            if key not in VARYING
         ]
     elif isinstance(expected, list):
         parts = [(expected[0], found[0] if found else None, f"{path}.0")] if expected else []
@@ -116,7 +134,7 @@ def run_all(cli, server, directory):
     results, values = [], {}
     with cluster:
         (directory / "hello.sh").write_text('echo "hello, $(cat "$PAYLOAD_FILE")"\n')
-        for line in COMMANDS.strip().splitlines():
+        for line in (COMMANDS + ("" if is_0_2_0(cli) else SINCE_0_3_0)).strip().splitlines():
             command, _, kept = line.partition(" | ")
             words = [cli, *command.format(**values).split(), "--dir", directory, "--json"]
             options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
@@ -143,7 +161,7 @@ def operator_failures(cli, server, directory):
 
 
 def bulk_failures(cli: pathlib.Path, server: pathlib.Path, directory: pathlib.Path) -> list[str]:
-    """A released server has no bulk retry, and would ignore the source of a redrive."""
+    """A server of 0.2.0 has no bulk retry, and would ignore the source of a redrive."""
 
     def run(command: str, status: int | None = 0) -> subprocess.CompletedProcess[str]:
         return clusters.execute(cli, *command.split(), "--dir", directory, status=status)
@@ -162,7 +180,8 @@ def bulk_failures(cli: pathlib.Path, server: pathlib.Path, directory: pathlib.Pa
     failures = []
     if retries != ["retried 2 tasks\n", "retried 0 tasks\n"] or len(waiting) != 2:
         failures.append(f"task retry --all created {len(waiting)} tasks: {retries}")
-    if redrive.returncode != 1 or "too old" not in redrive.stderr or left != 1:
+    status, text = (1, "too old") if is_0_2_0(server) else (0, "ignored 1 message")
+    if redrive.returncode != status or text not in redrive.stdout + redrive.stderr or left != 1:
         failures.append(f"redrive --source left {left} messages: {redrive}")
     return failures
 

@@ -21,7 +21,13 @@ FROZEN_AT_MS = 1_780_272_000_000
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 # The cluster version of this checkout: `ClusterVersion::NEWEST`.
-NEWEST_VERSION = 3
+NEWEST_VERSION = 4
+# How often a test works in the active project: before the upgrade, after it, and after a restart.
+TURNS = 3
+# The encryption keys before and after the rotation.
+FIRST_KEY, KEY = "01" * 32, "02" * 32
+# The private key of `encrypted.backup`.
+IDENTITY = TESTS / "compat/backup-2/test-identity.txt"
 
 
 def set_clock(node, wall_ms):

@@ -1,8 +1,8 @@
-"""Freezes a data directory and a backup of a released binary: see tests/compat/README.md.
+"""Freezes a data directory and backups of a released binary: see tests/compat/README.md.
 
-Writes `data.tar.gz`, `data.backup`, and `api.json` with what the API showed just before. The
-same work is done twice: "flushed" is followed by a snapshot, and "tail" is in the log alone, since
-it ends before the next periodic flush.
+Writes `data.tar.gz`, `data.backup`, `encrypted.backup`, and `api.json` with what the API showed
+just before. The same work is done twice: "flushed" is followed by a snapshot, and "tail" is in the
+log alone, since it ends before the next periodic flush.
 Needs root, to give the node another host name: RocksDB stores it in its files.
 """
 
@@ -11,6 +11,7 @@ import ctypes
 import io
 import json
 import pathlib
+import re
 import signal
 import socket
 import struct
@@ -19,12 +20,13 @@ import zipfile
 
 import data_sample
 from beanstalkd_support import enable_beanstalkd
-from data_sample import ACTIVE, DAY_MS, FROZEN, FROZEN_AT_MS, HOUR_MS
+from data_sample import ACTIVE, DAY_MS, FIRST_KEY, FROZEN, FROZEN_AT_MS, HOUR_MS, KEY
 from freeze_features import FEATURES
+from freeze_jobs import JOB_FEATURES
 from testkit import ADMIN_TOKEN, ClusterTest, wait_until
+from testkit.oidc import Provider
 from testkit.receiver import ALLOW_LOOPBACK
 
-FIRST_KEY, KEY = "01" * 32, "02" * 32
 WORKER = """
 echo "$GREETING, $(cat "$PAYLOAD_FILE"), from $(cat lib/origin)"
 case $(cat "$PAYLOAD_FILE") in
@@ -38,11 +40,13 @@ class Freezer(ClusterTest):
     def freeze(self, target):
         [self.node] = self.create_nodes(1, **data_sample.CONFIG, **ALLOW_LOOPBACK)
         enable_beanstalkd(self.nodes)
+        self.provider = self.enterContext(Provider().serving())
+        self.node.config |= self.provider.settings(self.directory, self.node.url)
         data_sample.set_clock(self.node, FROZEN_AT_MS)
         data_sample.set_keys(self.node, FIRST_KEY)
         self.node.start()
         self.wait_ready()
-        self.token = self.create_project("frozen", queues_max=50)
+        self.token = self.create_project("frozen", queues_max=80)
         self.active_token = self.create_project("active")
         self.reads, self.keyed, self.packages, self.tokens, self.held = [], [], [], [], []
         self.parts = {}
@@ -61,6 +65,15 @@ class Freezer(ClusterTest):
         with tarfile.open(target / "data.tar.gz", "w:gz") as archive:
             archive.add(self.node.config["data_dir"], "data", filter=without_traces)
         (target / "api.json").write_text(as_lines(record))
+        self.back_up_encrypted(target / "encrypted.backup")
+
+    def back_up_encrypted(self, path):
+        """Recipients need a restart. Without a runner, the interrupted task stays as it is."""
+        recipients = re.findall(r"age1\w+", data_sample.IDENTITY.read_text())
+        self.node.config |= {"backup_recipients": recipients, "runner_slots": 0}
+        self.node.start()
+        self.wait_ready()
+        self.cli("backup", "create", path, status=0)
 
     def rewind_clock(self):
         self.node.clock_offset_ns -= 3 * 10**9
@@ -99,7 +112,7 @@ class Freezer(ClusterTest):
         pool = {"start_within_ms": 5000, "memory_mib": 64, "disk_mib": 128}
         self.admin("PUT", f"/v1/pools/{part}", pool)
         self.admin("PUT", "/v1/pools/default", {"reserved": {"active": 1}})
-        for feature in FEATURES:
+        for feature in FEATURES + JOB_FEATURES:
             feature(self, part)
 
     def queues(self, part):
@@ -211,6 +224,7 @@ class Freezer(ClusterTest):
             "applied_before_tail": before_tail,
             "applied": status["applied"],
             "encryption_key": KEY,
+            "oidc_issuer": self.provider.url,
             "parts": self.parts,
             "stats": data_sample.active_intervals(self.node),
             "audit": data_sample.audit_records(self.node),
@@ -243,7 +257,7 @@ def lasting(response):
     if response.status >= 300:
         return {"code": response.body["code"]}
     for pool in (response.body or {}).get("pools", []):
-        del pool["used"]
+        del pool["used"], pool["demand_slots"]
     for token in (response.body or {}).get("tokens", []):
         # The tests use these tokens.
         token.pop("last_used_at_ms", None)

@@ -8,10 +8,13 @@ import json
 import re
 import urllib.parse
 
+import pytest
+
 import data_sample
 from data_sample import ACTIVE, FROZEN, NEWEST_VERSION
 from testkit import ClusterTest, bessemer, execute, wait_until
 from testkit.http import fetch
+from testkit.oidc import Provider, send
 
 
 def known_fields(found, recorded):
@@ -33,6 +36,14 @@ class ReleasedDataTest(ClusterTest):
         data_sample.set_clock(self.node, self.record["log_time_ms"] + 60_000)
         if key := self.record.get("encryption_key"):
             data_sample.set_keys(self.node, key)
+        self.has_jobs = version >= 3
+        if self.has_jobs:
+            # Cookies are sealed with the oldest key.
+            data_sample.set_keys(self.node, key, data_sample.FIRST_KEY)
+            # A sign-in is valid only with its issuer, but needs no request to it.
+            provider = Provider()
+            provider.url = self.record["oidc_issuer"]
+            self.node.config |= provider.settings(self.directory, self.node.url)
 
     def open_data(self, version):
         self.configure(version)
@@ -48,13 +59,31 @@ class ReleasedDataTest(ClusterTest):
         self.open_data(2)
         self.check_through_upgrade_and_restart(2)
 
+    def test_the_data_of_version_3_is_intact(self):
+        self.open_data(3)
+        self.check_through_upgrade_and_restart(3)
+
+    @pytest.mark.slow
     def test_the_backup_of_version_2_is_intact(self):
-        self.configure(2)
-        restore = ["backup", "restore", self.sample / "data.backup", "--pause-tasks"]
+        self.check_backup(2, "data.backup")
+
+    @pytest.mark.slow
+    def test_the_backup_of_version_3_is_intact(self):
+        self.check_backup(3, "data.backup")
+
+    @pytest.mark.slow
+    def test_the_encrypted_backup_of_version_3_is_intact(self):
+        self.check_backup(3, "encrypted.backup", "--identity", data_sample.IDENTITY)
+        self.assertNotIn(b"customer-1", (self.sample / "encrypted.backup").read_bytes())
+        self.assertIn(b"customer-1", (self.sample / "data.backup").read_bytes())
+
+    def check_backup(self, version, name, *options):
+        self.configure(version)
+        restore = ["backup", "restore", self.sample / name, "--pause-tasks", *options]
         bessemer(*restore, "--config", self.node.write_config(), env=self.node.environment)
         self.start()
         self.cli("cluster", "resume", status=0)
-        self.check_through_upgrade_and_restart(2)
+        self.check_through_upgrade_and_restart(version)
 
     def check_through_upgrade_and_restart(self, version):
         # First, because deduplication ids and move tasks last only minutes.
@@ -123,7 +152,7 @@ class ReleasedDataTest(ClusterTest):
         path = f"/tasks/{task}"
         wait_until(f"task {task} ends", 90, lambda: self.active("GET", path).get("ended_at_ms"))
         self.assertEqual(self.active("GET", path)["state"], "complete")
-        return self.active("GET", f"{path}/log")["text"]
+        return (self.active("GET", f"{path}/log") or {}).get("text")
 
     def check_interrupted_task_runs_again(self):
         log = self.wait_complete(self.record["running_task"])
@@ -170,6 +199,8 @@ class ReleasedDataTest(ClusterTest):
         for name, part in self.record.get("parts", {}).items():
             self.ok(self.node.call("GET", "/v1/projects", token=part["operator_token"]))
             self.check_routes_use_their_secrets(name, turn)
+            if self.has_jobs:
+                self.check_jobs(name, part, turn)
         if recorded := self.record.get("stats"):
             found = data_sample.active_intervals(self.node)
             self.assertEqual(known_fields(found, recorded), recorded)
@@ -183,6 +214,24 @@ class ReleasedDataTest(ClusterTest):
             task = {"code": code, "payload": f"turn {turn}"}
             [task_id] = self.active("POST", "/tasks", {"tasks": [task]})["ids"]
             self.assertEqual(self.wait_complete(task_id), f"hello, turn {turn}, from {code}\n")
+
+    def check_jobs(self, name, part, turn):
+        def result(task):
+            self.wait_complete(task)
+            return self.active("GET", f"/tasks/{task}/result")
+
+        again = self.active("POST", "/tasks", {"tasks": [part["unique"]["task"]]})
+        self.assertEqual((again["ids"], again["existed"]), ([part["unique"]["id"]], [True]))
+        sealed = self.active("POST", f"/task-groups/{name}-open-{turn}/seal", {})
+        summary = result(sealed["callback"]["task"])
+        self.assertEqual((summary["complete"], summary["failed"]), (1, 1), summary)
+        call = {"code": f"{name}_double", "payload": '{"args": [21]}'}
+        self.assertEqual(result(self.active("POST", "/tasks", {"tasks": [call]})["ids"][0]), 42)
+        statuses = {
+            state: send(self.node, "GET", "api/v1/cluster", cookie).status
+            for state, cookie in part["cookies"].items()
+        }
+        self.assertEqual(statuses, {"signed_in": 200, "signed_out": 401})
 
     def check_sqs(self, part):
         def call(action, fields):

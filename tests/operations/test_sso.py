@@ -10,23 +10,10 @@ import pytest
 from joserfc import jwk
 from testkit import ADMIN_TOKEN, ClusterTest, Node, bessemer, wait_until
 from testkit.http import Reply, fetch
-from testkit.oidc import CLIENT_ID, CLIENT_SECRET, Provider, certificate, query_of
+from testkit.oidc import CLIENT_ID, CLIENT_SECRET, Provider, certificate, cookie_of, query_of, send
 
 DISCOVERY = "/.well-known/openid-configuration"
 QUEUES = "api/v1/projects/p/queues"
-
-
-def send(node: Node, method: str, path: str, cookie: str = "", body: Any = None) -> Reply:
-    headers = {"X-Bessemer-Console": "1", "Content-Type": "application/json", "Cookie": cookie}
-    data = b"" if body is None else json.dumps(body).encode()
-    return fetch(node.url, method, f"/ui/{path}", data, headers)
-
-
-def cookie_of(reply: Reply) -> str:
-    assert reply.status == 200, reply.body
-    (cookie,) = [one for one in reply.headers.get_all("Set-Cookie") if "Max-Age=0" not in one]
-    assert cookie.endswith("; HttpOnly; SameSite=Strict"), cookie
-    return cookie.split(";")[0]
 
 
 class SigningIn(unittest.TestCase):
@@ -240,6 +227,7 @@ class OneNode(SigningIn, ClusterTest):
         self.assertEqual(self.statuses(ann), {401})
         self.refused(send(self.node, "POST", "sso"), "not configured", 400)
 
+    @pytest.mark.slow
     def test_tls_discovery_and_expiry(self) -> None:
         self.enterContext(self.provider.serving(tls=certificate(self.directory)))
         self.configure()

@@ -18,7 +18,8 @@ import oidc_provider_mock
 from joserfc import jwk, jwt
 from werkzeug.serving import make_server
 
-from . import execute
+from . import Node, execute
+from .http import Reply, fetch
 
 CLIENT_ID = "bessemer"
 CLIENT_SECRET = "the-client-secret"
@@ -39,6 +40,20 @@ def encoded(data: bytes) -> str:
 
 def query_of(url: str) -> dict[str, str]:
     return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))
+
+
+def send(node: Node, method: str, path: str, cookie: str = "", body: Any = None) -> Reply:
+    """A request as the console's script sends it."""
+    headers = {"X-Bessemer-Console": "1", "Content-Type": "application/json", "Cookie": cookie}
+    data = b"" if body is None else json.dumps(body).encode()
+    return fetch(node.url, method, f"/ui/{path}", data, headers)
+
+
+def cookie_of(reply: Reply) -> str:
+    assert reply.status == 200, reply.body
+    (cookie,) = [one for one in reply.headers.get_all("Set-Cookie") if "Max-Age=0" not in one]
+    assert cookie.endswith("; HttpOnly; SameSite=Strict"), cookie
+    return cookie.split(";")[0]
 
 
 def certificate(directory: pathlib.Path) -> tuple[pathlib.Path, pathlib.Path]:

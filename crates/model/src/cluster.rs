@@ -27,13 +27,15 @@ impl ClusterVersion {
     /// cluster-wide pause, access keys, FIFO queues, deduplication, priorities, burying, queue
     /// pauses, tags, and move tasks.
     pub const V2: ClusterVersion = ClusterVersion(2);
-    /// Not released. `docs/upgrades.md` lists what it adds.
+    /// Release 0.3.0. `docs/upgrades.md` lists what it adds.
     pub const V3: ClusterVersion = ClusterVersion(3);
+    /// Not released. Every change to what `apply` writes or rejects needs it.
+    pub const V4: ClusterVersion = ClusterVersion(4);
     /// The newest version that a release supports. Its rules and formats are frozen, like those of
     /// all older versions.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V2;
+    pub const RELEASED: ClusterVersion = ClusterVersion::V3;
     /// The newest version that this program supports; it supports all older ones too.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V3;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V4;
 }
 
 impl fmt::Display for ClusterVersion {

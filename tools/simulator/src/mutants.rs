@@ -16,7 +16,7 @@ impl Plan {
         self.mutant = Some(mutant);
         // Only `More::Ordering` needs one of these.
         (self.push, self.egress, self.ordering) = (false, false, false);
-        (self.upgrade_released, self.flow) = (false, false);
+        (self.upgrade_released, self.flow) = (None, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();

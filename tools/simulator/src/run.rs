@@ -85,8 +85,8 @@ pub struct Plan {
     pub operator: bool,
     /// Whether the cluster starts at version 1 and is upgraded meanwhile.
     pub upgrade: bool,
-    /// The same from `ClusterVersion::RELEASED`, with every workload. `upgrade` takes precedence.
-    pub upgrade_released: bool,
+    /// The same from a later released version, with its workloads. `upgrade` takes precedence.
+    pub upgrade_released: Option<ClusterVersion>,
     /// Whether operators manage secrets, keys and tokens, and workers use their task tokens.
     pub security: bool,
     /// Whether push queues, alerts, redrive and, with task clients, chains are used. They need
@@ -155,7 +155,7 @@ impl Plan {
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
             operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
             upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(200_000),
-            upgrade_released: Rng::new(seed ^ 0x0072_656c_6561_7365).chance(200_000),
+            upgrade_released: crate::upgrade::starting_version(seed),
             security: Rng::new(seed ^ 0x7365_6375_7265).chance(if works {
                 600_000
             } else {
@@ -177,12 +177,17 @@ impl Plan {
 
     /// The same with the flow workload, and so without an upgrade.
     pub fn with_flow(self) -> Plan {
-        Plan { flow: true, upgrade: false, upgrade_released: false, ..self }
+        Plan { flow: true, upgrade: false, upgrade_released: None, ..self }
     }
 
     /// Whether the flow workload runs.
     pub fn has_flow(&self) -> bool {
-        self.flow && !self.upgrade && !self.upgrade_released
+        self.flow && self.starting_version() >= ClusterVersion::V3
+    }
+
+    fn starting_version(&self) -> ClusterVersion {
+        let later = self.upgrade_released.unwrap_or(ClusterVersion::NEWEST);
+        if self.upgrade { ClusterVersion::V1 } else { later }
     }
 
     /// The same with so many clients that have tasks run. Without any, no node runs tasks.
@@ -337,10 +342,8 @@ struct End {
 async fn live(sim: &Sim, plan: &Plan) -> End {
     let rng = sim.fork_rng();
     let cluster = Cluster::new(sim, plan.settings.clone());
-    if plan.upgrade {
-        crate::upgrade::prepare(&cluster, ClusterVersion::V1);
-    } else if plan.upgrade_released {
-        crate::upgrade::prepare(&cluster, ClusterVersion::RELEASED);
+    if plan.starting_version() < ClusterVersion::NEWEST {
+        crate::upgrade::prepare(&cluster, plan.starting_version());
     }
     if plan.push && !plan.upgrade {
         cluster.record.push.enable(plan.seed);
@@ -383,7 +386,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let pushes = workload.record.push.is_enabled();
     if pushes {
         let mut rng = Rng::new(plan.seed ^ 0x6465_6c69_7665);
-        let (has_chain, is_version_3) = (plan.settings.slots > 0, !plan.upgrade_released);
+        let (has_chain, is_version_3) =
+            (plan.settings.slots > 0, plan.starting_version() >= ClusterVersion::V3);
         let set_up = Box::pin(push::set_up(&workload, has_chain, is_version_3, &mut rng));
         if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no push queues after {READY_WITHIN:?}"));
@@ -444,7 +448,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let rng = Rng::new(plan.seed ^ 0x0064_7261_696e);
         sim.spawn(Life::HARNESS, crate::maintenance::run(workload.clone(), until, rng));
     }
-    if plan.upgrade || plan.upgrade_released {
+    if plan.starting_version() < ClusterVersion::NEWEST {
         sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));
     }
     let has_egress = workload.record.egress.is_enabled();

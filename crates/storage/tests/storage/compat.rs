@@ -135,7 +135,7 @@ fn released() -> PathBuf {
 fn compat_released_samples_are_unchanged() {
     let formats = (1..=ClusterVersion::RELEASED.0).map(|version| format!("format-{version}"));
     let mut files = BTreeSet::new();
-    for directory in formats.chain(["backup-1", "v0.1.0"].map(String::from)) {
+    for directory in formats.chain(["backup-1", "backup-2", "v0.1.0"].map(String::from)) {
         let entries = fs::read_dir(Path::new(SAMPLES).join(&directory)).unwrap();
         files.extend(entries.map(|entry| Path::new(&directory).join(entry.unwrap().file_name())));
     }
@@ -181,8 +181,8 @@ fn compat_the_released_data_has_every_command_since_format_1() {
         let found = commands(entry.get(ENTRY_HEADER_BYTES..).unwrap_or_default());
         missing.retain(|name| !found.contains(name));
     }
-    // The sample's cluster was created at its version.
-    assert_eq!(Vec::from_iter(missing), ["Cluster(Upgrade"]);
+    // The sample's cluster was created at its version, and no machine holds its egress addresses.
+    assert_eq!(Vec::from_iter(missing), ["Cluster(Upgrade", "Egress(SetMoves(AddressMoves"]);
 }
 
 #[test]
@@ -195,10 +195,12 @@ fn compat_the_released_data_has_every_kind_of_row_since_format_1() {
     for table in [Table::Row, Table::Index] {
         let mut note = |key: &[u8], _: &[u8]| {
             let timer = if key[0] == b'T' { key[9].to_string() } else { String::new() };
-            missing.remove(&format!("{table:?}/{}{timer}", char::from(key[0])));
+            let tag = if key[0].is_ascii_alphabetic() { char::from(key[0]) } else { '_' };
+            missing.remove(&format!("{table:?}/{tag}{timer}"));
             ControlFlow::Continue(())
         };
-        kv.view().scan(table, b"A", b"{", &mut note).unwrap();
+        kv.view().scan(table, b"!", b"\x7f", &mut note).unwrap();
     }
-    assert_eq!(missing, BTreeSet::new());
+    // These timers last only milliseconds: after an upgrade, and after a change of limits.
+    assert_eq!(Vec::from_iter(missing), ["Index/T22", "Index/T32"]);
 }

@@ -45,8 +45,13 @@ fn the_starvation_check_detects_the_order_of_cluster_version_2() {
             kinds: vec![Fault::Transfer],
             ..Plan::of(seed).with_task_clients(0)
         };
-        let plan =
-            Plan { ordering: true, upgrade: false, upgrade_released: true, remote: false, ..plan };
+        let plan = Plan {
+            ordering: true,
+            upgrade: false,
+            upgrade_released: Some(ClusterVersion::V2),
+            remote: false,
+            ..plan
+        };
         let report = run(&plan, TraceTo::Hash);
         assert_eq!(report.complaints(), [""; 0], "seed {seed}");
         report.proofs.contains_key(STARVED_AT_VERSION_2)
