@@ -1,4 +1,4 @@
-// Generated from crates/cli/src/commands/deploy/keys.rs by `./dev fix`. Do not edit.
+// Generated from crates/cli/src/commands/deploy/keys.rs by sdk/generate. Do not edit.
 
 /** Settings of a function's code package. `bessemer deploy` applies them. */
 export interface TaskSettings {
