@@ -1,5 +1,7 @@
 //! A server with an encryption key and a runner, and the tokens and objects that tests need.
 
+use std::sync::Mutex;
+
 use bessemer_duties::EncryptionKey;
 use bessemer_model::route::{Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{
@@ -27,6 +29,7 @@ pub const NOW_MS: u64 = 1_700_000_000_000;
 
 pub struct Fixture {
     pub server: Server,
+    assigned: Mutex<Vec<TaskId>>,
 }
 
 impl Drop for Fixture {
@@ -56,7 +59,7 @@ fn new_task(code: &str) -> NewTask {
 impl Fixture {
     pub async fn start() -> Fixture {
         let server = Server::with(console::options("c"), Default::default()).await;
-        let fixture = Fixture { server };
+        let fixture = Fixture { server, assigned: Mutex::default() };
         fixture.service().keyring().replace(vec![EncryptionKey::new([1; 32])]);
         fixture.service().let_run(RunnerTokens::parse(RUNNER_TOKEN).expect("a token"));
         fixture.apply(WorkCommand::JoinRunner {
@@ -183,7 +186,12 @@ impl Fixture {
         let assignments = vec![Assignment { task, runner, incarnation: 1 }];
         self.apply(WorkCommand::AssignTasks { assignments });
         self.report(task, Event::Running(Took::default()));
+        self.assigned.lock().unwrap().push(task);
         task
+    }
+
+    pub fn end_all_tasks(&self) {
+        self.assigned.lock().unwrap().drain(..).for_each(|task| self.end(task));
     }
 
     pub fn report(&self, task: TaskId, event: Event) {

@@ -499,6 +499,11 @@ async fn failures(case: Case) -> Vec<String> {
             run.objects = Objects::create(&run.fixture, &case, place + 1).await;
         }
         let identity = &run.identities[place];
+        let evicts = matches!(case.name(), "assign_egress" | "set_egress_rules");
+        if evicts && identity.verdict(case.rule) == Verdict::Allowed {
+            // The request would wait 10 s for the runner to stop them.
+            run.fixture.end_all_tasks();
+        }
         let checked = run.check(identity).await;
         is_used = checked != Ok(false) && identity.verdict(case.rule) == Verdict::Allowed;
         if let Err(why) = checked {
