@@ -8,6 +8,7 @@ import argparse
 import gzip
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -19,6 +20,7 @@ import licenses
 import sdks
 from release import ROOT, Release, checksums, run, write_tar
 
+SYSTEM_LIBRARY = re.compile(r"(lib(c|m|dl|rt|util|pthread|gcc_s|stdc\+\+)|ld-linux[-\w]*)\.so\.\d+")
 COMPLETIONS = {
     "bash": "bash-completion/completions/bessemer",
     "zsh": "zsh/site-functions/_bessemer",
@@ -72,7 +74,19 @@ def tarball(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
             write_tar(file, pathlib.Path(temporary), release.time)
 
 
+def check_self_contained(binary: pathlib.Path) -> None:
+    """Refuses a binary that would not start on another machine."""
+    dynamic = run("readelf", "--dynamic", binary)
+    for need in re.findall(r"\((?:NEEDED|RPATH|RUNPATH)\).*\[(.*)\]", dynamic):
+        if not SYSTEM_LIBRARY.fullmatch(need):
+            raise ValueError(
+                f"{binary} needs {need}, which the packages do not contain. "
+                "Package the binary of ./dev build --dist."
+            )
+
+
 def build(binary: pathlib.Path, out: pathlib.Path) -> None:
+    check_self_contained(binary)
     release = Release.of(binary)
     if release.commit == "unknown" or release.commit.endswith("-dirty"):
         print(f"warning: the binary's commit is {release.commit}", file=sys.stderr)

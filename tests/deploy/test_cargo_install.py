@@ -17,7 +17,7 @@ class CargoInstall(unittest.TestCase):
         environment = {
             name: value
             for name, value in own_environment().items()
-            if not name.startswith(("ROCKSDB_", "CARGO_TARGET_DIR"))
+            if not name.startswith(("ROCKSDB_", "JEMALLOC_", "CARGO_TARGET_DIR"))
         }
         source = ["--git", ROOT.as_uri(), "--rev", commit]
         install = ["cargo", "install", "--locked", *source, "--root", directory, "bessemer"]
