@@ -31,14 +31,8 @@ build_optimized() {
 build_sim() { build_programs sim; }
 build_tests() { cargo build --workspace --locked --bins --tests; }
 
-# The build script of `bessemer` leaves it there; the newest one.
-static_shim() {
-  local path newest=""
-  for path in "$TARGET"/*/build/bessemer-*/out/shim/*/release/bessemer-shim; do
-    if [ "$path" -nt "$newest" ]; then newest=$path; fi
-  done
-  echo "$newest"
-}
+# The build script of `bessemer` leaves it there.
+static_shim() { echo "$TARGET/shim/$(fuzz_triple)/release/bessemer-shim"; }
 
 run_rust_tests() {
   local runner=(cargo test)
@@ -46,7 +40,18 @@ run_rust_tests() {
   timeout --foreground --kill-after=30 1500 "${runner[@]}" --locked --no-fail-fast "$@"
 }
 
-rust_tests() { run_rust_tests --workspace --tests; }
+# The tests of the nextest profile $1, with a report in $REPORTS. Without nextest, all tests.
+rust_tests() {
+  local options=()
+  if have cargo-nextest; then
+    printf "[profile.%s.junit]\npath = '''%s'''\n" "$1" "$REPORTS/rust.xml" >"$WORK/nextest.toml"
+    # One more than the cores, because many tests wait for timeouts.
+    options=(--test-threads $(($(nproc) + 1)) --profile "$1" --tool-config-file "dev:$WORK/nextest.toml")
+  else
+    say "cargo-nextest is missing, so all Rust tests run, and their durations are not recorded"
+  fi
+  run_rust_tests --workspace --tests "${options[@]}"
+}
 
 # Prints the directory of the crate $1, given as engine, bessemer-engine or crates/engine.
 crate_dir() {
@@ -88,5 +93,10 @@ xtask() {
 }
 
 generate_protocol() { BESSEMER_REWRITE=1 "${CARGO_TEST[@]}" --test generate; }
-check_clippy() { cargo clippy --workspace --all-targets --locked -- -D warnings; }
-check_rustdoc() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
+check_clippy() { cargo clippy --workspace --lib --bins --tests --examples --locked -- -D warnings; }
+
+# The next two commands share their analysis of every crate, and with clippy that of the dependencies.
+# The example is selected only for the features.
+ALL_CODE=(--workspace --locked --lib --example million --features "bessemer-fuzz/fuzz,bessemer/mutants,bessemer-simulator/mutants")
+check_optional_features() { cargo check "${ALL_CODE[@]}" --bins; }
+check_rustdoc() { RUSTDOCFLAGS="-D warnings" cargo doc --no-deps "${ALL_CODE[@]}" --bin={bessemer,mutants,sim,xtask}; }

@@ -55,9 +55,6 @@ build_mutants() {
     -p bessemer-simulator --features mutants --bins
 }
 
-# Alone, because a workspace build enables features that the simulator may have omitted.
-check_mutants() { cargo check --locked -p bessemer-simulator --features mutants; }
-
 # Those that are ignored where nothing is planted.
 test_planted() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=30 1800 cargo test --profile mutants --quiet \
@@ -118,6 +115,7 @@ build_patched() {
   mkdir -p "$MUTANTS_SOURCE"
   # With their timestamps, so that cargo can reuse the crates that do not depend on openraft.
   cp -rp "$ROOT/Cargo.toml" "$ROOT/Cargo.lock" "$ROOT/crates" "$ROOT/tools" "$ROOT/.cargo" "$MUTANTS_SOURCE"
+  (cd "$ROOT" && cp -rp --parents tests/fuzz "$MUTANTS_SOURCE")
   [ ! -d "$ROOT/proto" ] || cp -r "$ROOT/proto" "$MUTANTS_SOURCE"
   (cd "$MUTANTS_SOURCE" && CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet \
     --config "patch.crates-io.openraft.path=\"$MUTANTS_OPENRAFT\"" \

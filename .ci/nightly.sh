@@ -18,6 +18,7 @@ model             600 none      model_long
 simulator        4500 none      simulator_long
 schedules         120 none      slots_long
 corruptions       900 none      corruptions_long
+corpus           1500 none      corpus_long
 entries           150 none      entries_long
 history-checker    60 none      judge_long
 mutants          1800 optimized mutants_long
@@ -251,6 +252,11 @@ slots_long() {
 corruptions_long() {
   BESSEMER_TESTS=full timeout --kill-after=30 3600 \
     cargo test --release --workspace --locked --test corruptions -- --nocapture
+}
+
+# Every mutation of the fuzz corpus; other runs take a twentieth.
+corpus_long() {
+  BESSEMER_TESTS=full timeout --kill-after=30 5400 cargo test --release --workspace --locked --tests fuzz::
 }
 
 # As many entries as have ended the nodes of openraft's issue 2116.

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # This checkout beside the last release: ./dev upgrade-test. Sourced by ./dev.
 
-RELEASED_COMMIT=5f96ce0a61fabb735634fe604f273389c791ee90 # 0.2.0
+RELEASED_COMMIT=ffc3b0a1f02d09a6b14ac5f76b6065f9c147d552 # 0.3.0
 RELEASED_DIR=$CACHE/released
 RELEASED=$RELEASED_DIR/bessemer-${RELEASED_COMMIT:0:8}
 OPTIONS=()
@@ -16,6 +16,7 @@ build_released() {
     skipped "the released binary" "commit $commit is missing: git fetch --unshallow"
     return "$STATUS_SKIPPED"
   fi
+  drop_prebuilt
   rm -rf -- "$source"
   mkdir -p "$source"
   git -C "$ROOT" archive "$commit" | tar -x -C "$source"

@@ -1,4 +1,4 @@
-# RocksDB, compiled once for all of cargo's profiles. Sourced by ./dev.
+# RocksDB, compiled once for the optimized profiles, and where no prebuilt one works. Sourced by ./dev.
 #
 # Its crate compiles 343 files, each with the same headers: 20 to 40 minutes on two cores. Sixteen of them
 # included by one take as long as two or three alone. The flags are those of the crate's build.rs for

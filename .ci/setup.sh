@@ -165,22 +165,21 @@ add_servers() {
   PATH=$PATH:$SERVERS/usr/bin:$SERVERS/usr/sbin
   if have prometheus && have promtool && have beanstalkd && have nginx; then return; fi
   rm -rf -- "$SERVERS"
-  mkdir -p "$SERVERS/apt/partial"
-  if ! have apt-get || ! (unpack_servers); then
-    say "test servers could not be downloaded: put prometheus, promtool, beanstalkd and nginx on PATH"
+  # promtool is a package of its own since Debian 13.
+  if unpack_debian "$SERVERS" beanstalkd nginx prometheus; then
+    if [ -x "$SERVERS/usr/bin/promtool" ] || unpack_debian "$SERVERS" promtool; then return; fi
   fi
-  rm -rf -- "$SERVERS/apt"
+  say "test servers could not be downloaded: put prometheus, promtool, beanstalkd and nginx on PATH"
 }
 
-unpack_servers() {
-  local name apt=(apt-get -qq -o "Dir::State::Lists=$SERVERS/apt" -o "Dir::Cache=$SERVERS/apt")
-  cd "$SERVERS/apt" && "${apt[@]}" update || return
-  # promtool is a package of its own since Debian 13.
-  for name in beanstalkd nginx prometheus promtool; do
-    [ ! -x "$SERVERS/usr/bin/$name" ] || continue
-    "${apt[@]}" download "$name" && dpkg-deb --extract "$name"_*.deb "$SERVERS" || return
-  done
-}
+# Unpacks the Debian packages named after $1 into the directory $1. Needs no root.
+unpack_debian() (
+  local root=$1 file lists=$CACHE/apt
+  local apt=(apt-get -qq -o "Dir::State::Lists=$lists" -o "Dir::Cache=$lists")
+  have apt-get || { say "apt-get is missing"; return 1; }
+  mkdir -p "$lists/partial" "$root" && cd "$root" && "${apt[@]}" update && "${apt[@]}" download "${@:2}" || return
+  for file in ./*.deb; do dpkg-deb --extract "$file" . && rm -- "$file" || return; done
+)
 
 # The package has the server's program, but no service.
 missing_redis() { have redis-server || have redis-check-rdb || echo redis-tools; }
@@ -203,7 +202,9 @@ setup() {
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
     sim | lint | egress | browser | jobs | instructions | redis) ;;
-    *) use_rocksdb ;;
+    *)
+      if [ "$IS_TEST_PROFILE" = yes ]; then use_prebuilt; fi
+      use_rocksdb ;;
   esac
   case $1 in
     build | sim | mutants | lint | egress | instructions | redis) ;;

@@ -9,8 +9,8 @@ export PYTHONPATH=$ROOT/tests
 # Python tests mostly wait for timeouts and leases, so there are more workers than cores.
 TEST_WORKERS=${TEST_WORKERS:-4}
 SIM=$TARGET/debug/sim
-# The Rust tests run the seeds below this one.
-FIRST_SEED=40
+# The JUnit reports of the last run of a tier.
+REPORTS=$WORK/reports
 
 # Runs pytest on $BINARY for at most $1 seconds, with the other arguments.
 run_pytest() {
@@ -44,7 +44,7 @@ seeds() {
 # What became of each seed, with its hash, in the file $2 after `seeds $1` of all of them.
 seeds_noted() {
   rm -f -- "$2"
-  seeds 900 --seed "$FIRST_SEED" --seeds "$1" --resume "$2"
+  seeds 900 --seeds "$1" --resume "${@:2}"
 }
 
 # The first $1 seeds once more, in another process: as they are noted in the file $2.
@@ -52,38 +52,51 @@ seeds_again() {
   local again=$WORK/sim.again
   rm -f -- "$again"
   # Also where errors are not looked at, as in a condition.
-  seeds 3600 --seed "$FIRST_SEED" --seeds "$1" --resume "$again" || return 1
+  seeds 3600 --seeds "$1" --resume "$again" || return 1
   if grep -vxFf "$2" "$again"; then
     red "nondeterminism: these seeds produced a different hash in the first run"
     return 1
   fi
 }
 
-# What both tiers run. The simulator runs $1 seeds, and the first $2 of them twice.
-tests_in_rust() {
+build_for_tier() {
   claim_target
-  mkdir -p "$WORK"
-  must_step "build binaries and tests" 400 build_tests
+  rm -rf -- "$REPORTS"
+  mkdir -p "$REPORTS"
+  must_step "build binaries and tests" 600 build_tests
   step "project rules" 5 "$TARGET/debug/xtask" tidy
-  step "Rust tests" 440 rust_tests
-  step "simulator: $1 seeds" "$1" seeds_noted "$1" "$WORK/sim.noted"
-  step "simulator: determinism of $2 seeds" "$2" seeds_again "$2" "$WORK/sim.noted"
 }
+
+# Runs $1 seeds with the options after $2, and the first $2 of them again.
+simulate() {
+  step "simulator: $1 seeds" $(($1 * 2)) seeds_noted "$1" "$WORK/sim.noted" "${@:3}"
+  step "simulator: determinism of $2 seeds" $(($2 * 2)) seeds_again "$2" "$WORK/sim.noted"
+}
+
+python_tests() { run_pytest 3600 -n "$TEST_WORKERS" --junitxml="$REPORTS/python.xml" "$@"; }
+
+# A step that was killed may have left half a report.
+say_slowest() { python3 "$ROOT/.ci/durations.py" "$REPORTS" >&2 || true; }
 
 tests_quick() {
   setup quick
-  tests_in_rust 4 4
-  step "Python tests" 240 run_pytest 1800 -n "$TEST_WORKERS" --quick
+  build_for_tier
+  step "Rust tests" 200 rust_tests quick
+  simulate 4 2
+  step "Python tests" 240 python_tests --quick
+  say_slowest
   left_out "slow tests, and those that need root or Docker" "./dev test --all runs them"
 }
 
+# $1 is the file for the measured durations.
 tests_all() {
   setup test
-  tests_in_rust 20 8
+  build_for_tier
+  step "Rust tests" 360 rust_tests default
+  simulate 60 8 --coverage
   step "Rust documentation tests" 10 rust_doc_tests
-  step "Python tests" 900 run_pytest 3600 -n "$TEST_WORKERS" -m "not nightly" --durations=15
-  step "tasks in containers (short)" 110 containers --short
-  step "egress without SNAT must fail" 15 egress_control
+  step "Python tests" 1400 python_tests -m "not nightly" --record="$1"
+  say_slowest
   left_out "the upgrade test, scale tests, long tests and benchmarks" "./dev nightly runs them"
   left_out "Rust tests that need a mutant" "./dev mutants runs them"
 }
@@ -105,7 +118,11 @@ tests_of_path() {
 cmd_test() {
   case "${1:-}" in
     "" | --fast) no_arguments "${@:2}"; tests_quick ;;
-    --all) no_arguments "${@:2}"; tests_all ;;
+    --all)
+      local durations=$REPORTS/durations.txt
+      if [ "${2:-}" = --record ]; then durations=$ROOT/tests/durations.txt; shift; fi
+      no_arguments "${@:2}"
+      tests_all "$durations" ;;
     -*) wrong_usage "test takes --all, a crate or a path, not $1" ;;
     *) if is_crate "$1"; then tests_of_crate "$@"; else tests_of_path "$@"; fi ;;
   esac

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -19,8 +20,8 @@ FAULTS = """kill-leader kill-all pause-leader leader-alone bridge delay clock-ju
 SCRIPT_S_MAX = 900
 
 
-def run(script: str, *arguments: str) -> None:
-    """If the script skipped any check, the test counts as skipped."""
+def run(script: str, *arguments: str, status: int = 0) -> str:
+    """Returns the output. If the script skipped any check, the test counts as skipped."""
     work = pathlib.Path(tempfile.mkdtemp(prefix="script-", dir=os.environ.get("TEST_WORK_DIR")))
     work.chmod(0o755)
     log, skipped = work / "output", work / "skips"
@@ -36,43 +37,58 @@ def run(script: str, *arguments: str) -> None:
             stderr=file,
             preexec_fn=die_with_parent,
         )
-    print(log.read_text(errors="replace"))
-    if done.returncode not in (0, skips.STATUS):
+    print(output := log.read_text(errors="replace"))
+    if done.returncode not in (status, skips.STATUS):
         pytest.fail(f"{script} exited with {done.returncode}; its files are in {work}", False)
     reasons = skipped.read_text().replace("\t", ": ").splitlines() if skipped.exists() else []
     shutil.rmtree(work, ignore_errors=True)
     if reasons or done.returncode == skips.STATUS:
         pytest.skip("; ".join(reasons) or "no reason given")
+    return output
 
 
-def script(command: str, seconds: int, *marks: pytest.MarkDecorator):
+def script(command: str, *marks: pytest.MarkDecorator):
     path, *arguments = command.split()
     name = pathlib.Path(path).stem + ("_tls" if "--tls" in arguments else "")
-    return pytest.param(path, arguments, id=name, marks=[mark.seconds(seconds), *marks])
+    return pytest.param(path, arguments, id=name, marks=marks)
 
 
 @mark.parametrize(
     ("path", "arguments"),
     [
-        script("tests/main_job.py --fresh --once", 10),
-        script("tests/readme.py", 45),
-        script("tests/clients/python_iron_mq.py", 25),
-        script("tests/clients/python_iron_mq.py --tls", 25, mark.nightly),
-        script("tests/clients/python_iron_worker.py", 50),
-        script("tests/parity.py", 10),
-        script("tests/queue_workers.py", 20, mark.slow),
-        script("tests/remote.py", 35, mark.slow),
-        script("tests/workers.py", 20, mark.slow),
-        script("jepsen/tasks.py --tasks 100 --kills 3 --pauses 1 --cuts 1", 50, mark.slow),
-        script("jepsen/egress.py --short", 85, mark.serial),
-        script("jepsen/kill.py --rounds 2", 30, mark.serial),
-        script("jepsen/catchup.py --small", 50, mark.serial, mark.nightly),
-        script("jepsen/names.py", 15, mark.serial),
-        script("jepsen/full_disk.py --short --result result.json", 40, mark.serial, mark.nightly),
+        script("tests/main_job.py --fresh --once"),
+        script("tests/readme.py"),
+        script("tests/clients/python_iron_mq.py"),
+        script("tests/clients/python_iron_mq.py --tls", mark.nightly),
+        script("tests/clients/python_iron_worker.py"),
+        script("tests/parity.py", mark.slow),
+        script("tests/queue_workers.py", mark.slow),
+        script("tests/remote.py", mark.slow),
+        script("tests/workers.py", mark.slow),
+        script("jepsen/tasks.py --tasks 100 --kills 3 --pauses 1 --cuts 1", mark.slow),
+        script("jepsen/egress.py --short", mark.serial),
+        script("jepsen/kill.py --rounds 2", mark.serial),
+        script("jepsen/catchup.py --small", mark.serial),
+        script("jepsen/names.py", mark.serial),
+        script("jepsen/full_disk.py --short --result result.json", mark.serial),
     ],
 )
 def test_script(path: str, arguments: list[str]) -> None:
     run(path, *arguments)
+
+
+@mark.docker
+def test_containers() -> None:
+    [shim] = pathlib.Path(os.environ["CARGO_TARGET_DIR"]).glob("shim/*/release/bessemer-shim")
+    # In the checkout, where cargo finds the flags of the other builds.
+    tests = ["env", "-C", str(ROOT), *"cargo test --workspace --locked --test containers".split()]
+    run("tests/containers.py", "--short", f"--shim={shim}", "--", *tests)
+
+
+@mark.docker
+def test_egress_without_snat_finds_wrong_sources() -> None:
+    output = run("jepsen/egress.py", "--without-snat", status=1)
+    assert re.search(r", [1-9]\d* wrong sources$", output, re.M)
 
 
 @mark.serial

@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 from playwright.sync_api import Route
 
 from console_support import expect
@@ -23,7 +22,6 @@ class FindTest(WorkTest):
         box.press("Enter")
 
 
-@pytest.mark.seconds(20)
 class OneOrder(FindTest):
     def test_order_4711_is_found_among_100_000_in_five_clicks(self) -> None:
         self.addCleanup(self.api, "DELETE", "queues/orders")

@@ -9,6 +9,8 @@ import time
 import urllib.parse
 from unittest import mock
 
+import pytest
+
 import botocore.auth
 import botocore.awsrequest
 import botocore.exceptions
@@ -266,6 +268,7 @@ class KeysTest(SqsTest):
 
 
 class ClusterKeysTest(RecoveryTest):
+    @pytest.mark.slow
     def test_a_key_works_on_every_node_through_rotation_and_restore(self):
         nodes = start_nodes(self, 3, groups=2)
         keys = []

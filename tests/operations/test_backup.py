@@ -202,6 +202,7 @@ class CreateTest(BackupTest):
 
 
 class ScheduleTest(BackupTest):
+    @pytest.mark.slow
     def test_retention_deletes_only_its_own_and_a_restart_repeats_nothing(self):
         (other,) = self.create_nodes(1, **CONFIG)
         folder = self.directory / "shared"

@@ -84,6 +84,7 @@ class StrictStore(BackupTest):
         self.backup("verify", self.wait_newer(self.node, first["created_at_ms"])["location"])
         self.assertIn("has a query", self.node.log())
 
+    @pytest.mark.slow
     def test_archived_and_locked_backups_are_reported_and_stop_nothing(self) -> None:
         objects, denied = self.store.objects, self.store.denied
         denied["GET", "auto/"] = "InvalidObjectState"

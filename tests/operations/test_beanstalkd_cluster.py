@@ -6,6 +6,8 @@ import pathlib
 import signal
 import tempfile
 
+import pytest
+
 import greenstalk
 from beanstalkd_support import Connection, enable_beanstalkd
 from testkit import ClusterTest, bessemer, dev_cluster, wait_until
@@ -19,6 +21,7 @@ class Dev(ClusterTest):
         self.addCleanup(cluster.stop)
         return cluster.start()
 
+    @pytest.mark.slow
     def test_jobs_survive_the_death_of_the_leader(self):
         cluster = self.start(restart=False)
         leader = cluster.wait_leader()

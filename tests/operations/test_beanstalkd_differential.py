@@ -17,6 +17,8 @@ import shutil
 import subprocess
 import unittest
 
+import pytest
+
 from beanstalkd_support import BeanstalkdTest, Connection
 from testkit import die_with_parent, free_ports, wait_until
 
@@ -228,6 +230,7 @@ class Run:
 class Differential(BeanstalkdTest):
     maxDiff = None
 
+    @pytest.mark.slow
     def test_random_commands_get_the_replies_of_beanstalkd(self):
         for seed in seeds():
             with self.subTest(seed=seed):

@@ -7,7 +7,6 @@ from testkit import ClusterTest, wait_until
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(35)
 class Elections(ClusterTest):
     def start(self, **config):
         enable_beanstalkd(self.create_nodes(3, runner_slots=0, **config))

@@ -38,7 +38,6 @@ class LossyHandler(http.server.BaseHTTPRequestHandler):
         pass
 
 
-@pytest.mark.seconds(35)
 class CliRetries(testkit.ClusterTest):
     def size(self, node):
         return self.ok(node.call("GET", "/v1/projects/p/queues/q"))["size"]

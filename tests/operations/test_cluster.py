@@ -8,6 +8,8 @@ import socket
 import tarfile
 import threading
 
+import pytest
+
 from data_sample import NEWEST_VERSION as NEWEST
 from testkit import ClusterTest, Unknown, free_ports, wait_until
 
@@ -87,6 +89,7 @@ class Base(ClusterTest):
 
 
 class Readiness(Base):
+    @pytest.mark.slow
     def test_the_survivor_of_a_lost_quorum_is_not_ready_until_it_returns(self):
         self.start_cluster()
         leader = self.leader()
@@ -103,6 +106,7 @@ class Readiness(Base):
         self.assertEqual(survivor.metric("bessemer_raft_has_leader"), 1)
         self.assertEqual(self.cli("cluster", "status", nodes=[survivor]).returncode, 0)
 
+    @pytest.mark.slow
     def test_a_node_that_peers_cannot_reach_is_not_ready_and_gets_no_tasks(self):
         first, second, third = self.create_nodes(runner_slots=1)
         relay = Relay(third.peer)
@@ -138,6 +142,7 @@ class Readiness(Base):
 
 
 class Status(Base):
+    @pytest.mark.slow
     def test_every_node_shows_the_same_members_of_every_group(self):
         self.start_cluster(groups=2)
         leader = self.leader()

@@ -10,6 +10,8 @@ import tempfile
 import unittest
 import urllib.parse
 
+import pytest
+
 from testkit import (
     ADMIN_TOKEN,
     ClusterTest,
@@ -62,6 +64,7 @@ class ThreeNodes(unittest.TestCase):
             body = gzip.decompress(reply.body) if reply.headers["Content-Encoding"] else reply.body
             self.assertEqual(body, path.read_bytes(), name)
 
+    @pytest.mark.slow
     def test_a_session_holds_on_every_node_until_its_token_is_revoked(self) -> None:
         token = self.call("POST", "/tokens", {"role": "reader", "name": "ann"})
         session = session_of(sign_in(self.nodes[0].url, token["token"]))
@@ -106,6 +109,7 @@ class ThreeNodes(unittest.TestCase):
         records = json.dumps(self.call("GET", "/audit"))
         self.assertRegex(records, r'\{[^{}]*"token:[^{}]*"audited"')
 
+    @pytest.mark.slow
     def test_the_command_prints_and_opens_a_link(self) -> None:
         project = self.cluster.ok(self.nodes[0].call("POST", "/v1/projects", {"name": "shop"}))
         link = f"{self.nodes[0].url}/ui/#token={ADMIN_TOKEN}&project={project['id']}"

@@ -45,7 +45,7 @@ def python_image() -> bytes:
     return packed.getvalue()
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class ContainerHandlers(OwnNode, ProjectTest):
     @classmethod
     def setUpClass(cls) -> None:

@@ -45,7 +45,7 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     archive.addfile(entry, io.BytesIO(content))
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:

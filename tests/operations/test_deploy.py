@@ -10,6 +10,8 @@ import threading
 import tomllib
 from collections.abc import Callable
 
+import pytest
+
 import jsonschema_rs
 from testkit import ClusterTest, ProjectTest, wait_until
 from testkit.cli import ROOT
@@ -255,6 +257,7 @@ class Deploy(ProjectTest):
         subscribers = self.get("queues/fan/subscribers")["subscribers"]
         self.assertEqual([one["name"] for one in subscribers], ["a", "manual"])
 
+    @pytest.mark.slow
     def test_a_deploy_that_stops_at_any_write_is_finished_by_the_next(self) -> None:
         answers: list[bool] = []
         url = self.proxy(lambda _: answers.pop(0) if answers else True)

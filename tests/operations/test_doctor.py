@@ -34,7 +34,6 @@ class Report:
         return {it["check"] for it in self.findings if it["fix"]} - OF_HOST
 
 
-@pytest.mark.seconds(40)
 class DoctorTest(GeneratingTest):
     def doctor(self, *words, **options):
         return Report(self.cli("doctor", "--json", *words, **options))
@@ -110,6 +109,7 @@ class DoctorTest(GeneratingTest):
         self.assertRegex(done.stdout, r"warning +config +node 2: .*allows task_user to read")
         self.assertNotIn(first.admin_token, done.stdout)
 
+    @pytest.mark.slow
     def test_a_frozen_node_a_lost_quorum_and_no_node(self):
         first, second, third = self.start_cluster()
         operator = self.cli("token", "create", "--operator", "--name", "o").stdout.strip()
@@ -146,6 +146,7 @@ class DoctorTest(GeneratingTest):
         self.assertRegex(report.of("data"), "^failure: .*belongs to node 1, not to node 2")
         self.assertEqual(self.files(data), before)
 
+    @pytest.mark.slow
     def test_a_node_that_lost_its_disk_is_to_be_replaced(self):
         self.start_cluster()
         leader = self.leader()

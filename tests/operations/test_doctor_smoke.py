@@ -86,7 +86,7 @@ class SmokeTest(ProjectTest):
         self.assertIn("warning quorum there is only 1 voter", report)
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class ContainerSmokeTest(ClusterTest):
     def test_a_runner_with_an_image_and_one_without(self):
         socket = str(self.enterContext(engine.engine_or_skip()).socket)

@@ -22,7 +22,6 @@ def blocks(name, kind):
     return re.findall(rf"```{kind}\n(.*?)```", readme, re.DOTALL)
 
 
-@pytest.mark.seconds(40)
 class Applications(ClusterTest):
     def start(self, count):
         for tool in "curl", "jq":
@@ -75,6 +74,7 @@ class Applications(ClusterTest):
         tasks = self.ok(self.nodes[0].call("GET", "/v1/projects/p/tasks"))["tasks"]
         self.assertEqual(len(tasks), 2, "the forged request must not start a task")
 
+    @pytest.mark.slow
     def test_flaky_receiver_through_a_leader_kill(self):
         self.start(3)
         leader = self.leader()
@@ -94,6 +94,7 @@ class Applications(ClusterTest):
         self.assertEqual(len(self.tasks("code=thumbnail")), 3, "none is retried or repeated")
         self.assertEqual(len(self.tasks("code=publish")), 1)
 
+    @pytest.mark.slow
     def test_notifications(self) -> None:
         self.start(1)
         self.follow("notifications", blocks("notifications", "sh run"))
@@ -108,6 +109,7 @@ class Applications(ClusterTest):
         # In log time: five intervals of 200 ms, less the tolerance for a late start.
         self.assertGreaterEqual(acme[5] - acme[0], 900)
 
+    @pytest.mark.slow
     def test_stream_moderation(self):
         self.start(1)
         self.follow("stream-moderation", blocks("stream-moderation", "sh run"))

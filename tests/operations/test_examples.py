@@ -14,7 +14,6 @@ EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 
 @pytest.mark.online
 @pytest.mark.slow
-@pytest.mark.seconds(30)
 class Examples(ProjectTest):
     def follow(self, name, *tools):
         for tool in tools:

@@ -4,6 +4,8 @@ import json
 import signal
 import subprocess
 
+import pytest
+
 from testkit import ClusterTest, Node, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
@@ -77,6 +79,7 @@ class FleetTest(ClusterTest):
         self.wait_ready()
         return leader
 
+    @pytest.mark.slow
     def test_a_drain_outlasts_a_restart_of_the_runner_and_the_leader(self):
         self.start(3, groups=2)
         runner = self.start_runner("worker/1", "far")

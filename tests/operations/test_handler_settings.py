@@ -141,7 +141,6 @@ class Standby(HandlerTest):
         wanted = [idle, starts]
         wait_until(f"{wanted}", 60, lambda: list(map(self.runner.metric, names)) == wanted)
 
-    @pytest.mark.seconds(10)
     def test_instances_follow_the_plan(self):
         self.bessemer("secret", "set", "KEY", stdin="first value")
         self.upload("job.py", "--handler", "job.handler", "--secret", "KEY", "--warm-min", "5")

@@ -10,13 +10,10 @@ import unittest
 from testkit import bessemer
 
 
-def commands(*path):
-    """The command `path` and all commands below it, as `--help` lists them."""
-    yield path
-    listed = re.search(r"^Commands:\n(.*?)(\n\n|\Z)", bessemer(*path, "--help").stdout, re.M | re.S)
-    for name in re.findall(r"^  (\S+)", listed[1], re.M) if listed else []:
-        if name != "help":
-            yield from commands(*path, name)
+def commands():
+    """The names of all commands. The reference lists them in one process, unlike `--help`."""
+    page = bessemer("reference", "cli").stdout
+    return {"bessemer", *re.findall(r"^#+ `?(bessemer[a-z0-9 -]*)`?$", page, re.M)}
 
 
 class HelpTest(unittest.TestCase):
@@ -48,7 +45,7 @@ class HelpTest(unittest.TestCase):
         self.assertEqual(bessemer("completions", "csh", status=None).returncode, 2)
 
     def test_every_command_has_a_man_page(self):
-        expected = {"-".join(("bessemer", *path)) + ".1" for path in commands()}
+        expected = {name.replace(" ", "-") + ".1" for name in commands()}
         self.assertIn("bessemer-queue-post.1", expected)
         for words in (["man"], ["reference", "man"]):
             directory = self.directory / words[0] / "man1"

@@ -15,7 +15,7 @@ def security_option(name: str) -> dict:
     return {"/info": {"SecurityOptions": [f"name={name}"]}}
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class InsecureEngines(ClusterTest):
     @classmethod
     def setUpClass(cls) -> None:

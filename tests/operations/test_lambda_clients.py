@@ -183,7 +183,6 @@ class PythonClients(ClientCases, ProjectTest):
 
 @pytest.mark.slow
 @pytest.mark.online
-@pytest.mark.seconds(90)
 @pytest.mark.nightly
 class RustClient(ClientCases, ProjectTest):
     def test_lambda_runtime(self) -> None:

@@ -9,6 +9,8 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
+import pytest
+
 from testkit import (
     ClusterTest,
     Node,
@@ -99,6 +101,7 @@ class MetricsTest(ClusterTest):
                 time.sleep(0.1)
             self.assertEqual(seen, expected, f"node {node.id}")
 
+    @pytest.mark.slow
     def test_metrics_and_attention(self) -> None:
         self.create_nodes(3, groups=2, **LIMITS, **ALLOW_LOOPBACK)
         self.token_file = self.directory / "runner.token"

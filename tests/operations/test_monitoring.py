@@ -52,8 +52,8 @@ def require(tool):
         raise unittest.SkipTest(f"{tool} is not installed")
 
 
-@pytest.mark.seconds(40)
 class Files(unittest.TestCase):
+    @pytest.mark.slow
     def test_promtool_accepts_the_example_and_passes_the_rule_tests(self):
         require("promtool")
         execute("promtool", "check", "config", FOLDER / "prometheus.yml")
@@ -130,7 +130,6 @@ class Files(unittest.TestCase):
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(30)
 class RealCluster(unittest.TestCase):
     """Prometheus scrapes three nodes as the cluster `all`, and one of them again as `one`."""
 

@@ -158,6 +158,7 @@ class InventoryTest(GeneratingTest):
 
 
 class DifferencesTest(GeneratingTest):
+    @pytest.mark.slow
     def test_nodes_that_differ_are_reported_until_they_agree(self):
         networks = ["10.0.0.0/8", "192.168.0.0/16"]
         first, second, third = self.create_nodes(runner_slots=1, push_allow_networks=networks)
@@ -209,7 +210,7 @@ class DifferencesTest(GeneratingTest):
         self.assertEqual((items(), verdicts()), ({}, ["ok"]))
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 @pytest.mark.nightly
 class GeneratedImagesTest(GeneratingTest):
     def test_a_script_runs_in_an_image_that_init_named(self):

@@ -39,7 +39,6 @@ CHECKS = [
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(40)
 class OpenApiTest(ProjectTest):
     config = {"runner_slots": 0}
 

@@ -188,7 +188,7 @@ class Copies(Cases, ProjectTest):
         self.assertEqual(logs, ["run.sh\n", "app\n", "run.sh\n"])
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class Containers(Cases, ProjectTest):
     options = ("--image", "python:test")
 

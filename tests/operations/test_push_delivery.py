@@ -14,6 +14,8 @@ import threading
 import time
 import urllib.parse
 
+import pytest
+
 from standardwebhooks import Webhook, WebhookVerificationError
 from test_tls import Authority
 from testkit import ClusterTest, ProjectTest, dev_cluster, request, wait_until
@@ -397,6 +399,7 @@ class Nodes(Pushing, ClusterTest):
         self.wait_ready()
         self.assertEqual(self.statuses(message)["s0"]["status"], "deleted")
 
+    @pytest.mark.slow
     def test_nodes_share_deliveries_and_survive_a_leader_kill(self):
         self.start(3, **ALLOW_LOOPBACK)
         leader = self.leader()

@@ -4,6 +4,8 @@ import contextlib
 import json
 import signal
 
+import pytest
+
 from recovery_support import RecoveryTest
 from testkit import Unknown, free_ports, wait_until
 
@@ -12,6 +14,7 @@ class RecoverTest(RecoveryTest):
     def recover(self, node, *flags, **options):
         return self.offline(node, "cluster", "recover", *flags, **options)
 
+    @pytest.mark.slow
     def test_one_survivor_keeps_its_log_and_the_lost_nodes_stay_out(self):
         self.start_cluster(3, groups=2)
         tokens = {project: self.create_project(project) for project in "abcd"}
@@ -139,6 +142,7 @@ class AddressTest(RecoveryTest):
         self.assertEqual(self.consume_all(moved, "p", "q"), {message: "meanwhile"})
         self.assertIn("set_address", self.succeed("audit", "list"))
 
+    @pytest.mark.slow
     def test_a_cluster_whose_addresses_all_changed_regains_its_quorum_by_members(self):
         self.start_cluster(3)
         self.create_project()

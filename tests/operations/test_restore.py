@@ -63,6 +63,7 @@ class Load:
 
 
 class RestoreUnderLoadTest(RecoveryTest):
+    @pytest.mark.slow
     def test_a_backup_under_load_restores_on_other_addresses_and_another_size(self):
         settings = {"groups": 2, "push_allow_networks": ["127.0.0.0/8"]}
         old = self.create_nodes(3, **settings)
@@ -261,6 +262,7 @@ class RestoreTest(RecoveryTest, GeneratingTest):
             self.assertFalse((node.directory / "data/state").exists())
         self.assert_does_not_start(node, "unfinished restore")
 
+    @pytest.mark.slow
     def test_a_restore_that_fails_or_crashes_midway_can_be_repeated(self):
         def limit(handler):
             signal.signal(signal.SIGXFSZ, handler)

@@ -190,6 +190,7 @@ class OtherRunners(RunnerCases, OwnNode, ProjectTest):
 
 
 class Failover(ClusterTest):
+    @pytest.mark.slow
     def test_a_chain_hands_over_once_and_a_wait_ends_without_a_leader(self) -> None:
         self.start_cluster(3)
         self.create_project()

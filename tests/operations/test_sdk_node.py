@@ -27,7 +27,6 @@ class WithoutCluster(unittest.TestCase):
         self.assertEqual(package["version"], workspace["package"]["version"])
 
 
-@pytest.mark.seconds(15)
 class Deployed(ProjectTest):
     @classmethod
     def launch(cls, owner):
@@ -52,7 +51,6 @@ class Deployed(ProjectTest):
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(30)
 class Failover(sdk_support.LeaderKill):
     def test_no_task_is_lost_or_doubled_by_a_leader_kill(self):
         self.submit_through_leader_kill(["node", SDK / "test/leader-kill.mjs"])

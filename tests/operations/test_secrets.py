@@ -5,6 +5,8 @@ import json
 import os
 import signal
 
+import pytest
+
 from testkit import ADMIN_TOKEN, ClusterTest, wait_until
 
 OLD_KEY, NEW_KEY = "0a" * 32, "0b" * 32
@@ -144,6 +146,7 @@ class SecretTest(ClusterTest):
         self.assertEqual((done["reencrypted"], done["unreadable"]), (0, 0))
         self.assertIn("is ***", self.output("task", "submit", "show", "--follow", token=operator))
 
+    @pytest.mark.slow
     def test_a_node_with_a_wrong_key_says_so_and_loses_nothing(self):
         self.start(OLD_KEY, OLD_KEY, NEW_KEY)
         wrong = self.nodes[2]
@@ -174,6 +177,7 @@ class SecretTest(ClusterTest):
         self.output("secret", "set", "OTHER", stdin=b"value", node=wrong)
         self.assert_task_gets(VALUE)
 
+    @pytest.mark.slow
     def test_a_rotation_needs_the_new_key_first_and_on_every_node(self):
         self.start(OLD_KEY, OLD_KEY, OLD_KEY)
         self.output("secret", "set", "DB", stdin=VALUE.encode())

@@ -2,6 +2,8 @@
 
 import concurrent.futures
 
+import pytest
+
 import sqs_support
 from testkit import ClusterTest, wait_until
 
@@ -9,6 +11,7 @@ MESSAGES = 30
 
 
 class FailoverTest(ClusterTest):
+    @pytest.mark.slow
     def test_the_next_leader_finishes_a_move_task_and_wakes_a_long_poll(self):
         sqs_support.start_nodes(self, 3, runner_slots=0)
         self.create_project("p")

@@ -5,6 +5,8 @@ import io
 import json
 from typing import Any
 
+import pytest
+
 from recovery_support import RecoveryTest
 from testkit import ADMIN_TOKEN, ClusterTest, Node, wait_until
 
@@ -138,6 +140,7 @@ class StatsTest(RecoveryTest):
                 self.assertIn(word, str(response.body))
         self.assertEqual(self.send("GET", f"usage?code=a&previous={2**64 - 1}.a"), {"days": []})
 
+    @pytest.mark.slow
     def test_numbers_survive_a_leader_kill_and_a_restore(self) -> None:
         self.use_queue()
         self.run_task("job")

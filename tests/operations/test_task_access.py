@@ -105,7 +105,7 @@ class Masking(OwnNode, ProjectTest):
         self.assertEqual(self.finish(task), "live *** 1\n")
 
 
-@pytest.mark.serial
+@pytest.mark.docker
 class Containers(OwnNode, ProjectTest):
     """The daemon has its own network namespace, so only the relay leads to the node."""
 

@@ -3,6 +3,8 @@
 import pathlib
 import tarfile
 
+import pytest
+
 from testkit import ClusterTest, ProjectTest, wait_until
 
 OLD_DATA = pathlib.Path(__file__).parent.parent / "compat" / "v0.1.0" / "data.tar.gz"
@@ -80,6 +82,7 @@ class Defaults(ProjectTest):
         self.do(f"task cancel {task}")
         self.do(f"task retry {task}", token=lacking)
 
+    @pytest.mark.slow
     def test_declared_memory_is_the_limit_of_a_process(self) -> None:
         command = "dd if=/dev/zero of=/dev/null bs=1100M count=1"
         for mib, state in [(64, "error"), (1200, "complete")]:

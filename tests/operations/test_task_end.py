@@ -18,7 +18,6 @@ class Processes(EndCases, ProjectTest):
         self.assertIn("saved", self.output("run", "w.sh", *options, status=124))
 
     @pytest.mark.slow
-    @pytest.mark.seconds(35)
     def test_a_child_that_ignores_sigterm_is_killed(self) -> None:
         self.upload_scripts("(trap '' TERM; sleep 5; echo alive; sleep 100; echo survived) & wait")
         task = self.start_task("--timeout-secs", "2")

@@ -26,6 +26,7 @@ class ClockTest(ClusterTest):
         self.ok(node.call("PUT", QUEUE, {}))
         return self.ok(node.call("GET", "/v1/cluster"))["log_time_ms"] / 1000 - time.time()
 
+    @pytest.mark.slow
     def test_clocks_that_were_ahead_leave_a_trace_and_can_be_rewound(self):
         self.create_nodes()
         self.restart_with_clocks_ahead(0)
@@ -55,7 +56,6 @@ class ClockTest(ClusterTest):
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(40)
 class LeaseTest(ClusterTest):
     def start_task(self, *settings):
         """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""

@@ -16,6 +16,8 @@ import tempfile
 import time
 import urllib.request
 
+import pytest
+
 import grpc
 from testkit import ADMIN_TOKEN, ClusterTest, Node, bessemer, wait_until
 
@@ -198,6 +200,7 @@ class ClientListener(TlsTest):
         with urllib.request.build_opener(*handlers).open(f"https://{node.ops}/metrics") as metrics:
             self.assertIn(EXPIRY.encode(), metrics.read())
 
+    @pytest.mark.slow
     def test_a_bad_reload_keeps_the_old_certificate(self) -> None:
         node = self.start_https()
         good, other = self.ca.issue(HOSTS, days=10), self.ca.issue(HOSTS)
@@ -385,6 +388,7 @@ class Peers(TlsTest):
                 return connection
         return None
 
+    @pytest.mark.slow
     def test_only_nodes_of_this_cluster_are_accepted(self) -> None:
         [node] = self.create()
         self.give_peer_tls(node)
@@ -423,6 +427,7 @@ class Peers(TlsTest):
             self.assertEqual(b"bessemer" in connection.recv(4096), is_welcome)
         self.wait_log(node, "certificate is for node 2, not node 3")
 
+    @pytest.mark.slow
     def test_a_cluster_moves_to_tls_and_to_a_new_ca_without_restarts(self) -> None:
         nodes = self.create(3)
         for node in nodes:

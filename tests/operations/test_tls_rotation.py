@@ -80,7 +80,6 @@ class Load:
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(30)
 class TlsRotationTest(GeneratingTest):
     def install(self, node, *names):
         for name in names:

@@ -4,6 +4,8 @@ import json
 import signal
 import urllib.parse
 
+import pytest
+
 from testkit import ADMIN_TOKEN, ClusterTest, ProjectTest, wait_until
 
 UNAUTHORIZED, FORBIDDEN = 5, 6
@@ -218,6 +220,7 @@ class OperatorTest(ClusterTest):
         self.assertEqual(result.returncode, 0, result.stderr)
         return result.stdout.strip()
 
+    @pytest.mark.slow
     def test_operator_tokens_and_their_records_survive_failures(self):
         self.start_cluster(groups=2, runner_slots=0)
         alice = self.output("token", "create", "--operator", "--name", "alice")

@@ -10,6 +10,8 @@ import secrets
 import subprocess
 import tarfile
 
+import pytest
+
 import grpc
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
@@ -292,6 +294,7 @@ class OneNode(TracingTest):
     def wait_for_metric(self, name: str, value: int) -> None:
         wait_until(f"{name} is {value}", 60, lambda: self.node.metric(name) == value)
 
+    @pytest.mark.slow
     def test_from_version_1_to_a_failing_collector(self) -> None:
         two = {"messages": [{"body": "a"}, {"body": "b", "traceparent": self.trace}]}
         self.post(f"{self.v1}/queues/q/messages", two)

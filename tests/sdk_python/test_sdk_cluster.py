@@ -261,7 +261,6 @@ with ThreadPoolExecutor(16) as pool:
 
 
 @pytest.mark.slow
-@pytest.mark.seconds(20)
 class Failover(LeaderKill):
     def test_1000_tasks_over_tls_through_a_leader_kill(self):
         self.submit_through_leader_kill([sys.executable, "-c", SUBMITTER], WITH_SDK)

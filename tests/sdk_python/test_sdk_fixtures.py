@@ -33,7 +33,6 @@ def run_pytest(directory):
     return execute(*command, cwd=directory, env=environment, timeout=400).stdout
 
 
-@pytest.mark.seconds(5)
 def test_the_fixture_replaces_the_configured_cluster_and_removes_its_own(tmp_path):
     (tmp_path / "bessemer.app.toml").write_text('name = "app"\npackage.modules = ["tasks"]\n')
     (tmp_path / "tasks.py").write_text(TASKS)
@@ -44,6 +43,5 @@ def test_the_fixture_replaces_the_configured_cluster_and_removes_its_own(tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.online
-@pytest.mark.seconds(30)
 def test_the_django_example():
     assert "2 passed" in run_pytest(ROOT / "examples/django")

@@ -1,9 +1,12 @@
 """The pytest plugin: tiers, order, isolation of parallel workers, and the report of skips."""
 
+import collections
 import contextlib
 import ctypes
 import fcntl
+import functools
 import os
+import pathlib
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -11,11 +14,15 @@ from collections.abc import Iterator
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from testkit import ROOT, execute, skips
+from testkit import ROOT, durations, execute, skips
 
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 CONSOLE = "tests/console/"
+# Groups with these markers share the host's network, so one worker runs them all in a row.
+HOST_MARKERS = ("docker", "online")
+# Workers lock this file while a group runs. It also lists the groups with `HOST_MARKERS`, because
+# the scheduler sees no markers.
 LOCK_FILE = pytest.StashKey[str]()
 
 
@@ -31,8 +38,28 @@ def marked(item: pytest.Item, *names: str) -> bool:
 
 
 class Scheduler(LoadScopeScheduling):
+    @functools.cached_property
+    def host_groups(self) -> set[str]:
+        return set(pathlib.Path(self.config.stash[LOCK_FILE]).read_text().splitlines())
+
     def _split_scope(self, nodeid: str) -> str:
-        return group_of(nodeid)
+        return "host" if group_of(nodeid) in self.host_groups else group_of(nodeid)
+
+
+class Recorder:
+    """Writes the duration of each group."""
+
+    def __init__(self, path: pathlib.Path) -> None:
+        self.path, self.seconds = path, collections.Counter()
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        # The report of a subtest is a subclass, and its time is part of its test's.
+        if type(report) is pytest.TestReport:
+            self.seconds[group_of(report.nodeid)] += report.duration
+
+    def pytest_sessionfinish(self, exitstatus: int) -> None:
+        if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
+            self.path.write_text(durations.as_text(self.seconds))
 
 
 class Worker:
@@ -52,7 +79,7 @@ class Worker:
         if not self.is_in_group:
             lock = self.group.enter_context(open(self.lock_file))
             fcntl.flock(lock, fcntl.LOCK_EX if marked(item, "serial") else fcntl.LOCK_SH)
-            if self.has_namespaces and not marked(item, "serial", "online"):
+            if self.has_namespaces and not marked(item, "serial", *HOST_MARKERS):
                 self.group.enter_context(private_network())
         self.is_in_group = bool(nextitem) and group_of(nextitem.nodeid) == group_of(item.nodeid)
         try:
@@ -78,6 +105,7 @@ def private_network() -> Iterator[None]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="only the tests of plain ./dev test")
+    parser.addoption("--record", type=pathlib.Path, help="write the durations of groups here")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -89,6 +117,8 @@ def pytest_configure(config: pytest.Config) -> None:
         lock = tempfile.NamedTemporaryFile(prefix="bessemer-test-lock-")
         config.add_cleanup(lock.close)
         config.stash[LOCK_FILE] = lock.name
+        if config.option.record:
+            config.pluginmanager.register(Recorder(config.option.record))
 
 
 def pytest_configure_node(node) -> None:
@@ -104,7 +134,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     groups: dict[str, list[pytest.Item]] = {}
     for item in items:
         is_console = item.nodeid.startswith(CONSOLE)
-        needs_all = is_console or marked(item, "slow", "root", "serial", "nightly")
+        needs_all = is_console or marked(item, "slow", "root", "docker", "serial", "nightly")
         if config.option.quick and needs_all and not marked(item, "quick"):
             config.hook.pytest_deselected(items=[item])
             continue
@@ -112,13 +142,20 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.skip("needs root"))
         groups.setdefault(group_of(item.nodeid), []).append(item)
 
-    def rank(group: list[pytest.Item]) -> tuple[bool, int]:
-        if len({(marked(item, "serial"), marked(item, "online")) for item in group}) > 1:
-            raise pytest.UsageError(f"{group[0].nodeid}: serial and online apply to a whole class")
-        estimate = group[0].get_closest_marker("seconds")
-        return marked(group[0], "serial"), -(estimate.args[0] if estimate else 2 * len(group))
+    seconds = durations.read()
 
-    items[:] = [item for group in sorted(groups.values(), key=rank) for item in group]
+    def rank(name: str) -> tuple[bool, bool, int]:
+        kinds = {(marked(item, "serial"), marked(item, *HOST_MARKERS)) for item in groups[name]}
+        if len(kinds) > 1:
+            raise pytest.UsageError(f"{name}: serial, docker and online apply to a whole class")
+        is_serial, is_on_host = kinds.pop()
+        return is_serial, not is_on_host, -seconds.get(name, len(groups[name]))
+
+    items[:] = [item for name in sorted(groups, key=rank) for item in groups[name]]
+    if hasattr(config, "workerinput"):
+        on_host = (name for name, group in groups.items() if marked(group[0], *HOST_MARKERS))
+        with open(config.workerinput["lock_file"], "a") as file:
+            file.write("".join(f"{name}\n" for name in on_host))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -7,6 +7,8 @@ import sys
 import tempfile
 import unittest
 
+import pytest
+
 from testkit import ROOT, free_ports
 
 PRELUDE = """
@@ -44,6 +46,7 @@ class DevTest(unittest.TestCase):
         path.write_text(text)
         path.chmod(mode)
 
+    @pytest.mark.slow
     def test_every_kind_of_skip_is_listed_and_fails_ci(self):
         self.write(
             "suite/test_one.py",
@@ -128,6 +131,31 @@ class DevTest(unittest.TestCase):
         )
         self.assertIn("= 4 passed in", self.shell(f"{PYTEST} -n 2 .").stdout)
         self.assertIn("= 1 passed, 3 deselected", self.shell(f"{PYTEST} --quick .").stdout)
+
+    @pytest.mark.slow
+    def test_docker_tests_exclude_each_other_but_run_beside_the_rest(self):
+        self.write(
+            "test_host.py",
+            "import os, pytest, time, testkit\n"
+            "def meet(own, other):\n"
+            "    open(own, 'w').close()\n"
+            "    testkit.wait_until(other, 30, lambda: os.path.exists(other))\n"
+            "@pytest.mark.parametrize('n', range(3))\n"
+            "@pytest.mark.docker\n"
+            "def test_docker(n): meet('docker', 'other'); test_online()\n"
+            "@pytest.mark.online\n"
+            "def test_online(): os.mkdir('busy'); time.sleep(0.2); os.rmdir('busy')\n"
+            "def test_other(): meet('other', 'docker')\n",
+        )
+        self.assertIn("= 5 passed in", self.shell(f"{PYTEST} -n 2 .").stdout)
+        self.assertIn("= 2 passed, 3 deselected", self.shell(f"{PYTEST} --quick .").stdout)
+
+    def test_the_ten_slowest_tests_of_both_languages_are_listed(self):
+        for name, times in {"rust": range(0, 12, 2), "python": range(1, 12, 2)}.items():
+            cases = (f'<testcase classname="{name}" name="t{n}" time="{n}"/>' for n in times)
+            self.write(f"reports/{name}.xml", f"<testsuite>{''.join(cases)}</testsuite>")
+        listed = [line.split()[-1] for line in self.shell("say_slowest").stderr.splitlines()[2:]]
+        self.assertEqual(listed, [f"t{n}" for n in range(11, 1, -1)])
 
     def test_the_egress_control_passes_only_on_wrong_sources(self):
         for status, wrong, listed in [

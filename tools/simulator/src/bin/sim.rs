@@ -60,6 +60,10 @@ struct Arguments {
     /// Runs so many at once, each in a thread of its own; their lines come in any order.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     jobs: u64,
+    /// Fails unless every check examined something and every common fault struck. Implied by 100
+    /// seeds or more.
+    #[arg(long)]
+    coverage: bool,
     /// Runs each seed twice and compares the hashes.
     #[arg(long)]
     twice: bool,
@@ -346,9 +350,9 @@ impl Campaign {
     }
 
     /// Tells of all runs; gives how many failed.
-    fn end(mut self) -> u64 {
+    fn end(mut self, coverage: bool) -> u64 {
         // So many runs show something of everything; a few need not.
-        let many = self.ran >= CAMPAIGN_RUNS_MIN && !self.unusual;
+        let many = coverage || (self.ran >= CAMPAIGN_RUNS_MIN && !self.unusual);
         let required = if many { Check::ALL } else { &[] };
         let all = self.summary.report(required);
         print!("{all}");
@@ -437,5 +441,5 @@ fn all(arguments: &Arguments) -> io::Result<u64> {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     })?;
-    Ok(campaign.into_inner().unwrap_or_else(PoisonError::into_inner).end())
+    Ok(campaign.into_inner().unwrap_or_else(PoisonError::into_inner).end(arguments.coverage))
 }
