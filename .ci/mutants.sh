@@ -67,7 +67,11 @@ hunt() { timeout --kill-after=30 10800 "$MUTANTS_TARGET/mutants/mutants" --seeds
 hunt_in_containers() {
   local tests=(cargo test --profile mutants --quiet --locked -p bessemer-runner --features bessemer-seam/mutants --test containers)
   # ./dev nightly has built its own.
-  [ "$BINARY" != "$TARGET/debug/bessemer" ] || build_binary
+  [ "$BINARY" != "$TARGET/debug/bessemer" ] || (
+    [ "${ROCKSDB_LIB_DIR:-}" != "$(rocksdb_dir)" ] || unset ROCKSDB_LIB_DIR
+    IS_TEST_PROFILE=yes setup build
+    build_binary
+  )
   CARGO_TARGET_DIR=$MUTANTS_TARGET "${tests[@]}" --no-run
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=60 1800 python3 "$ROOT/tests/containers.py" --planted "$@" \
     --binary "$BINARY" --dir "$WORK/containers" --shim "$(static_shim)" -- "${tests[@]}"

@@ -31,11 +31,11 @@ drop_prebuilt() {
   if [[ ${ROCKSDB_LIB_DIR:-} = "$PREBUILT"/* ]]; then unset ROCKSDB_LIB_DIR; use_rocksdb; fi
 }
 
-# Whether library $1 works in directory $2. Installs it at most once: a later success would make
-# cargo rebuild everything that links it.
+# Whether library $1 works in directory $2. A failed download or probe is not repeated.
 have_prebuilt() (
   local name=$1 dir=$2
   mkdir -p "$PREBUILT" && exec 9>"$PREBUILT/lock" && flock 9 || return
+  if have micromamba && grep -qs "^micromamba is missing" "$dir/log"; then rm -f -- "$dir/failed"; fi
   if [ ! -e "$dir/works" ] && [ ! -e "$dir/failed" ]; then
     say "==> installing prebuilt $name"
     rm -rf -- "$dir" && mkdir -p "$dir/download" && cd "$dir" || return
@@ -74,15 +74,17 @@ install_rocksdb() {
   local conda=$PWD/download/conda
   [ "$(uname -sm)" = "Linux x86_64" ] || { echo "this machine is not x86-64 Linux"; return 1; }
   have micromamba || { echo "micromamba is missing"; return 1; }
-  timeout --foreground 600 micromamba create --yes --quiet --no-deps --prefix "$conda" \
+  MAMBA_ROOT_PREFIX=$conda-root CONDA_PKGS_DIRS=$conda-packages MAMBA_REGISTER_ENVS=false \
+    timeout --foreground 600 micromamba create --yes --quiet --no-deps --prefix "$conda" \
     --override-channels --channel conda-forge "rocksdb=$1=*_default" libstdcxx-devel_linux-64 &&
     unpack_debian "$PWD/download" lib{snappy,zstd,lz4}-dev zlib1g-dev &&
     cp "$conda"/lib/{librocksdb.a,gcc/*/*/libstdc++.a} download/usr/lib/*/lib{snappy,zstd,z,lz4}.a . &&
     strip --strip-debug libstdc++.a || return
   # Outside the linker's search path, where they would shadow other crates' libraries.
   mkdir static && mv ./*.a static || return
-  # The crate links one library. This linker script makes that name stand for all of them.
-  echo "GROUP($(printf '"%s" ' "$PWD"/static/*.a))" >librocksdb.so
+  # The crate links one library. This linker script makes that name stand for all of them. Its
+  # paths are relative, so the cache can be moved.
+  echo "GROUP(" static/*.a ")" >librocksdb.so
   run_probe -I"$conda/include" -L. -lrocksdb <<'C'
 #include <rocksdb/c.h>
 int main(void) {

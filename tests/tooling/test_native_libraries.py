@@ -15,6 +15,7 @@ missing_packages() { :; }
 try_rocksdb() { mkdir -p "$(rocksdb_dir)"; touch "$(rocksdb_dir)/librocksdb.a"; }
 install_jemalloc() { :; }
 show() { echo "${ROCKSDB_LIB_DIR#"$CACHE"/} ${ROCKSDB_STATIC:--} ${JEMALLOC_OVERRIDE:--}"; exit; }
+claim_target() { show; }
 build_binary() { show; }
 build_optimized() { show; }
 """
@@ -32,19 +33,31 @@ def prebuilt(cache: pathlib.Path, script: str, message: str = "") -> set[str]:
 
 def test_only_the_test_profile_links_prebuilt_libraries(tmp_path):
     assert prebuilt(tmp_path, f"{WORKS} main up") == {"rocksdb", "jemalloc"}
-    for script in "main build", "BESSEMER_PREBUILT=0 main up", "use_prebuilt; drop_prebuilt; show":
-        assert prebuilt(tmp_path, script) == set()
+    assert prebuilt(tmp_path, "main cargo build") == {"rocksdb", "jemalloc"}
+    for script in [
+        "main build",
+        "main cargo build --release",
+        "main cargo build --profile=dist",
+        "BESSEMER_PREBUILT=0 main up",
+        "use_prebuilt; drop_prebuilt; show",
+    ]:
+        assert prebuilt(tmp_path, script) == set(), script
+
+
+def test_rocksdb_is_compiled_until_micromamba_is_installed(tmp_path):
+    without = 'have() { [ "$1" != micromamba ]; }; main up'
+    assert prebuilt(tmp_path, without, "micromamba is missing") == {"jemalloc"}
+    assert prebuilt(tmp_path, f"have() {{ :; }}; {WORKS} main up") == {"rocksdb", "jemalloc"}
 
 
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
-        ('have() { [ "$1" != micromamba ]; };', "micromamba is missing"),
         ("have() { :; }; timeout() { echo offline; false; };", "offline"),
         (WORKS.replace("run_probe", "run_probe -lmissing"), "does not work"),
         (WORKS.replace("return 0", "__builtin_trap()"), "does not work"),
     ],
-    ids=["no-micromamba", "no-download", "no-link", "crash"],
+    ids=["no-download", "no-link", "crash"],
 )
 def test_rocksdb_falls_back_to_its_source_and_stays_there(tmp_path, fault, message):
     for script in fault, WORKS:
