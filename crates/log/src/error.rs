@@ -19,6 +19,8 @@ pub enum LogError {
     Corrupt { segment: u32, offset: u32, reason: &'static str },
     /// The log is missing, or ends before a position that was durable.
     Lost { durable: Position },
+    /// The newest segment is smaller than it was created, so records may be missing.
+    Shortened { segment: u32, bytes: u64, expected: u64 },
     /// A whole record that this version does not know.
     UnknownRecord { segment: u32, offset: u32, kind: u8, version: u8 },
     /// The device did not keep up for so long that memory ran out.
@@ -61,9 +63,14 @@ impl fmt::Display for LogError {
             ),
             LogError::Lost { durable: Position { segment, offset } } => write!(
                 f,
-                "the log is missing or truncated: it reached byte {offset} of segment {segment} \
-                 when this node last started; mount its disk if it has its own, or else replace \
-                 this node under a new node id"
+                "the log is missing or truncated: it had reached byte {offset} of segment \
+                 {segment}; mount its disk if it has its own, or else replace this node under a \
+                 new node id"
+            ),
+            LogError::Shortened { segment, bytes, expected } => write!(
+                f,
+                "log segment {segment} was truncated from {expected} to {bytes} bytes, and may have \
+                 lost acknowledged writes; replace this node under a new node id"
             ),
             LogError::UnknownRecord { segment, offset, kind, version } => write!(
                 f,

@@ -65,7 +65,7 @@ pub use group::GroupState;
 pub use group_log::GroupLog;
 pub use log::Log;
 pub use options::{LogOptions, OPAQUE_BYTES_MAX, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
-pub use position::Position;
+pub use position::{DurableEnd, Position};
 pub use recover::Recovered;
 pub use stats::LogStats;
 

@@ -19,7 +19,7 @@ use crate::files::{Files, Numbered};
 use crate::group::Group;
 use crate::group_log::GroupLog;
 use crate::options::LogOptions;
-use crate::position::Position;
+use crate::position::{DurableEnd, Position};
 use crate::recover::{self, Recovered};
 use crate::stats::LogStats;
 use crate::writer::Writer;
@@ -74,6 +74,8 @@ pub(crate) struct State<F> {
     pub failed: Option<LogError>,
     pub closed: bool,
     pub stats: LogStats,
+    /// Size of the segment of `stats.durable`.
+    pub durable_segment_bytes: u64,
 }
 
 /// One piece of queued work.
@@ -154,15 +156,15 @@ impl<D: LogDisk> Log<D> {
     /// Refuses damaged logs (`Corrupt`), logs of newer programs (`UnknownRecord`) and failing
     /// devices. Cuts a torn tail.
     pub fn open(disk: D, options: LogOptions) -> Result<(Log<D>, Recovered), LogError> {
-        Log::reopen(disk, options, Position::default())
+        Log::reopen(disk, options, DurableEnd::default())
     }
 
     /// As `open`, for a log that was once durable up to `durable`. Refuses one that now ends
-    /// earlier (`Lost`), and leaves it unchanged.
+    /// earlier (`Lost`) or whose last segment has shrunk (`Shortened`), and leaves it unchanged.
     pub fn reopen(
         disk: D,
         options: LogOptions,
-        durable: Position,
+        durable: DurableEnd,
     ) -> Result<(Log<D>, Recovered), LogError> {
         options.check()?;
         let found = recover::recover(&disk, &options, durable)?;
@@ -180,6 +182,7 @@ impl<D: LogDisk> Log<D> {
             failed: None,
             closed: false,
             stats: LogStats::default(),
+            durable_segment_bytes: 0,
         };
         let shared = Shared {
             disk,
@@ -259,6 +262,15 @@ impl<D: LogDisk> Log<D> {
     /// Everything before this position is durable.
     pub fn durable(&self) -> Position {
         self.shared.state().stats.durable
+    }
+
+    pub fn durable_end(&self) -> DurableEnd {
+        let state = self.shared.state();
+        DurableEnd {
+            position: state.stats.durable,
+            segment_bytes: state.durable_segment_bytes,
+            later_segment_bytes: self.shared.options.segment_bytes,
+        }
     }
 
     pub fn stats(&self) -> LogStats {

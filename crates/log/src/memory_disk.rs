@@ -210,6 +210,16 @@ impl MemoryDisk {
         put(&mut content.durable, offset, &zeros);
     }
 
+    /// Shortens a file to `bytes`, durably.
+    pub fn truncate(&self, name: &str, bytes: u64) {
+        let file = self.lock().files.get(name).cloned().expect("the file to damage exists");
+        let mut content = lock(&file);
+        content.bytes = content.bytes.min(bytes);
+        content.seen.truncate(bytes as usize);
+        content.durable.truncate(bytes as usize);
+        content.pending.clear();
+    }
+
     /// A copy of the disk as it is, sharing nothing; open files of this one do not reach it.
     pub fn fork(&self) -> MemoryDisk {
         let inner = self.lock();

@@ -31,3 +31,16 @@ impl fmt::Display for Position {
         write!(f, "{}:{}", self.segment, self.offset)
     }
 }
+
+/// What a log held durably at one moment. Its owner stores it elsewhere and passes it to
+/// `Log::reopen`, because a log that lost its end looks like one that never had it.
+///
+/// It stays true: Raft's truncation appends a record, and segments never change their size.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DurableEnd {
+    pub position: Position,
+    /// Size of the segment of `position`; 0 if unknown.
+    pub segment_bytes: u64,
+    /// Size of the segments that the same process creates after it; 0 if unknown.
+    pub later_segment_bytes: u64,
+}

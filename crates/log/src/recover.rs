@@ -17,7 +17,7 @@ use crate::files::Numbered;
 use crate::frame::Place;
 use crate::group::Group;
 use crate::options::LogOptions;
-use crate::position::Position;
+use crate::position::{DurableEnd, Position};
 use crate::record::{self, Record};
 use crate::replay::Replay;
 use crate::scan::{self, Next, Rest};
@@ -88,9 +88,13 @@ impl<F: LogFile> Segment<F> {
 pub(crate) fn recover<D: LogDisk>(
     disk: &D,
     options: &LogOptions,
-    durable: Position,
+    known: DurableEnd,
 ) -> Result<Found<D::File>, LogError> {
-    let check_end = |end| if end < durable { Err(LogError::Lost { durable }) } else { Ok(()) };
+    let durable = known.position;
+    let check_end = |end| match end < durable && !mutants::on(Mutant::NatsDamagedRecordSkipped) {
+        true => Err(LogError::Lost { durable }),
+        false => Ok(()),
+    };
     let mut segments = open_segments(disk)?;
     let Some(last) = segments.iter().rposition(|segment| segment.head.is_some()) else {
         check_never_used(&segments)?;
@@ -106,6 +110,7 @@ pub(crate) fn recover<D: LogDisk>(
     let last = &segments[last];
     replay.check_complete(segments[0].number, end)?;
     check_end(end)?;
+    check_size(last, known, options)?;
     if torn_bytes > 0 {
         zero(last, end.offset)?;
     }
@@ -132,6 +137,24 @@ pub(crate) fn recover<D: LogDisk>(
         writer: Writer::new(start),
         recovered,
     })
+}
+
+/// A segment has its full size before its first record is written, so a shorter one was truncated.
+/// Earlier segments need no such check: their successors state where they end.
+fn check_size<F>(
+    last: &Segment<F>,
+    known: DurableEnd,
+    options: &LogOptions,
+) -> Result<(), LogError> {
+    let expected = match last.number == known.position.segment {
+        true => known.segment_bytes,
+        // A process with a smaller size may have crashed before it recorded its end.
+        false => known.later_segment_bytes.min(options.segment_bytes),
+    };
+    if last.bytes < expected {
+        return Err(LogError::Shortened { segment: last.number, bytes: last.bytes, expected });
+    }
+    Ok(())
 }
 
 /// Opens every segment, in ascending order of number.

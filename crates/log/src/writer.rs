@@ -182,6 +182,7 @@ impl<F: LogFile> Writer<F> {
         state.stats.syncs += self.round.syncs;
         state.stats.disk_full = self.round.disk_full;
         state.stats.durable = self.durable;
+        state.durable_segment_bytes = self.bytes;
     }
 
     /// Stops the log: returns all callbacks that are still owed, in order.

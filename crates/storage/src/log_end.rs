@@ -1,4 +1,4 @@
-//! Where the log ended when the node last started, stored outside the log's directory.
+//! Where the log ended about a second ago, stored outside the log's directory.
 //!
 //! A log that was deleted, zeroed or left unmounted looks like a new one. This file tells them
 //! apart. Invariant: it never names a position that is not durable.
@@ -15,14 +15,28 @@ use crate::{files, sealed};
 pub const FILE: &str = "durable-end";
 const FIRST_LINE: &str = "bessemer-log-end 1";
 
-/// Records the position durably. `data` is the identity of `dir`.
-pub fn write(dir: &Path, data: DataId, segment: u32, offset: u32) -> io::Result<()> {
-    let text = format!("{FIRST_LINE}\ndata {data}\nsegment {segment}\noffset {offset}\n");
+/// The numbers of the log's `DurableEnd`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LogEnd {
+    pub segment: u32,
+    pub offset: u32,
+    /// Both sizes are 0 in a file of 0.3.0, which ignores their lines.
+    pub segment_bytes: u64,
+    pub later_segment_bytes: u64,
+}
+
+/// Records the end durably. `data` is the identity of `dir`.
+pub fn write(dir: &Path, data: DataId, end: LogEnd) -> io::Result<()> {
+    let LogEnd { segment, offset, segment_bytes, later_segment_bytes } = end;
+    let text = format!(
+        "{FIRST_LINE}\ndata {data}\nsegment {segment}\noffset {offset}\n\
+         segment-bytes {segment_bytes}\nlater-segment-bytes {later_segment_bytes}\n"
+    );
     files::replace_file(&dir.join(FILE), &sealed::seal(&text))
 }
 
-/// Segment and offset. `None` without the file, or if it is left over from another identity.
-pub fn read(dir: &Path, data: DataId) -> io::Result<Option<(u32, u32)>> {
+/// `None` without the file, or if it is left over from another identity.
+pub fn read(dir: &Path, data: DataId) -> io::Result<Option<LogEnd>> {
     let path = dir.join(FILE);
     let Some(bytes) = files::read_if_there(&path)? else { return Ok(None) };
     let (owner, position) = parse(&bytes).ok_or_else(|| {
@@ -32,12 +46,18 @@ pub fn read(dir: &Path, data: DataId) -> io::Result<Option<(u32, u32)>> {
     Ok((owner == data).then_some(position))
 }
 
-fn parse(bytes: &[u8]) -> Option<(DataId, (u32, u32))> {
+fn parse(bytes: &[u8]) -> Option<(DataId, LogEnd)> {
     let mut lines = sealed::lines(bytes)?;
     lines.next().filter(|line| *line == FIRST_LINE)?;
     let mut field = |name: &str| sealed::number(lines.next()?.strip_prefix(name)?);
     let data = DataId(field("data ")?);
-    Some((data, (field("segment ")?.try_into().ok()?, field("offset ")?.try_into().ok()?)))
+    let end = LogEnd {
+        segment: field("segment ")?.try_into().ok()?,
+        offset: field("offset ")?.try_into().ok()?,
+        segment_bytes: field("segment-bytes ").unwrap_or(0),
+        later_segment_bytes: field("later-segment-bytes ").unwrap_or(0),
+    };
+    Some((data, end))
 }
 
 #[cfg(test)]
@@ -51,11 +71,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (dir, data) = (dir.path(), DataId(77));
         assert_eq!(read(dir, data).unwrap(), None);
-        write(dir, data, 3, 4096).unwrap();
-        assert_eq!(read(dir, data).unwrap(), Some((3, 4096)));
+        let released = "bessemer-log-end 1\ndata 77\nsegment 3\noffset 4096\n";
+        fs::write(dir.join(FILE), sealed::seal(released)).unwrap();
+        let end = LogEnd { segment: 3, offset: 4096, ..LogEnd::default() };
+        assert_eq!(read(dir, data).unwrap(), Some(end));
+        let end = LogEnd { segment_bytes: 8192, later_segment_bytes: 16384, ..end };
+        write(dir, data, end).unwrap();
+        assert_eq!(read(dir, data).unwrap(), Some(end));
         assert_eq!(read(dir, DataId(78)).unwrap(), None);
         let bytes = fs::read(dir.join(FILE)).unwrap();
-        assert!(bytes.starts_with(b"bessemer-log-end 1\ndata 77\nsegment 3\noffset 4096\ncrc "));
+        assert!(bytes.starts_with(released.as_bytes()), "0.3.0 reads these lines");
         for place in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[place] ^= 1;

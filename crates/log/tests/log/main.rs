@@ -2,6 +2,7 @@
 
 mod basics;
 mod damage;
+mod durable_end;
 mod faults;
 mod full;
 mod model;
