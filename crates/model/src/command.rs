@@ -6,12 +6,13 @@ use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::egress::EgressCommand;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
 use crate::limits::{GENERATED_KEY_PREFIX, KICK_COUNT_MAX, REDRIVE_COUNT_MAX, RESERVE_COUNT_MAX};
+use crate::permission::needs_version_4;
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::queue_command::QueueCommand;
 use crate::rejection::Rejection;
 use crate::routing::RoutingCommand;
-use crate::security::SecurityCommand;
+use crate::security::{Encrypted, SecurityCommand};
 use crate::units::Millis;
 use crate::work::WorkCommand;
 
@@ -148,6 +149,26 @@ impl Command {
         match self {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::Routing(RoutingCommand::Notify { .. })
+            | Command::Security(SecurityCommand::Reencrypt {
+                what: Encrypted::Subscription { .. },
+                ..
+            }) => V::V4,
+            Command::Routing(RoutingCommand::PutRoute(route)) if route.event_format().is_some() => {
+                V::V4
+            }
+            Command::CreateToken { token }
+            | Command::Security(SecurityCommand::CreateOperator { token })
+                if needs_version_4(&token.allow) =>
+            {
+                V::V4
+            }
+            Command::Security(SecurityCommand::CreateAccessKey { key })
+                if needs_version_4(&key.token.allow) =>
+            {
+                V::V4
+            }
+            Command::Work(command) if self.inherits_defaults() => command.min_version().max(V::V3),
             _ if self.inherits_defaults() => V::V3,
             Command::Queue(QueueCommand::DeleteEmpty { .. }) => V::V3,
             Command::Queue(QueueCommand::Unblock { .. }) => V::V3,

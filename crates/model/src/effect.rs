@@ -21,12 +21,14 @@ pub enum Effect {
     TokenRevoked { project: ProjectId, token: crate::ids::TokenId },
     /// A task may find a slot that could not before: a task came, or a slot did.
     TasksWaiting,
-    /// The runner has other tasks than before, or is to stop some.
-    RunnerChanged { runner: RunnerId },
+    /// The task was assigned to the runner, or the runner must stop it.
+    RunnerChanged { runner: RunnerId, task: TaskId },
     /// Something is new about the task: who waits for it may look.
     TaskChanged { task: TaskId },
     /// The task group is complete, failed or cancelled.
     TaskGroupEnded { group: TaskGroupId },
+    /// The reference has another version. `project` is the number of its project.
+    ReferenceChanged { project: u64, name: Box<str> },
     /// An attempt of a task with a sampled trace context has ended, or the task has ended while
     /// it waited for that attempt. `node` proposed the command, unless it is the leader's own.
     SpansEnded { task: TaskId, attempt: u32, node: Option<NodeId> },

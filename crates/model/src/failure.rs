@@ -57,7 +57,7 @@ impl fmt::Display for NotDone {
             }
             NotDone::RateLimited => {
                 "The project is over its rate limit; this request was not applied. Retry with \
-                 exponential backoff, or ask the operator to raise the limit"
+                 exponential backoff, or ask an operator to raise the quota posts_per_s_max"
             }
         })
     }

@@ -131,7 +131,10 @@ fn route(text: &str) -> bool {
         return false;
     }
     assert!(key.rank(method, path).is_some() && !path.contains(['?', '#', ' ', '\n']));
-    assert_eq!(key.matches_path(&format!("{path}/below")), path.contains('*'));
+    assert_eq!(
+        key.matches_path(&format!("{path}/below")),
+        path.contains('*') || path.contains("+}")
+    );
     true
 }
 

@@ -64,6 +64,10 @@ pub const BODY_BYTES_MAX: usize = 1 << 20;
 ///
 /// Source: API 4.1.
 pub const REQUEST_BYTES_DEFAULT: usize = 256 << 10;
+/// Maximum size of a native request that submits tasks, unless `request_bytes_max` is set.
+///
+/// Escaping can triple a payload of the maximum size.
+pub const TASK_REQUEST_BYTES_DEFAULT: usize = 4 << 20;
 /// Maximum size of an SQS request body, whatever `request_bytes_max` is.
 ///
 /// Escaping can triple a message of the maximum size.
@@ -126,7 +130,8 @@ pub const MESSAGE_EXPIRATION_MAX: Millis = Millis::from_secs(2_592_000);
 ///
 /// One row per queue and second replaces one row per message.
 pub const EXPIRY_BUCKET: Millis = Millis::from_secs(1);
-/// Maximum delay of a post, a release or a task.
+/// Maximum delay of a post, a release or an automatic retry; and of a task on `/2` or before
+/// cluster version 4.
 ///
 /// Source: API.
 pub const DELAY_MAX: Millis = Millis::from_secs(604_800);
@@ -294,6 +299,8 @@ pub const DOWNSTREAM_MAX: usize = 500;
 
 /// Maximum applications per project.
 pub const APPLICATIONS_MAX: usize = 100;
+/// Registrations of workers that an application remembers.
+pub const APPLICATION_REGISTRATIONS_MAX: usize = 64;
 /// Maximum resources that the applications of a project own together.
 pub const APPLICATION_RESOURCES_MAX: usize = 2_000;
 /// Maximum time that an application's lock lasts without a renewal.
@@ -308,7 +315,9 @@ pub const RESOURCE_NAME_BYTES_MAX: usize = 511;
 // # Results and routes
 
 /// Maximum size of a task's result.
-pub const RESULT_BYTES_MAX: usize = 256 << 10;
+pub const RESULT_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a task's result before cluster version 4, or on a runner older than 0.4.0.
+pub const RESULT_V3_BYTES_MAX: usize = 256 << 10;
 /// Maximum length of a result's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// Maximum total size of the response headers that a worker sets.
@@ -388,7 +397,12 @@ pub const TASKS_COUNT_MAX: usize = 1000;
 pub const TASKS_MAX: u64 = 1_000_000;
 /// Maximum total payload size of a project's unfinished tasks.
 pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
-/// Maximum size of a task payload, and of a code package's config and environment, each.
+/// Maximum size of a task payload.
+pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
+/// Maximum delay of a task, and maximum time from the end of the delay until it expires.
+pub const TASK_DELAY_MAX: Millis = Millis::from_secs(31_622_400);
+/// Maximum size of a code package's config and environment, each; and of a payload in a schedule,
+/// on `/2` or before cluster version 4.
 ///
 /// Source: ironworker-v2.md 3.1, 4.2.
 pub const WORK_TEXT_BYTES_MAX: usize = 64 << 10;
@@ -528,10 +542,12 @@ pub const SCHEDULES_CEILING: u64 = 10_000;
 /// Maximum schedules per request.
 pub const SCHEDULES_COUNT_MAX: usize = 100;
 /// Minimum interval between two runs of a schedule.
+pub const SCHEDULE_EVERY_MIN: Millis = Millis::from_secs(10);
+/// Minimum interval of a cron expression; and of any schedule on `/2` or before cluster version 4.
 ///
 /// Source: ironworker-v2.md section 5.
-pub const SCHEDULE_EVERY_MIN: Millis = Millis::from_secs(60);
-/// A scheduled run that is later than this counts as missed.
+pub const SCHEDULE_EVERY_V3_MIN: Millis = Millis::from_secs(60);
+/// A scheduled run that is later than this, or than half of its interval, counts as missed.
 ///
 /// Longer than an election, and short enough that only one of several due runs is on time.
 pub const SCHEDULE_GRACE: Millis = Millis::from_secs(30);
@@ -575,6 +591,10 @@ pub const RUNNER_ID_BYTES_MAX: usize = 64;
 ///
 /// Bounds the work done when a runner is lost.
 pub const RUNNER_SLOTS_MAX: u32 = 1000;
+/// Maximum tasks in the shared slots of one runner or worker.
+pub const RUNNER_SHARED_TASKS_MAX: u32 = 4000;
+/// Maximum tasks that one instance runs at once.
+pub const INSTANCE_CONCURRENCY_MAX: u32 = 1000;
 /// Maximum pools per runner.
 pub const RUNNER_POOLS_MAX: usize = 16;
 /// Maximum stacks that a runner reports.
@@ -596,6 +616,8 @@ pub const RUNNER_MARGIN: Millis = Millis::from_secs(2);
 pub const RUNNER_JOIN_PERIOD: Millis = Millis::from_secs(1);
 /// Time after which a lost runner is removed from the list of runners.
 pub const RUNNER_AGE: Millis = Millis::from_secs(86_400);
+/// Maximum workers (`bessemer worker`) per project.
+pub const WORKERS_MAX: usize = 250;
 /// Maximum length of a pool name.
 pub const POOL_NAME_BYTES_MAX: usize = 64;
 /// Maximum pools with settings.
@@ -668,6 +690,8 @@ pub const LOG_ROW_BYTES: usize = 16 << 10;
 pub const HISTORY_STEP_BYTES: u64 = 8 << 10;
 
 const _: () = assert!(BODY_BYTES_MAX as u64 <= RESERVE_BYTES_MAX, "any one message can be given");
-const _: () =
-    assert!(SCHEDULE_GRACE.0 < SCHEDULE_EVERY_MIN.0, "two slots are never in time together");
+const _: () = assert!(
+    SCHEDULE_GRACE.0 * 2 <= SCHEDULE_EVERY_V3_MIN.0,
+    "two slots are never in time together"
+);
 const _: () = assert!(HISTORY_TASKS_DEFAULT * HISTORY_STEP_BYTES < HISTORY_BYTES_DEFAULT);

@@ -10,7 +10,7 @@ use crate::limits::{
 use crate::message_options::{Labels, Priority};
 use crate::rejection::Rejection;
 use crate::trace::TraceContext;
-use crate::units::Millis;
+use crate::units::{ByteSize, Millis};
 use crate::work::Headers;
 
 /// A typed value, as in SQS.
@@ -177,7 +177,8 @@ fn check_attributes(attributes: &[Attribute]) -> Result<(), String> {
     }
     if bytes > ATTRIBUTES_BYTES_MAX {
         return Err(format!(
-            "The attributes of a message have {bytes} bytes; the limit is {ATTRIBUTES_BYTES_MAX}"
+            "The attributes of a message have {bytes} bytes; the limit is {}",
+            ByteSize(ATTRIBUTES_BYTES_MAX as u64)
         ));
     }
     for (index, attribute) in attributes.iter().enumerate() {

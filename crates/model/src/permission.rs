@@ -7,6 +7,7 @@ use std::str::{Chars, FromStr};
 use std::sync::Arc;
 
 use crate::limits::PATTERN_BYTES_MAX;
+use crate::work::application::check_identifier;
 
 /// The pool of a task that names none.
 pub const DEFAULT_POOL: &str = "default";
@@ -20,12 +21,18 @@ pub enum ScopedAction {
     Read,
     Deploy,
     Manage,
+    /// Running functions as a worker. No role includes it.
+    Work,
+    /// Reading and changing references, and giving them to tasks.
+    Reference,
+    /// Sending signals to the tasks of a code package.
+    Signal,
 }
 
 impl ScopedAction {
-    pub const ALL: [ScopedAction; 6] = {
+    pub const ALL: [ScopedAction; 9] = {
         use ScopedAction::*;
-        [Post, Consume, Invoke, Read, Deploy, Manage]
+        [Post, Consume, Invoke, Read, Deploy, Manage, Work, Reference, Signal]
     };
 
     pub fn name(self) -> &'static str {
@@ -36,39 +43,67 @@ impl ScopedAction {
             ScopedAction::Read => "read",
             ScopedAction::Deploy => "deploy",
             ScopedAction::Manage => "manage",
+            ScopedAction::Work => "work",
+            ScopedAction::Reference => "reference",
+            ScopedAction::Signal => "signal",
         }
     }
 }
 
-/// Written `ACTION:PATTERN`.
+/// Written `ACTION:PATTERN` or `ACTION@APPLICATION`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Permission {
     pub action: ScopedAction,
     /// 1..=`PATTERN_BYTES_MAX` bytes. `*` matches any text, and a backslash makes the next
     /// character literal.
     pub pattern: Box<str>,
+    /// `pattern` names an application. Such a permission allows nothing by itself: a task's token
+    /// gets one for each code package and queue that the application owns.
+    pub is_application: bool,
 }
 
 /// At most `PERMISSIONS_MAX`.
 pub type Permissions = Arc<[Permission]>;
 
+/// Whether one of them is unknown below cluster version 4.
+pub fn needs_version_4(allow: &[Permission]) -> bool {
+    allow.iter().any(|one| {
+        one.is_application
+            || matches!(
+                one.action,
+                ScopedAction::Work | ScopedAction::Reference | ScopedAction::Signal
+            )
+    })
+}
+
 impl Permission {
     /// The permission for this one name, whatever characters it has.
     pub fn exactly(action: ScopedAction, name: &str) -> Permission {
-        Permission { action, pattern: name.replace('\\', r"\\").replace('*', r"\*").into() }
+        let pattern = name.replace('\\', r"\\").replace('*', r"\*").into();
+        Permission { action, pattern, is_application: false }
+    }
+
+    /// The permission for what this application owns.
+    pub fn of_application(action: ScopedAction, application: &str) -> Permission {
+        Permission { action, pattern: application.into(), is_application: true }
     }
 
     /// The permission for every name.
     pub fn all(action: ScopedAction) -> Permission {
-        Permission { action, pattern: "*".into() }
+        Permission { action, pattern: "*".into(), is_application: false }
     }
 
     pub fn allows(&self, action: ScopedAction, name: &str) -> bool {
-        self.action == action && matches(&self.pattern, name.chars().map(Symbol::Literal))
+        self.action == action
+            && !self.is_application
+            && matches(&self.pattern, name.chars().map(Symbol::Literal))
     }
 
     /// Whether it allows everything that `other` allows.
     pub fn covers(&self, other: &Permission) -> bool {
+        if self.is_application || other.is_application {
+            return self == other || *self == Permission::all(other.action);
+        }
         self.action == other.action && matches(&self.pattern, Symbols(other.pattern.chars()))
     }
 }
@@ -123,7 +158,8 @@ fn matches(pattern: &str, mut text: impl Iterator<Item = Symbol> + Clone) -> boo
 
 impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.action.name(), self.pattern)
+        let separator = if self.is_application { '@' } else { ':' };
+        write!(f, "{}{separator}{}", self.action.name(), self.pattern)
     }
 }
 
@@ -133,12 +169,14 @@ impl FromStr for Permission {
 
     fn from_str(text: &str) -> Result<Permission, String> {
         let shown: String = text.chars().take(64).collect();
-        let Some((action, pattern)) = text.split_once(':').filter(|(_, rest)| !rest.is_empty())
+        let Some((action, pattern)) =
+            text.split_once([':', '@']).filter(|(_, rest)| !rest.is_empty())
         else {
             return Err(format!(
                 "Permission {shown:?} is not ACTION:PATTERN, such as post:orders-*"
             ));
         };
+        let is_application = text[action.len()..].starts_with('@');
         let is_it = |known: &ScopedAction| known.name().eq_ignore_ascii_case(action.trim());
         let action = ScopedAction::ALL.into_iter().find(is_it).ok_or_else(|| {
             let names = ScopedAction::ALL.map(ScopedAction::name).join(", ");
@@ -147,7 +185,13 @@ impl FromStr for Permission {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(format!("A pattern may have at most {PATTERN_BYTES_MAX} bytes"));
         }
-        Ok(Permission { action, pattern: pattern.into() })
+        if is_application && action == ScopedAction::Reference {
+            return Err("An application owns no references. Use reference:PATTERN".into());
+        }
+        if is_application {
+            check_identifier("application name", pattern).map_err(|why| why.to_string())?;
+        }
+        Ok(Permission { action, pattern: pattern.into(), is_application })
     }
 }
 
@@ -221,6 +265,16 @@ mod tests {
                 assert_eq!(wide.covers(narrow), is_subset, "{wide} {narrow}");
             }
         }
+    }
+
+    #[test]
+    fn only_all_names_cover_an_application() {
+        let shop: Permission = "post@shop".parse().unwrap();
+        assert_eq!(shop.to_string(), "post@shop");
+        assert!(post("*").covers(&shop) && shop.covers(&shop));
+        assert!(!post("s*").covers(&shop) && !shop.covers(&post("shop")));
+        assert!(!shop.allows(ScopedAction::Post, "shop") && !post("a@b").is_application);
+        assert!("post@s*".parse::<Permission>().is_err());
     }
 
     #[test]

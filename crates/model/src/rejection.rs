@@ -11,9 +11,11 @@ use crate::ids::{
     MessageId, MoveId, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId, TaskId,
     TokenId,
 };
+use crate::limit_messages;
+pub use crate::limit_messages::QuotaHint;
 pub use crate::rejection_subjects::{Counted, Named, Quotum, Timed};
 use crate::security::KeyId;
-use crate::units::Millis;
+use crate::units::{Millis, TimeSpan};
 use crate::work::task_group::{GroupState, OWN_GROUP};
 
 /// Why a command changed nothing.
@@ -93,6 +95,22 @@ pub enum Rejection {
     },
     /// The task has ended: nothing of it changes any more.
     TaskEnded {
+        task: TaskId,
+    },
+    /// A step, a wait or a signal breaks a rule or a limit of its run. Repeating it cannot help.
+    StepInvalid {
+        why: Box<str>,
+    },
+    /// The attempt has begun a wait.
+    TaskSuspending {
+        task: TaskId,
+    },
+    /// A signal came after the deadline of its wait.
+    WaitTimedOut {
+        name: Box<str>,
+    },
+    /// `task`, a try of the run, has not ended.
+    RunBusy {
         task: TaskId,
     },
     TaskGroupMissing {
@@ -234,6 +252,9 @@ pub enum Rejection {
         path: Vec<Box<str>>,
         fork: Box<str>,
     },
+    NotificationMissing {
+        name: Box<str>,
+    },
     RouteUnknown {
         route: Box<str>,
     },
@@ -254,17 +275,6 @@ pub enum Rejection {
     },
 }
 
-/// Tells the user how to raise the quota that has this flag of `bessemer project quota`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct QuotaHint(pub &'static str);
-
-impl fmt::Display for QuotaHint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, flag) = (self.0.replace('-', "_"), self.0);
-        write!(f, "An operator can raise the quota {name} with `bessemer project quota --{flag}`")
-    }
-}
-
 impl Rejection {
     /// `SettingInvalid`.
     pub fn setting(why: impl Into<Box<str>>) -> Rejection {
@@ -277,7 +287,7 @@ impl Rejection {
             Rejection::TimeOutOfRange { what: Timed::TaskTimeout, given, max, .. }
                 if given > max =>
             {
-                Some(QuotaHint("run-time-ms-max"))
+                Some(QuotaHint::run_time(*max))
             }
             _ => None,
         }
@@ -307,6 +317,10 @@ impl Rejection {
             Rejection::CodeMissing { .. } => "CodeMissing",
             Rejection::TaskMissing { .. } => "TaskMissing",
             Rejection::TaskEnded { .. } => "TaskEnded",
+            Rejection::StepInvalid { .. } => "StepInvalid",
+            Rejection::TaskSuspending { .. } => "TaskSuspending",
+            Rejection::WaitTimedOut { .. } => "WaitTimedOut",
+            Rejection::RunBusy { .. } => "RunBusy",
             Rejection::TaskGroupMissing { .. } => "TaskGroupMissing",
             Rejection::TaskGroupExists { .. } => "TaskGroupExists",
             Rejection::TaskGroupClosed { .. } => "TaskGroupClosed",
@@ -339,6 +353,7 @@ impl Rejection {
             Rejection::MoveRunning { .. } => "MoveRunning",
             Rejection::MoveMissing { .. } => "MoveMissing",
             Rejection::DeliveryLoop { .. } | Rejection::MultiplyingLoop { .. } => "DeliveryLoop",
+            Rejection::NotificationMissing { .. } => "NotificationMissing",
             Rejection::RouteUnknown { .. } => "RouteUnknown",
             Rejection::EgressAddressTaken { .. } => "EgressAddressTaken",
             Rejection::EgressAddressMissing { .. } => "EgressAddressMissing",
@@ -362,26 +377,17 @@ impl fmt::Display for Rejection {
             Rejection::ReservationRequired { .. } => f.write_str("A reservation_id is required"),
             Rejection::ReservationStale { .. } => f.write_str("Reservation timed out"),
             Rejection::LengthOutOfRange { what, bytes, bytes_max } => {
-                write!(f, "The {what} has {bytes} bytes; at most {bytes_max} are allowed")?;
-                match what {
-                    _ if *bytes == 0 => f.write_str(", and at least 1"),
-                    Named::Payload => {
-                        f.write_str("; store the data elsewhere and pass a reference to it")
-                    }
-                    Named::Body => f.write_str(". Its attributes and stored headers count too"),
-                    Named::Package => write!(f, ". {}", QuotaHint("package-bytes-max")),
-                    Named::WebhookBody => write!(f, ". {}", QuotaHint("webhook-bytes-max")),
-                    _ => Ok(()),
-                }
+                limit_messages::length(f, *what, *bytes, *bytes_max)
             }
             Rejection::CountOutOfRange { what, count, count_max } => {
                 write!(f, "{what} is {count}; it must be {} to {count_max}", what.min())
             }
             Rejection::TimeOutOfRange { what, given, min, max } => {
+                let (given, min) = (TimeSpan(*given), TimeSpan(*min));
                 write!(f, "{what} is {given}; it must be ")?;
                 match max {
                     Millis(u64::MAX) => write!(f, "at least {min}"),
-                    max => write!(f, "{min} to {max}"),
+                    max => write!(f, "{min} to {}", TimeSpan(*max)),
                 }?;
                 self.quota_hint().map_or(Ok(()), |hint| write!(f, ". {hint}"))
             }
@@ -391,33 +397,7 @@ impl fmt::Display for Rejection {
             Rejection::DeadLetterLoop { queue } => {
                 write!(f, "Queue {queue} cannot be its own dead letter queue")
             }
-            Rejection::OverQuota { what: Quotum::Schedules, limit } => write!(
-                f,
-                "The limit of {limit} schedules is reached. {}",
-                QuotaHint("schedules-max")
-            ),
-            Rejection::OverQuota {
-                what:
-                    what @ (Quotum::Secrets
-                    | Quotum::OperatorTokens
-                    | Quotum::SignIns
-                    | Quotum::Routes
-                    | Quotum::Applications
-                    | Quotum::ApplicationResources),
-                limit,
-            } => {
-                write!(f, "The limit of {limit} {what} is reached. Remove some")
-            }
-            Rejection::OverQuota {
-                what:
-                    what @ (Quotum::TaskGroups | Quotum::TaskGroupMembers | Quotum::TaskGroupBytes),
-                limit,
-            } => write!(f, "The limit of {limit} {what} is reached. Wait, or cancel some groups"),
-            Rejection::OverQuota { what, limit } => write!(
-                f,
-                "The limit of {limit} {what} is reached. Remove some, or ask the operator to \
-                 raise the limit"
-            ),
+            Rejection::OverQuota { what, limit } => limit_messages::over_quota(f, *what, *limit),
             Rejection::RetryKeyMismatch => f.write_str(
                 "This idempotency key was used for a different request; use a new key for a new \
                  request",
@@ -431,6 +411,16 @@ impl fmt::Display for Rejection {
             }
             Rejection::TaskMissing { task } => write!(f, "Task {task} not found"),
             Rejection::TaskEnded { task } => write!(f, "Task {task} has ended"),
+            Rejection::StepInvalid { why } => f.write_str(why),
+            Rejection::TaskSuspending { task } => {
+                write!(f, "Task {task} has begun a wait. End this attempt; the task resumes later")
+            }
+            Rejection::WaitTimedOut { name } => {
+                write!(f, "The wait for {name:?} has timed out, so the signal was not delivered")
+            }
+            Rejection::RunBusy { task } => {
+                write!(f, "Task {task} of this run has not ended. Wait for it, or cancel it")
+            }
             Rejection::TaskGroupMissing { group } if **group == *OWN_GROUP => {
                 write!(f, "{OWN_GROUP} needs the token of a task group's member or callback")
             }
@@ -546,6 +536,7 @@ impl fmt::Display for Rejection {
                 "The transaction reached the limit of work per request with command {commands}. \
                  Send the commands after it separately"
             ),
+            Rejection::NotificationMissing { name } => write!(f, "Notification {name} not found"),
             Rejection::RouteUnknown { route } => write!(f, "Route {route} not found"),
             Rejection::EgressAddressTaken { address, owner } => write!(
                 f,

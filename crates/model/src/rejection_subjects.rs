@@ -47,6 +47,10 @@ pub enum Named {
     StoredAttributes,
     TaskGroupName,
     MemberName,
+    Reference,
+    ReferencePart,
+    ReferenceValue,
+    Once,
 }
 
 /// What a count belongs to.
@@ -148,6 +152,7 @@ pub enum Timed {
     TimeToRun,
     Pause,
     SealWithin,
+    ReferenceTtl,
 }
 
 /// What a quota limits.
@@ -176,6 +181,10 @@ pub enum Quotum {
     TaskGroupBytes,
     Applications,
     ApplicationResources,
+    Workers,
+    References,
+    ReferenceBytes,
+    StepBytes,
 }
 
 impl fmt::Display for Named {
@@ -220,6 +229,10 @@ impl fmt::Display for Named {
             Named::ReceiveAttempt => "receive attempt id",
             Named::TaskGroupName => "task group name",
             Named::MemberName => "member name",
+            Named::Reference => "reference",
+            Named::ReferencePart => "part name",
+            Named::ReferenceValue => "value",
+            Named::Once => "once value",
             Named::TagName => "tag name",
             Named::TagValue => "tag value",
             Named::StoredAttributes => "set of stored queue attributes",
@@ -285,6 +298,7 @@ impl fmt::Display for Timed {
             Timed::Wait => "wait",
             Timed::TimeToRun => "The time to run",
             Timed::SealWithin => "The time to seal a task group",
+            Timed::ReferenceTtl => "The time to live of a reference",
             Timed::Pause => "The length of a pause",
         })
     }
@@ -293,13 +307,13 @@ impl fmt::Display for Timed {
 impl fmt::Display for Quotum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Quotum::Bytes => "bytes of message bodies",
+            Quotum::Bytes => "message bodies",
             Quotum::Messages => "messages",
             Quotum::Queues => "queues",
             Quotum::RetryKeys => "idempotency keys kept for 24 hours",
             Quotum::ShortKeys => "short-lived idempotency keys and deduplication ids",
             Quotum::Tokens => "tokens",
-            Quotum::Codes => "codes",
+            Quotum::Codes => "code packages",
             Quotum::Revisions => "revisions of a code that tasks still need",
             Quotum::Tasks => "unfinished tasks",
             Quotum::Schedules => "schedules",
@@ -308,14 +322,18 @@ impl fmt::Display for Quotum {
             Quotum::SignIns => "sign-ins",
             Quotum::TaskGroups => "active task groups",
             Quotum::TaskGroupMembers => "members of active task groups",
-            Quotum::TaskGroupBytes => "bytes in active task groups",
+            Quotum::TaskGroupBytes => "the data of active task groups",
+            Quotum::StepBytes => "the steps of unfinished tasks",
             Quotum::Routes => "routes",
             Quotum::Applications => "applications",
+            Quotum::Workers => "workers",
+            Quotum::References => "active references and parts",
+            Quotum::ReferenceBytes => "the values of active references",
             Quotum::ApplicationResources => "resources of applications",
-            Quotum::PackageBytes => "bytes of packages",
+            Quotum::PackageBytes => "all code packages of the project",
             Quotum::Logins => "registry logins",
             Quotum::Pools => "pools with settings",
-            Quotum::PayloadBytes => "payload bytes of unfinished tasks",
+            Quotum::PayloadBytes => "the payloads of unfinished tasks",
         })
     }
 }

@@ -2,11 +2,14 @@
 //!
 //! Not here: authenticating and serving a request. Routes need cluster version 2.
 
+use std::collections::BTreeSet;
+
 use crate::ids::{CodeName, PoolName, QueueName};
 use crate::limits::{ROUTE_PATH_BYTES_MAX, ROUTE_REPLY_BYTES_MAX};
 use crate::message::shortened;
 use crate::rejection::Rejection;
 use crate::units::Millis;
+use crate::work::Variables;
 use crate::work::response::is_content_type;
 
 /// The variables of a route's task. No other trigger sets them.
@@ -14,6 +17,11 @@ pub const METHOD_VARIABLE: &str = "REQUEST_METHOD";
 pub const PATH_VARIABLE: &str = "REQUEST_PATH";
 pub const QUERY_VARIABLE: &str = "QUERY_STRING";
 pub const CLIENT_VARIABLE: &str = "BESSEMER_CLIENT_IP";
+/// A JSON object. Set only if the route's path has parameters.
+pub const PARAMETERS_VARIABLE: &str = "PATH_PARAMETERS";
+/// `EventFormat::name`, and the route's method and path. Set only if the route has a format.
+pub const FORMAT_VARIABLE: &str = "BESSEMER_EVENT_FORMAT";
+pub const ROUTE_VARIABLE: &str = "BESSEMER_ROUTE";
 
 /// `ANY` matches each of the others.
 pub const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "ANY"];
@@ -21,7 +29,8 @@ pub const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE",
 /// Identifies a route within its project.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RouteKey {
-    /// Starts with `/`, and is compared without decoding. A final `/*` matches any rest.
+    /// Starts with `/`, and is compared without decoding. A final `/*` matches any rest. From
+    /// cluster version 4, `{name}` matches one segment, and a final `{name+}` a non-empty rest.
     pub path: Box<str>,
     /// One of `METHODS`.
     pub method: Box<str>,
@@ -49,7 +58,34 @@ pub enum RouteTarget {
         wait: Millis,
         /// Replaces the 202. Needs cluster version 3.
         reply: Option<FixedReply>,
+        /// Needs cluster version 4.
+        event_format: Option<EventFormat>,
     },
+}
+
+/// The AWS service whose rules apply to a handler's event and response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventFormat {
+    HttpApi,
+    FunctionUrl,
+}
+
+impl EventFormat {
+    /// Each is stored as its index. Only append.
+    pub const ALL: [EventFormat; 2] = [EventFormat::HttpApi, EventFormat::FunctionUrl];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            EventFormat::HttpApi => "http_api",
+            EventFormat::FunctionUrl => "function_url",
+        }
+    }
+
+    /// The format that the route had when it created the task with these variables.
+    pub fn of_task(variables: &Variables) -> Option<EventFormat> {
+        let (_, name) = variables.iter().find(|(name, _)| **name == *FORMAT_VARIABLE)?;
+        EventFormat::ALL.into_iter().find(|format| *format.name() == **name)
+    }
 }
 
 /// A response with status 200 for a request whose task has not ended.
@@ -78,6 +114,13 @@ impl FixedReply {
 }
 
 impl Route {
+    pub fn event_format(&self) -> Option<EventFormat> {
+        match &self.target {
+            RouteTarget::Code { event_format, .. } => *event_format,
+            RouteTarget::Queue(_) => None,
+        }
+    }
+
     pub fn reply(&self) -> Option<&FixedReply> {
         match &self.target {
             RouteTarget::Code { reply, .. } => reply.as_ref(),
@@ -119,13 +162,57 @@ impl SignatureScheme {
     }
 }
 
+/// What a segment of a route's path matches, from the least specific to the most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Segment {
+    /// `*`
+    Wildcard,
+    /// `{name+}`
+    Greedy,
+    /// `{name}`
+    Parameter,
+    Literal,
+}
+
+impl Segment {
+    /// Also returns the name of a parameter, or else `text`.
+    fn parse(text: &str) -> (Segment, &str) {
+        match text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
+            Some(name) => match name.strip_suffix('+') {
+                Some(name) => (Segment::Greedy, name),
+                None => (Segment::Parameter, name),
+            },
+            None if text == "*" => (Segment::Wildcard, text),
+            None => (Segment::Literal, text),
+        }
+    }
+
+    fn is_named(self) -> bool {
+        matches!(self, Segment::Greedy | Segment::Parameter)
+    }
+
+    fn takes_rest(self) -> bool {
+        matches!(self, Segment::Greedy | Segment::Wildcard)
+    }
+}
+
+/// Of several routes that match a request, the one with the highest rank is used.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Rank {
+    has_fixed_length: bool,
+    segments: Vec<Segment>,
+    has_exact_method: bool,
+}
+
 impl RouteKey {
     /// Rejects: `SettingInvalid`.
     pub fn check(&self) -> Result<(), Rejection> {
         let RouteKey { path, method } = self;
         let is_path =
             |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()+,;=:@".contains(&byte);
-        let literal = self.prefix().unwrap_or(path);
+        let is_valid = |(kind, text): (Segment, &str)| {
+            kind != Segment::Literal || (text.bytes().all(is_path) && !matches!(text, "." | ".."))
+        };
         if !METHODS.contains(&&**method) {
             let (method, known) = (shortened(method), METHODS.join(", "));
             return Err(Rejection::setting(format!(
@@ -134,40 +221,82 @@ impl RouteKey {
         }
         if !path.starts_with('/')
             || path.len() > ROUTE_PATH_BYTES_MAX
-            || !literal.bytes().all(is_path)
-            || path.split('/').any(|segment| matches!(segment, "." | ".."))
+            || !self.segments().all(is_valid)
+            || self.segments().rev().skip(1).any(|(kind, _)| kind.takes_rest())
         {
             return Err(Rejection::setting(format!(
                 "Route path {:?} is invalid. It starts with /, has at most {ROUTE_PATH_BYTES_MAX} \
-                 bytes, percent-encodes special characters, has no query, and may end with /*",
+                 bytes, percent-encodes special characters, has no query, may have whole segments \
+                 such as /{{id}}, and may end with /* or /{{name+}}",
                 shortened(path)
             )));
         }
         if path.contains("/:") {
-            return Err(Rejection::setting(
-                "Route paths have no parameters such as /:id. End the path with /*, and read \
-                 $REQUEST_PATH in the worker",
-            ));
+            return Err(Rejection::setting("A path parameter is written /{id}, not /:id"));
+        }
+        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+        let mut names = BTreeSet::new();
+        for (_, name) in self.segments().filter(|(kind, _)| kind.is_named()) {
+            if name.is_empty() || !name.bytes().all(is_name) || !names.insert(name) {
+                return Err(Rejection::setting(format!(
+                    "Path parameter {:?} is invalid. Give each its own name, of letters, digits, \
+                     _, - and .",
+                    shortened(name)
+                )));
+            }
         }
         Ok(())
     }
 
-    /// The path without its final `*`, if it has one.
-    fn prefix(&self) -> Option<&str> {
-        self.path.strip_suffix('*').filter(|prefix| prefix.ends_with('/'))
+    fn segments(&self) -> impl DoubleEndedIterator<Item = (Segment, &str)> {
+        self.path.split('/').map(Segment::parse)
+    }
+
+    pub fn has_parameters(&self) -> bool {
+        self.segments().any(|(kind, _)| kind.is_named())
+    }
+
+    /// Whether the two differ only in the names of parameters, and so match the same requests.
+    pub fn conflicts_with(&self, other: &RouteKey) -> bool {
+        fn unnamed((kind, text): (Segment, &str)) -> (Segment, &str) {
+            (kind, if kind.is_named() { "" } else { text })
+        }
+        self.method == other.method
+            && self.path != other.path
+            && self.segments().map(unnamed).eq(other.segments().map(unnamed))
+    }
+
+    /// The name and the undecoded value of each parameter. `None` unless its path matches.
+    pub fn capture<'a>(&self, path: &'a str) -> Option<Vec<(&str, &'a str)>> {
+        let (mut parameters, mut rest) = (Vec::new(), Some(path));
+        for (kind, text) in self.segments() {
+            let mut value = rest.take()?;
+            if let Some((first, others)) = value.split_once('/').filter(|_| !kind.takes_rest()) {
+                (value, rest) = (first, Some(others));
+            }
+            match kind {
+                Segment::Literal if value != text => return None,
+                Segment::Literal | Segment::Wildcard => {}
+                Segment::Parameter | Segment::Greedy if value.is_empty() => return None,
+                Segment::Parameter | Segment::Greedy => parameters.push((text, value)),
+            }
+        }
+        rest.is_none().then_some(parameters)
     }
 
     /// Whether its path matches, whatever the method.
     pub fn matches_path(&self, path: &str) -> bool {
-        self.prefix().map_or(*self.path == *path, |prefix| path.starts_with(prefix))
+        self.capture(path).is_some()
     }
 
-    /// `None` unless it matches. Of several matches the highest rank is used: an exact path, then
-    /// the longest prefix, then an exact method.
-    pub fn rank(&self, method: &str, path: &str) -> Option<(usize, bool)> {
-        let is_exact = *self.method == *method;
-        (self.matches_path(path) && (is_exact || &*self.method == "ANY"))
-            .then(|| (self.prefix().map_or(usize::MAX, str::len), is_exact))
+    /// `None` unless it matches.
+    pub fn rank(&self, method: &str, path: &str) -> Option<Rank> {
+        let has_exact_method = *self.method == *method;
+        (self.matches_path(path) && (has_exact_method || &*self.method == "ANY")).then(|| Rank {
+            has_fixed_length: !self.segments().any(|(kind, _)| kind.takes_rest()),
+            segments: self.segments().map(|(kind, _)| kind).collect(),
+            has_exact_method,
+        })
     }
 }
 
@@ -200,6 +329,24 @@ mod tests {
     }
 
     #[test]
+    fn literals_outrank_parameters_and_those_outrank_a_rest() {
+        let paths = ["/*", "/{x}/*", "/a/*", "/a/{x+}", "/{x}/{y}", "/{x}/b", "/a/{x}", "/a/b"];
+        let ranks = paths.map(|path| key(&format!("GET {path}")).rank("GET", "/a/b").unwrap());
+        assert!(ranks.is_sorted_by(|lower, higher| lower < higher));
+    }
+
+    #[test]
+    fn a_parameter_is_never_empty() {
+        let route = key("GET /a/{id}/{rest+}");
+        assert_eq!(route.capture("/a/%2F/b/c/"), Some(vec![("id", "%2F"), ("rest", "b/c/")]));
+        for other in ["/a//b", "/a/1/", "/a/1", "/b/1/c"] {
+            assert_eq!(route.capture(other), None, "{other}");
+        }
+        assert!(!key("GET /a/{id}").matches_path("/a/1/"));
+        assert!(key("GET /a/*").matches_path("/a/") && !key("GET /a/*").matches_path("/a"));
+    }
+
+    #[test]
     fn invalid_keys_are_refused() {
         assert_eq!(key("POST /hooks/a%20b/*").check(), Ok(()));
         for bad in [
@@ -211,6 +358,13 @@ mod tests {
             "GET /a b",
             "GET /../a",
             "GET /a/:id",
+            "GET /{}",
+            "GET /{+}",
+            "GET /{a",
+            "GET /{a}.json",
+            "GET /{a}{b}",
+            "GET /{a}/{a+}",
+            "GET /{a+}/b",
         ] {
             assert!(key(bad).check().is_err(), "{bad}");
         }

@@ -2,6 +2,7 @@
 
 use crate::ids::{MessageId, MoveId, QueueName};
 use crate::move_task::MoveMode;
+use crate::notify::NotifyAction;
 use crate::push::Dispatch;
 use crate::route::{Route, RouteKey};
 
@@ -36,6 +37,8 @@ pub enum RoutingCommand {
     PutRoute(Box<Route>),
     /// → `Done`. `RouteUnknown`.
     DeleteRoute(RouteKey),
+    /// Acts on a subscription to notifications. Needs cluster version 4.
+    Notify { name: Box<str>, action: NotifyAction },
 }
 
 /// What became of one message of a `Redrive`. Unless it was moved, nothing changed.

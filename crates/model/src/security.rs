@@ -41,6 +41,7 @@ pub enum Encrypted {
     Secret { name: Box<str> },
     Login { registry: Box<str> },
     AccessKey { id: TokenId },
+    Subscription { name: Box<str> },
 }
 
 /// The comment names the outcome and what may be rejected, in check order.

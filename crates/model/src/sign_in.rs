@@ -23,7 +23,8 @@ pub struct SignInRecord {
     pub subject: Box<str>,
     /// For display only.
     pub name: Box<str>,
-    /// The person's groups that were mapped at the time of the sign-in.
+    /// The person's groups that were mapped at the time of the sign-in. A mapped email address is
+    /// stored here after a space, with which no mapped group can start.
     pub groups: Vec<Box<str>>,
     pub created_at: Millis,
     pub expires_at: Millis,

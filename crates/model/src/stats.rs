@@ -131,9 +131,15 @@ pub struct TaskTotals {
     pub wait: Histogram,
     /// How long its worker ran, over all attempts.
     pub run: Histogram,
+    /// Failures that an automatic retry or a redelivery followed, from cluster version 4.
+    pub retried: u64,
 }
 
 impl TaskTotals {
+    pub fn final_failures(&self) -> u64 {
+        self.ended.failed().saturating_sub(self.retried)
+    }
+
     pub fn merge(&mut self, other: &TaskTotals) {
         self.ended.complete += other.ended.complete;
         self.ended.error += other.ended.error;
@@ -141,6 +147,7 @@ impl TaskTotals {
         self.ended.cancelled += other.ended.cancelled;
         self.wait.merge(&other.wait);
         self.run.merge(&other.run);
+        self.retried += other.retried;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Units of time. Log time is decided by the log, never by a clock of this process.
+//! Units of time and size. Log time is decided by the log, never by a clock of this process.
 
 use std::fmt;
 
@@ -25,5 +25,41 @@ impl Millis {
 impl fmt::Display for Millis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ms", self.0)
+    }
+}
+
+/// Shows a length of time in the largest unit that divides it, as in `90 seconds`.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeSpan(pub Millis);
+
+impl fmt::Display for TimeSpan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TimeSpan(Millis(ms)) = *self;
+        let units =
+            [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
+        match units.into_iter().find(|(unit, _)| ms > 0 && ms.is_multiple_of(*unit)) {
+            Some((unit, name)) if ms == unit => write!(f, "1 {name}"),
+            Some((unit, name)) => write!(f, "{} {name}s", ms / unit),
+            None => write!(f, "{ms} ms"),
+        }
+    }
+}
+
+/// Shows a size as in `1.5 KiB (1536 bytes)`. Settings take the exact number.
+#[derive(Clone, Copy, Debug)]
+pub struct ByteSize(pub u64);
+
+impl fmt::Display for ByteSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bytes = self.0;
+        let units: [(u64, &str); 4] =
+            [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+        let Some((unit, name)) = units.into_iter().find(|(unit, _)| bytes >= *unit) else {
+            return write!(f, "{bytes} bytes");
+        };
+        match (bytes / unit, bytes % unit * 10 / unit) {
+            (whole, 0) => write!(f, "{whole} {name} ({bytes} bytes)"),
+            (whole, tenths) => write!(f, "{whole}.{tenths} {name} ({bytes} bytes)"),
+        }
     }
 }

@@ -12,7 +12,9 @@ use bessemer_model::{
 };
 
 use crate::BoxFuture;
-use crate::health::{GroupReport, Health, KeySource, LogTimeOffset, MemberCheck, PolicySetting};
+use crate::health::{
+    GroupReport, Health, KeySource, LogTimeOffset, MemberCheck, NodeProblems, PolicySetting,
+};
 use crate::kv::KvRead;
 
 /// One node's part in the cluster's agreement.
@@ -83,6 +85,14 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// The policy of this node, and of each connected member that reports one. Never waits.
     fn policies(&self) -> BTreeMap<NodeId, Vec<PolicySetting>> {
+        BTreeMap::new()
+    }
+
+    /// Replaces this node's problems. From the first call, it also collects those of its peers.
+    fn publish_problems(&self, _problems: NodeProblems) {}
+
+    /// What this node and each member last published. Never waits.
+    fn problems(&self) -> BTreeMap<NodeId, NodeProblems> {
         BTreeMap::new()
     }
 

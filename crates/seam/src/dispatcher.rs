@@ -45,7 +45,13 @@ pub trait Dispatcher: Send + Sync + 'static {
 }
 
 pub trait HeldStream: Send {
-    /// All that the runner has: at once when it is asked first, then whenever it may have changed.
+    /// What the runner has: at once when it is asked first, then whenever it may have changed.
     /// `None` when there is nobody to tell any more. Cancel-safe.
     fn next(&mut self) -> BoxFuture<'_, Option<Vec<HeldTask>>>;
+
+    /// Whether the newest list has only new and changed attempts, and the runner keeps its others.
+    /// The first list is complete, and so is one about every second.
+    fn is_partial(&self) -> bool {
+        false
+    }
 }

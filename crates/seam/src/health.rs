@@ -11,6 +11,24 @@ pub const REJECTED_BY_PEER: &str = "a peer rejected this node: its disk lost dat
     was recovered without it, so it must not vote or serve again. Replace it with a new node id \
     and an empty data directory (bessemer cluster replace)";
 
+/// The warning of a node whose state differs from the cluster's. Clients recognize it by the words
+/// before the colon.
+pub const DIVERGED: &str = "this node diverged from the cluster: it has stopped serving, and may \
+    hold the only copy of acknowledged writes. Keep its data directory, and see \
+    docs/recovery.md#a-diverged-node";
+
+/// Follows `node N` in the warning about a peer with another hash chain.
+pub const STATES_DIFFER: &str = "and this node have different states";
+
+/// Problems that only a node itself can find. Each text is empty if there is none.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NodeProblems {
+    /// Which certificates expire soon.
+    pub certificates: String,
+    /// Why its scheduled backups fail.
+    pub backup: String,
+}
+
 /// Whether a node can serve requests of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {

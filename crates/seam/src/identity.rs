@@ -33,12 +33,16 @@ pub struct Flow {
 }
 
 /// What the provider asserts about a person.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VerifiedIdentity {
     pub subject: String,
     /// For display only: people can often choose it.
     pub name: String,
     pub groups: Vec<String>,
+    /// The provider left out the groups because there are too many, as Microsoft Entra does.
+    pub has_group_overage: bool,
+    /// Only an address that the provider marks as verified.
+    pub email: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

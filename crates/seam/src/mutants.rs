@@ -183,8 +183,16 @@ mutants! {
         "One more task of a project runs than may." "";
     MemoryNotCounted "memory-not-counted" "engine/runner/memory.rs, duties/memory.rs"
         "The memory that a runner's tasks declare counts as free." "";
+    LostTaskSharesAgain "lost-task-shares-again" "engine/tables/task.rs"
+        "A task whose shared instance died joins another shared slot." "";
+    StepForgotten "step-forgotten" "engine/task/life.rs"
+        "An automatic retry gets an empty journal, and runs saved steps again." "";
+    WaitEndsTwice "wait-ends-twice" "engine/step/mod.rs"
+        "A signal overwrites the outcome of a wait." "";
     SlotsNotCounted "slots-not-counted" "engine/tables/runner.rs, duties/placer.rs"
         "A runner that is full counts as free." "";
+    RefillOfUnavailableNode "refill-of-unavailable-node" "engine/runner/refill.rs"
+        "The engine assigns tasks to the runner of a node that the leader cannot reach." "";
     ReservedSlotTaken "reserved-slot-taken" "engine/pool/standing.rs, duties/placer.rs"
         "A project takes a slot of a pool that another has reserved." "";
     ContainerOfAnotherProject "container-of-another-project" "runner/containers/parked.rs"

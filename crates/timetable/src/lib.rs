@@ -3,7 +3,7 @@
 //! Not here: who asks, and what happens then. Of all this only slots reach the engine: rules of time zones
 //! change, and two versions of them would give two states (decision 0019).
 //! Invariants: slots ascend, later than the moment after which they were asked for, and at least
-//! `SCHEDULE_EVERY_MIN` apart.
+//! `SCHEDULE_EVERY_V3_MIN` apart.
 //!
 //! An expression has five fields: minute, hour, day of the month, month, day of the week. `*`, lists, ranges,
 //! steps, names (`MON`, `JAN`), `L` for the last, `W` for the nearest weekday, `#` for the nth. When both days
@@ -23,7 +23,7 @@ mod spelling;
 use std::fmt;
 
 use bessemer_model::Millis;
-use bessemer_model::limits::SCHEDULE_EVERY_MIN;
+use bessemer_model::limits::SCHEDULE_EVERY_V3_MIN;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
@@ -99,7 +99,7 @@ impl Cron {
             let Ok(next) = self.expression.find_next_occurrence(&from, false) else { break };
             at = next.timestamp();
             let slot = Millis(u64::try_from(at.as_millisecond()).unwrap_or_default());
-            if slots.last().is_none_or(|last: &Millis| slot >= last.after(SCHEDULE_EVERY_MIN)) {
+            if slots.last().is_none_or(|last: &Millis| slot >= last.after(SCHEDULE_EVERY_V3_MIN)) {
                 slots.push(slot);
             }
         }

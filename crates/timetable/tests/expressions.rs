@@ -1,7 +1,7 @@
 //! One row per rule: an expression, its time zone, a moment, and the slots after it.
 
 use bessemer_model::Millis;
-use bessemer_model::limits::SCHEDULE_EVERY_MIN;
+use bessemer_model::limits::SCHEDULE_EVERY_V3_MIN;
 use bessemer_timetable::{Cron, Unreadable, first_slot};
 use jiff::Timestamp;
 
@@ -179,7 +179,10 @@ fn slots_ascend_and_keep_their_distance() {
                 // As they are planned: some at a time.
                 for slot in cron.slots(last, 16) {
                     let apart = slot.0 - last.0;
-                    assert!(apart >= SCHEDULE_EVERY_MIN.0 || last == start, "{expression} {zone}");
+                    assert!(
+                        apart >= SCHEDULE_EVERY_V3_MIN.0 || last == start,
+                        "{expression} {zone}"
+                    );
                     assert!(
                         expression != "* * * * *" || apart == 60_000,
                         "{zone}: a minute is missing"

@@ -65,13 +65,19 @@ pub mod operation_options {
         Administer = 8,
         /// Needs the admin token or an operator token.
         Operate = 9,
-        /// Needs a runner token.
+        /// Needs a runner token, or a project token with the permission `work`.
         Run = 10,
         /// Learn the id and name of the token's own project. Any token but a runner's may. Reads of a
-        /// task group use it too, and are then authorized by the group's tasks.
+        /// task group, reference or journal use it too, and are then authorized by what they find.
         Identify = 11,
         /// Read a pool's demand. Needs an operator token, or a runner token that covers the pool.
         Scale = 12,
+        /// Change references. Needs the member role, or the permission `reference`.
+        Reference = 13,
+        /// Send a signal to a task. Needs the member role, or the permission `signal`.
+        Signal = 14,
+        /// Save a step or start a wait. Needs the token of the task's current attempt.
+        Checkpoint = 15,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -93,6 +99,9 @@ pub mod operation_options {
                 Self::Run => "RUN",
                 Self::Identify => "IDENTIFY",
                 Self::Scale => "SCALE",
+                Self::Reference => "REFERENCE",
+                Self::Signal => "SIGNAL",
+                Self::Checkpoint => "CHECKPOINT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -111,6 +120,9 @@ pub mod operation_options {
                 "RUN" => Some(Self::Run),
                 "IDENTIFY" => Some(Self::Identify),
                 "SCALE" => Some(Self::Scale),
+                "REFERENCE" => Some(Self::Reference),
+                "SIGNAL" => Some(Self::Signal),
+                "CHECKPOINT" => Some(Self::Checkpoint),
                 _ => None,
             }
         }
@@ -887,6 +899,9 @@ pub struct Application {
     /// When that lock was taken.
     #[prost(uint64, tag = "6")]
     pub locked_at_ms: u64,
+    /// The last 64 values of `registration`, oldest first.
+    #[prost(string, repeated, tag = "7")]
+    pub registrations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A scoped token gets the applications whose names it may read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -935,6 +950,13 @@ pub struct UpdateApplicationRequest {
     pub disown: ::prost::alloc::vec::Vec<ApplicationResource>,
     #[prost(string, tag = "10")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// A digest of what a worker registered, up to 64 bytes. It becomes the last of the application's
+    /// `registrations`. Requires cluster version 4.
+    #[prost(string, tag = "11")]
+    pub registration: ::prost::alloc::string::String,
+    /// Writes the history entry of this lock. Requires cluster version 4.
+    #[prost(message, optional, tag = "85")]
+    pub deployment: ::core::option::Option<DeploymentReport>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateApplicationResponse {}
@@ -951,6 +973,194 @@ pub struct DeleteApplicationRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteApplicationResponse {}
+/// A resource that was created or deleted, or one setting that changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeploymentChange {
+    /// `create`, `update` or `delete`.
+    #[prost(string, tag = "1")]
+    pub action: ::prost::alloc::string::String,
+    /// `code`, `queue`, `subscriber`, `schedule` or `route`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Name of the resource.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The manifest's key, such as `rate` or `env.NAME`. Empty for a whole resource, and for one that
+    /// the caller may not read.
+    #[prost(string, tag = "4")]
+    pub field: ::prost::alloc::string::String,
+    /// The value before, for display. Empty if it is hidden: variables, configuration, commands,
+    /// URLs, headers, payloads, permissions and checksums.
+    #[prost(string, tag = "5")]
+    pub old: ::prost::alloc::string::String,
+    /// The value afterwards, as `old`.
+    #[prost(string, tag = "6")]
+    pub new: ::prost::alloc::string::String,
+    /// `old` is a limit that was set outside a deploy.
+    #[prost(bool, tag = "7")]
+    pub by_hand: bool,
+}
+/// A deploy reports its plan before its first change, and what it did after its last. The cluster
+/// adds the caller, the time, and the revisions and limits of the application's code packages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeploymentReport {
+    /// The first 32 KiB are kept. Without any, the lock's incomplete entry is removed.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<DeploymentChange>,
+    /// Number of further changes.
+    #[prost(uint32, tag = "2")]
+    pub changes_omitted: u32,
+    /// The git commit that is deployed.
+    #[prost(string, tag = "3")]
+    pub git_commit: ::prost::alloc::string::String,
+    /// Every planned change was made.
+    #[prost(bool, tag = "4")]
+    pub complete: bool,
+    /// It is a registration by `bessemer worker`.
+    #[prost(bool, tag = "5")]
+    pub worker: bool,
+}
+/// An entry of an application's history.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deployment {
+    /// From 1, within the application.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// `deploy`, `rollback`, `worker`, or `baseline`: the state that the next deploy found, if no
+    /// other entry had it.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// When it started.
+    #[prost(uint64, tag = "3")]
+    pub started_at_ms: u64,
+    /// The authenticated caller, as in the audit log.
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+    /// The name of that token or user.
+    #[prost(string, tag = "5")]
+    pub actor_name: ::prost::alloc::string::String,
+    /// How the client described itself.
+    #[prost(string, tag = "6")]
+    pub holder: ::prost::alloc::string::String,
+    /// The git commit that was deployed or restored, if known.
+    #[prost(string, tag = "7")]
+    pub git_commit: ::prost::alloc::string::String,
+    /// The environment of the manifest; empty for none.
+    #[prost(string, tag = "8")]
+    pub environment: ::prost::alloc::string::String,
+    /// False while it runs, and if it stopped early. Only a complete entry can be restored.
+    #[prost(bool, tag = "9")]
+    pub complete: bool,
+    /// The entry that a rollback restored; otherwise 0.
+    #[prost(uint64, tag = "10")]
+    pub restored: u64,
+    /// An incomplete entry may list changes that were only planned.
+    #[prost(message, repeated, tag = "11")]
+    pub changes: ::prost::alloc::vec::Vec<DeploymentChange>,
+    /// Number of changes that did not fit.
+    #[prost(uint32, tag = "12")]
+    pub changes_omitted: u32,
+    /// The application's tasks that completed from its start until the next entry, or until now.
+    #[prost(uint64, tag = "13")]
+    pub tasks_completed: u64,
+    /// Errors and timeouts in the same period, including those that were retried.
+    #[prost(uint64, tag = "14")]
+    pub tasks_failed: u64,
+}
+/// A scoped token needs `read` on the application's name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeploymentsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the application.
+    #[prost(string, tag = "2")]
+    pub application: ::prost::alloc::string::String,
+    /// Number of entries, 1 to 20. Default (0): all.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeploymentsResponse {
+    /// Newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub deployments: ::prost::alloc::vec::Vec<Deployment>,
+    /// The entry that a rollback restores by default; 0 if there is none.
+    #[prost(uint64, tag = "2")]
+    pub rollback_to: u64,
+    /// Limits and revisions that changed after the latest entry.
+    #[prost(message, repeated, tag = "3")]
+    pub changed_by_hand: ::prost::alloc::vec::Vec<DeploymentChange>,
+}
+/// Takes the application's lock. It is not atomic: after an error, repeat it to restore the rest. A
+/// scoped token needs `deploy` on the application's name, and the permissions for each change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackApplicationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the application.
+    #[prost(string, tag = "2")]
+    pub application: ::prost::alloc::string::String,
+    /// The entry to restore. Default (0): the one before the latest deploy; after a rollback, the same
+    /// one again; after an upload by hand, the latest.
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+    /// Returns what would happen, and changes nothing.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+    /// Who is rolling back, up to 255 bytes.
+    #[prost(string, tag = "5")]
+    pub holder: ::prost::alloc::string::String,
+    /// Moves the waiting and delayed tasks of the restored code packages to their newest revisions.
+    /// A scoped token needs `manage` and `invoke` on them.
+    #[prost(bool, tag = "6")]
+    pub move_waiting: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollbackApplicationResponse {
+    /// The entry that was restored.
+    #[prost(uint64, tag = "1")]
+    pub restored: u64,
+    /// The rollback's own entry; 0 in a dry run, and if nothing differed.
+    #[prost(uint64, tag = "2")]
+    pub deployment: u64,
+    /// The settings that this request changed.
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<DeploymentChange>,
+    /// What was not restored.
+    #[prost(message, repeated, tag = "4")]
+    pub left: ::prost::alloc::vec::Vec<LeftResource>,
+    /// `left` has a code package that could not be restored.
+    #[prost(bool, tag = "5")]
+    pub partial: bool,
+    /// The code packages that this or an earlier request restored.
+    #[prost(string, repeated, tag = "6")]
+    pub codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the first undone deployment started. Failures of `codes` since then may need a retry.
+    #[prost(uint64, tag = "7")]
+    pub failed_since_ms: u64,
+    /// Tasks that move to the restored code, as counted when the rollback started.
+    #[prost(uint64, tag = "8")]
+    pub moved: u64,
+    /// Tasks of `codes` that still wait on older revisions.
+    #[prost(uint64, tag = "9")]
+    pub waiting_on_older_revisions: u64,
+}
+/// Something that a rollback leaves as it is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeftResource {
+    /// `code`, `queue`, `subscriber`, `schedule`, `route` or `secret`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Name of the resource.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Why, and what to do about it.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}
 /// A scoped token gets the items about the queues and code packages that it may read, and those
 /// about quotas and nodes only with `read:*`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -984,6 +1194,12 @@ pub struct AttentionItem {
     /// What was found, as a sentence for people. Its wording may change.
     #[prost(string, tag = "5")]
     pub detail: ::prost::alloc::string::String,
+    /// Why `task` failed. The task's code wrote this text, so it can contain application data.
+    #[prost(string, optional, tag = "100")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Id of the task that `kind` describes.
+    #[prost(string, optional, tag = "101")]
+    pub task: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -999,6 +1215,7 @@ pub enum AttentionKind {
     SubscriberFailing = 3,
     /// About `count` tasks of the code package `subject` failed or timed out in the last hour.
     /// `age_ms` is the time since the last of them.
+    /// Tasks that were retried count too; see `ATTENTION_KIND_TASKS_FAILED`.
     TasksFailing = 4,
     /// In the last 24 hours, a run of the schedule `subject` was too late or could not create its
     /// task. It has missed `count` runs in all.
@@ -1026,6 +1243,15 @@ pub enum AttentionKind {
     /// The nodes have `count` different values for the configuration key `subject`, which affects
     /// isolation, egress, pushes or backups. Only operators get the values and nodes in `detail`.
     NodesDiffer = 14,
+    /// `count` tasks of the function `subject` wait, some in a pool in which no worker has it.
+    NoWorker = 15,
+    /// `count` tasks of the code package `subject` failed or timed out in the last 24 hours, and have
+    /// not been retried. ListTasks finds them with `not_retried`. `task`, `error` and `age_ms` are
+    /// those of the newest. Requires cluster version 4.
+    TasksFailed = 16,
+    /// The schedule `subject` has skipped `count` runs because `task` has not ended. `age_ms` is the
+    /// time since the last of them. Requires cluster version 4.
+    ScheduleSkipped = 17,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1049,6 +1275,9 @@ impl AttentionKind {
             Self::TaskGroupFailed => "ATTENTION_KIND_TASK_GROUP_FAILED",
             Self::CodeMissing => "ATTENTION_KIND_CODE_MISSING",
             Self::NodesDiffer => "ATTENTION_KIND_NODES_DIFFER",
+            Self::NoWorker => "ATTENTION_KIND_NO_WORKER",
+            Self::TasksFailed => "ATTENTION_KIND_TASKS_FAILED",
+            Self::ScheduleSkipped => "ATTENTION_KIND_SCHEDULE_SKIPPED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1069,6 +1298,9 @@ impl AttentionKind {
             "ATTENTION_KIND_TASK_GROUP_FAILED" => Some(Self::TaskGroupFailed),
             "ATTENTION_KIND_CODE_MISSING" => Some(Self::CodeMissing),
             "ATTENTION_KIND_NODES_DIFFER" => Some(Self::NodesDiffer),
+            "ATTENTION_KIND_NO_WORKER" => Some(Self::NoWorker),
+            "ATTENTION_KIND_TASKS_FAILED" => Some(Self::TasksFailed),
+            "ATTENTION_KIND_SCHEDULE_SKIPPED" => Some(Self::ScheduleSkipped),
             _ => None,
         }
     }
@@ -1909,6 +2141,32 @@ pub struct CodeSettings {
     /// much left. Default: the limit of the pool or runner. Requires cluster version 3.
     #[prost(uint32, optional, tag = "24")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// Gives each instance or process a private `/tmp`, and makes the built-in loaders end Node
+    /// handlers and encode Python's named tuples as AWS Lambda does. Requires cluster version 4.
+    #[prost(bool, tag = "25")]
+    pub lambda_compat: bool,
+    /// Its tasks run only on the project's workers (`bessemer worker`) that have a function of this
+    /// name. It implies `warm`, and excludes a zip, `image`, `stack` and `command`. Requires cluster
+    /// version 4.
+    #[prost(bool, tag = "30")]
+    pub on_workers: bool,
+    /// A task whose attempt is lost after it may have started fails instead of running again. Requires
+    /// cluster version 4.
+    #[prost(bool, tag = "31")]
+    pub at_most_once: bool,
+    /// The code package that gets a task when one of these ends for good without an answer from its
+    /// handler: it timed out, crashed, was lost, was cancelled or expired. Requires cluster version 4.
+    #[prost(string, tag = "32")]
+    pub on_abort: ::prost::alloc::string::String,
+    /// Tasks that one instance runs at once, 1 to 1000. They use one slot, and are not isolated from each
+    /// other. Default: 1, or a worker's `--threads`. Requires `warm`, and cluster version 4.
+    #[prost(uint32, optional, tag = "33")]
+    pub instance_concurrency: ::core::option::Option<u32>,
+    /// With `latest`, a task runs the revision that is the newest when it starts. Turning it on moves
+    /// existing tasks, as MoveWaitingTasks does, and requires cluster version 4. Default `pinned`,
+    /// which responses omit.
+    #[prost(enumeration = "RevisionPolicy", tag = "80")]
+    pub revision_policy: i32,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1960,6 +2218,12 @@ pub struct Code {
     /// Absent if it has no limit besides `concurrency_max`.
     #[prost(message, optional, tag = "40")]
     pub limits: ::core::option::Option<CodeLimits>,
+    /// The application that owns it, if the caller may read that name. Only GetCode sets it.
+    #[prost(string, tag = "85")]
+    pub application: ::prost::alloc::string::String,
+    /// Number of waiting and delayed tasks that will run an older revision. Only GetCode returns it.
+    #[prost(uint64, tag = "81")]
+    pub waiting_on_older_revisions: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCodesRequest {
@@ -2024,6 +2288,10 @@ pub struct PutCodeRequest {
     /// cluster version 3.
     #[prost(message, optional, tag = "40")]
     pub limits: ::core::option::Option<CodeLimits>,
+    /// Also moves waiting tasks to the new revision, as MoveWaitingTasks does and with its
+    /// permissions. Requires cluster version 4.
+    #[prost(bool, tag = "81")]
+    pub move_waiting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutCodeResponse {
@@ -2038,6 +2306,12 @@ pub struct PutCodeResponse {
     /// Likely mistakes in the upload, one message each.
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of waiting and delayed tasks that were moved to the new revision.
+    #[prost(uint64, tag = "80")]
+    pub moved: u64,
+    /// Number of waiting and delayed tasks that will run an older revision.
+    #[prost(uint64, tag = "81")]
+    pub waiting_on_older_revisions: u64,
 }
 /// If tasks of that revision pinned its image to a digest, the new revision uses the digest.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2051,6 +2325,10 @@ pub struct RollbackCodeRequest {
     pub revision: u32,
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Also moves waiting tasks to the new revision, as MoveWaitingTasks does and with its
+    /// permissions. Requires cluster version 4.
+    #[prost(bool, tag = "81")]
+    pub move_waiting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RollbackCodeResponse {
@@ -2068,6 +2346,33 @@ pub struct RollbackCodeResponse {
     /// Side effects to be aware of, such as a pinned image, one message each.
     #[prost(string, repeated, tag = "5")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of waiting and delayed tasks that were moved to the new revision.
+    #[prost(uint64, tag = "80")]
+    pub moved: u64,
+    /// Number of waiting and delayed tasks that will run an older revision.
+    #[prost(uint64, tag = "81")]
+    pub waiting_on_older_revisions: u64,
+}
+/// The move is atomic. Tasks keep their ids, due times, order, pools, keys and groups. Running tasks
+/// continue, and their retries run the new revision. A scoped token also needs `invoke` for the code
+/// package and for the pools of its unfinished tasks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveWaitingTasksRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveWaitingTasksResponse {
+    /// Number of the newest revision.
+    #[prost(uint32, tag = "1")]
+    pub revision: u32,
+    /// Number of waiting and delayed tasks that had an older one.
+    #[prost(uint64, tag = "2")]
+    pub moved: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCodeRequest {
@@ -2115,7 +2420,7 @@ pub struct ListCodeDependentsResponse {
 /// A setting that starts a code package.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CodeDependent {
-    /// `route`, `schedule`, `worker`, `subscriber`, `on_success` or `on_failure`.
+    /// `route`, `schedule`, `worker`, `subscriber`, `on_success`, `on_failure` or `on_abort`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// A route's `METHOD PATH`, a schedule's name or id, a worker's queue, a subscriber's
@@ -2339,6 +2644,38 @@ impl Priority {
             "PRIORITY_LOW" => Some(Self::Low),
             "PRIORITY_MEDIUM" => Some(Self::Medium),
             "PRIORITY_HIGH" => Some(Self::High),
+            _ => None,
+        }
+    }
+}
+/// Which revision of its code package a task runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RevisionPolicy {
+    Unspecified = 0,
+    /// The newest when the task is created.
+    Pinned = 1,
+    /// The newest when the task starts.
+    Latest = 2,
+}
+impl RevisionPolicy {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REVISION_POLICY_UNSPECIFIED",
+            Self::Pinned => "REVISION_POLICY_PINNED",
+            Self::Latest => "REVISION_POLICY_LATEST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REVISION_POLICY_UNSPECIFIED" => Some(Self::Unspecified),
+            "REVISION_POLICY_PINNED" => Some(Self::Pinned),
+            "REVISION_POLICY_LATEST" => Some(Self::Latest),
             _ => None,
         }
     }
@@ -2596,6 +2933,31 @@ pub mod code_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("bessemer.v1.CodeService", "RollbackCode"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves the waiting and delayed tasks of a code package to its newest revision.
+        pub async fn move_waiting_tasks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveWaitingTasksRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveWaitingTasksResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.CodeService/MoveWaitingTasks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.CodeService", "MoveWaitingTasks"));
             self.inner.unary(req, path, codec).await
         }
         /// Downloads the zip archive of a revision.
@@ -5892,6 +6254,9 @@ pub struct RunnerInfo {
     /// Memory that its tasks declare, in MiB.
     #[prost(uint64, tag = "10")]
     pub memory_used_mib: u64,
+    /// Tasks that it holds in addition to `used`, because they share slots.
+    #[prost(uint32, tag = "11")]
+    pub extra_tasks: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRunnerRequest {
@@ -6038,8 +6403,8 @@ pub struct LineageStep {
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
     /// The state of the task, message, task group or push. A task or group that is no longer kept is
-    /// `expired`. A message that has left the queue is `processed`, `dead_lettered`, `moved` or `gone`,
-    /// and one that could not be located is `unknown`.
+    /// `expired`. A message that has left the queue is `processed`, `dead_lettered`, `redriven`,
+    /// `moved` or `gone`, and one that could not be located is `unknown`.
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
     /// One line for people, such as the error.
@@ -6051,8 +6416,8 @@ pub struct LineageStep {
     /// Index in `steps` of the step that it follows from.
     #[prost(uint32, optional, tag = "7")]
     pub parent: ::core::option::Option<u32>,
-    /// Indentation for display. Tasks and pushes are nested in their message, and members in their
-    /// group.
+    /// Indentation for display. Tasks and pushes are nested in their message, members in their
+    /// group, and children in the task that started them.
     #[prost(uint32, tag = "8")]
     pub depth: u32,
     /// When it ended, or else when it was created, posted or dead-lettered.
@@ -6064,9 +6429,12 @@ pub struct LineageStep {
     /// It failed, and no later try exists.
     #[prost(bool, tag = "11")]
     pub failed: bool,
-    /// How many of its retries, tasks, pushes, members or batch messages are not listed.
+    /// How many of its retries, tasks, pushes, members, batch messages or children are not listed.
     #[prost(uint32, tag = "12")]
     pub omitted: u32,
+    /// For a member, or a task that another one started: as in TaskGroupMember.
+    #[prost(string, optional, tag = "13")]
+    pub arguments: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6126,6 +6494,8 @@ pub enum LineageLink {
     Moved = 10,
     /// One of the messages of a task's batch.
     Batch = 11,
+    /// A task, group or message that a task created with its token.
+    Started = 12,
 }
 impl LineageLink {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6146,6 +6516,7 @@ impl LineageLink {
             Self::DeadLetter => "LINEAGE_LINK_DEAD_LETTER",
             Self::Moved => "LINEAGE_LINK_MOVED",
             Self::Batch => "LINEAGE_LINK_BATCH",
+            Self::Started => "LINEAGE_LINK_STARTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6163,6 +6534,240 @@ impl LineageLink {
             "LINEAGE_LINK_DEAD_LETTER" => Some(Self::DeadLetter),
             "LINEAGE_LINK_MOVED" => Some(Self::Moved),
             "LINEAGE_LINK_BATCH" => Some(Self::Batch),
+            "LINEAGE_LINK_STARTED" => Some(Self::Started),
+            _ => None,
+        }
+    }
+}
+/// The URLs and the key are stored encrypted, and never returned. Each is kept if it is omitted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotificationSettings {
+    /// The `<http://`> or `<https://`> URL that gets the messages. Required for a new notification.
+    #[prost(string, optional, tag = "1")]
+    pub url: ::core::option::Option<::prost::alloc::string::String>,
+    /// Default: `json`.
+    #[prost(enumeration = "NotificationFormat", tag = "2")]
+    pub format: i32,
+    /// The kinds of problems to report. Empty for the default kinds.
+    #[prost(string, repeated, tag = "3")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also sends error texts, which may contain users' data.
+    #[prost(bool, tag = "4")]
+    pub include_errors: bool,
+    /// A URL that gets a request every minute while the cluster works. Empty removes it.
+    #[prost(string, optional, tag = "5")]
+    pub heartbeat_url: ::core::option::Option<::prost::alloc::string::String>,
+    /// Signs each request (Standard Webhooks): base64, optionally after `whsec_`. Empty removes it.
+    #[prost(string, optional, tag = "6")]
+    pub signing_key: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Notification {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "NotificationFormat", tag = "2")]
+    pub format: i32,
+    /// Empty for the default kinds.
+    #[prost(string, repeated, tag = "3")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether messages have error texts.
+    #[prost(bool, tag = "4")]
+    pub include_errors: bool,
+    /// Whether it has a heartbeat URL.
+    #[prost(bool, tag = "5")]
+    pub heartbeat: bool,
+    /// Whether it has a signing key.
+    #[prost(bool, tag = "6")]
+    pub signed: bool,
+    /// Absent unless it is muted.
+    #[prost(uint64, optional, tag = "7")]
+    pub muted_until_ms: ::core::option::Option<u64>,
+    /// Messages that are not delivered yet.
+    #[prost(uint64, tag = "8")]
+    pub pending: u64,
+    /// When a message was last delivered.
+    #[prost(uint64, optional, tag = "9")]
+    pub last_success_at_ms: ::core::option::Option<u64>,
+    /// When an attempt last failed.
+    #[prost(uint64, optional, tag = "10")]
+    pub last_failure_at_ms: ::core::option::Option<u64>,
+    /// Failed attempts since the last delivery.
+    #[prost(uint32, tag = "11")]
+    pub failures_in_a_row: u32,
+    /// Why the last attempt failed. Empty if it succeeded.
+    #[prost(string, tag = "12")]
+    pub last_error: ::prost::alloc::string::String,
+    /// The same for the heartbeat.
+    #[prost(string, tag = "13")]
+    pub heartbeat_error: ::prost::alloc::string::String,
+    /// The problems that were reported and have not cleared.
+    #[prost(message, repeated, tag = "14")]
+    pub active: ::prost::alloc::vec::Vec<ReportedProblem>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedProblem {
+    /// One of `kinds`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// What it concerns, such as a queue or a node. Empty for further problems of a frequent kind.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// When it was reported.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListNotificationsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub notifications: ::prost::alloc::vec::Vec<Notification>,
+    /// All kinds that these notifications can report.
+    #[prost(string, repeated, tag = "2")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those that a notification without `kinds` reports.
+    #[prost(string, repeated, tag = "3")]
+    pub default_kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutNotificationResponse {
+    /// With `dry_run`: the names of the settings that would change.
+    #[prost(string, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteNotificationResponse {}
+/// A test message gets one attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestNotificationResponse {
+    /// Whether the receiver accepted the message within the wait.
+    #[prost(bool, tag = "1")]
+    pub delivered: bool,
+    /// Otherwise, why the attempt failed. Empty if it has not ended.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNotificationsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutNotificationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "2")]
+    pub notification: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<NotificationSettings>,
+    /// Validates and reports the changes, but makes none.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteNotificationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "2")]
+    pub notification: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MuteNotificationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "2")]
+    pub notification: ::prost::alloc::string::String,
+    /// From now, up to 30 days. 0 unmutes.
+    #[prost(uint64, tag = "3")]
+    pub duration_ms: u64,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestNotificationRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "2")]
+    pub notification: ::prost::alloc::string::String,
+    /// How long to wait for the result, up to 10,000, which is the default.
+    #[prost(uint64, optional, tag = "3")]
+    pub wait_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListClusterNotificationsRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutClusterNotificationRequest {
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "1")]
+    pub notification: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<NotificationSettings>,
+    /// Validates and reports the changes, but makes none.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteClusterNotificationRequest {
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "1")]
+    pub notification: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MuteClusterNotificationRequest {
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "1")]
+    pub notification: ::prost::alloc::string::String,
+    /// From now, up to 30 days. 0 unmutes.
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestClusterNotificationRequest {
+    /// 1 to 64 letters, digits, `.`, `_` and `-`.
+    #[prost(string, tag = "1")]
+    pub notification: ::prost::alloc::string::String,
+    /// How long to wait for the result, up to 10,000, which is the default.
+    #[prost(uint64, optional, tag = "2")]
+    pub wait_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NotificationFormat {
+    Unspecified = 0,
+    Json = 1,
+    /// For an incoming webhook of Slack.
+    Slack = 2,
+}
+impl NotificationFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NOTIFICATION_FORMAT_UNSPECIFIED",
+            Self::Json => "NOTIFICATION_FORMAT_JSON",
+            Self::Slack => "NOTIFICATION_FORMAT_SLACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NOTIFICATION_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "NOTIFICATION_FORMAT_JSON" => Some(Self::Json),
+            "NOTIFICATION_FORMAT_SLACK" => Some(Self::Slack),
             _ => None,
         }
     }
@@ -6243,7 +6848,7 @@ pub struct GetPoolDemandRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PoolDemand {
-    /// Slots that the pool's runners should offer: `running` plus `startable`. Runners divide their
+    /// Slots that the pool's runners should offer for `running` plus `startable`. Runners divide their
     /// slots among Raft groups, so with several it is the busiest group's sum times their number.
     #[prost(uint64, tag = "1")]
     pub demand_slots: u64,
@@ -6627,11 +7232,14 @@ pub struct Usage {
     /// Total size of the payloads, logs and results of finished tasks. Absent before cluster version 3.
     #[prost(uint64, optional, tag = "9")]
     pub history_bytes: ::core::option::Option<u64>,
+    /// Slots that `running_tasks` use. Absent unless it is fewer, because they share instances.
+    #[prost(uint64, optional, tag = "10")]
+    pub slots_used: ::core::option::Option<u64>,
 }
 /// A project's share of the runners.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Share {
-    /// Maximum number of tasks running at once. Absent (null in JSON) if unlimited.
+    /// Maximum number of slots in use at once. Absent (null in JSON) if unlimited.
     #[prost(uint32, optional, tag = "1")]
     pub running_max: ::core::option::Option<u32>,
     /// Projects that compete for slots get them in proportion to their weights.
@@ -6707,7 +7315,7 @@ pub struct UpdateProjectRequest {
 pub struct SetShareRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Maximum number of tasks running at once. 0 lets none start. Default: unlimited.
+    /// Maximum number of slots in use at once. 0 lets no task start. Default: unlimited.
     #[prost(uint32, optional, tag = "2")]
     pub running_max: ::core::option::Option<u32>,
     /// Projects that compete for slots get them in proportion to their weights. 1 to 10,000; default
@@ -7082,1021 +7690,6 @@ pub mod project_service_client {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RouteSettings {
-    /// GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, or ANY for all of them.
-    #[prost(string, tag = "1")]
-    pub method: ::prost::alloc::string::String,
-    /// Starts with `/`, and has up to 255 bytes. A final `/*` matches any rest.
-    #[prost(string, tag = "2")]
-    pub path: ::prost::alloc::string::String,
-    /// The code package that handles a request. Exactly one of `code` and `queue` is required.
-    #[prost(string, tag = "3")]
-    pub code: ::prost::alloc::string::String,
-    /// The queue that gets each request as a message.
-    #[prost(string, tag = "4")]
-    pub queue: ::prost::alloc::string::String,
-    /// With `code`: the runner pool. Default: the code package's, or `default`.
-    #[prost(string, tag = "5")]
-    pub pool: ::prost::alloc::string::String,
-    /// With `code`: the maximum run time of a task. Default: as for a submitted task.
-    #[prost(uint64, optional, tag = "6")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// With `code`: how long a request waits for the result, 0 to 300,000. Default 30,000.
-    #[prost(uint64, optional, tag = "7")]
-    pub wait_ms: ::core::option::Option<u64>,
-    /// Default `token`.
-    #[prost(enumeration = "RouteAuth", tag = "8")]
-    pub auth: i32,
-    /// Name of the project's secret that holds the signing key. Required unless `auth` is `token`.
-    #[prost(string, tag = "9")]
-    pub secret: ::prost::alloc::string::String,
-    /// Rate limit per node, in requests per second. 0 disables the limit. Default 100.
-    #[prost(uint32, optional, tag = "10")]
-    pub rate_per_s: ::core::option::Option<u32>,
-    /// A request that repeats a value of this header within 24 hours is not applied again. Empty turns
-    /// that off. Default: `x-hub-signature-256`, which stands for the body, for `github`, and
-    /// `webhook-id` for `standard_webhooks`.
-    #[prost(string, optional, tag = "11")]
-    pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
-    /// With `code`: a request whose task has not ended after `wait_ms` gets 200 with this body, instead
-    /// of 202. Up to 4,096 bytes, and may be empty. Needs cluster version 3.
-    #[prost(string, optional, tag = "12")]
-    pub reply: ::core::option::Option<::prost::alloc::string::String>,
-    /// The content type of `reply`. Default: JSON or plain text, according to the body.
-    #[prost(string, tag = "13")]
-    pub reply_content_type: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HttpRoute {
-    #[prost(message, optional, tag = "1")]
-    pub settings: ::core::option::Option<RouteSettings>,
-    /// Where every node serves it: `/r/{project}{path}`.
-    #[prost(string, tag = "2")]
-    pub url_path: ::prost::alloc::string::String,
-}
-/// A scoped token needs `manage:*`, the permission to invoke or post to the target, and `deploy` for
-/// the secret.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutRouteRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub settings: ::core::option::Option<RouteSettings>,
-    #[prost(string, tag = "3")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListRoutesRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
-    #[prost(bool, tag = "2")]
-    pub stale: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListRoutesResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub routes: ::prost::alloc::vec::Vec<HttpRoute>,
-}
-/// A scoped token needs `manage:*`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteRouteRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    /// The route's method.
-    #[prost(string, tag = "2")]
-    pub method: ::prost::alloc::string::String,
-    /// The route's path.
-    #[prost(string, tag = "3")]
-    pub path: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub idempotency_key: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteRouteResponse {}
-/// How a route authenticates requests: by a Bessemer token, or by the sender's signature.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RouteAuth {
-    Unspecified = 0,
-    Token = 1,
-    Github = 2,
-    Slack = 3,
-    Stripe = 4,
-    StandardWebhooks = 5,
-}
-impl RouteAuth {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ROUTE_AUTH_UNSPECIFIED",
-            Self::Token => "ROUTE_AUTH_TOKEN",
-            Self::Github => "ROUTE_AUTH_GITHUB",
-            Self::Slack => "ROUTE_AUTH_SLACK",
-            Self::Stripe => "ROUTE_AUTH_STRIPE",
-            Self::StandardWebhooks => "ROUTE_AUTH_STANDARD_WEBHOOKS",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ROUTE_AUTH_UNSPECIFIED" => Some(Self::Unspecified),
-            "ROUTE_AUTH_TOKEN" => Some(Self::Token),
-            "ROUTE_AUTH_GITHUB" => Some(Self::Github),
-            "ROUTE_AUTH_SLACK" => Some(Self::Slack),
-            "ROUTE_AUTH_STRIPE" => Some(Self::Stripe),
-            "ROUTE_AUTH_STANDARD_WEBHOOKS" => Some(Self::StandardWebhooks),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetGroupsRequest {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetGroupsResponse {
-    /// Number of groups. They are numbered from 0.
-    #[prost(uint32, tag = "1")]
-    pub groups: u32,
-}
-/// Identifies the caller. `boot` is secret, so no other runner can read or report on its tasks.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerStart {
-    /// The group that the call addresses.
-    #[prost(uint32, tag = "1")]
-    pub group: u32,
-    /// Runner name, 1 to 64 bytes. The prefix `node-` is reserved for the runners built into nodes.
-    #[prost(string, tag = "2")]
-    pub runner: ::prost::alloc::string::String,
-    /// A random number chosen when the runner started.
-    #[prost(fixed64, tag = "3")]
-    pub boot: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerJoinRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    /// Whether this runner has joined before. If so, the request is rejected when another runner has
-    /// since joined under the same name.
-    #[prost(bool, tag = "2")]
-    pub again: bool,
-    /// Equal to `start.boot`. A runner that leaves sends a different value and no slots.
-    #[prost(fixed64, tag = "3")]
-    pub boot: u64,
-    /// Number of tasks that the runner can run at once, 0 to 1,000.
-    #[prost(uint32, tag = "4")]
-    pub slots: u32,
-    /// The pools that the runner serves, 1 to 16.
-    #[prost(string, repeated, tag = "5")]
-    pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent from runners that predate this field.
-    #[prost(message, optional, tag = "6")]
-    pub capabilities: ::core::option::Option<RunnerCapabilities>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerCapabilities {
-    /// Whether the runner runs each task in a container.
-    #[prost(bool, tag = "1")]
-    pub containers: bool,
-    /// Names of the stacks that its operator configured.
-    #[prost(string, repeated, tag = "2")]
-    pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent if it has no egress settings.
-    #[prost(message, optional, tag = "3")]
-    pub egress: ::core::option::Option<RunnerEgressReport>,
-    /// Version of the runner's program, up to 64 visible ASCII characters.
-    #[prost(string, tag = "4")]
-    pub program_version: ::prost::alloc::string::String,
-    /// Whether it can run warm code packages. Recorded from cluster version 3.
-    #[prost(bool, tag = "5")]
-    pub handlers: bool,
-    /// Memory for all tasks that declare theirs, in MiB. Recorded from cluster version 3.
-    #[prost(uint32, optional, tag = "6")]
-    pub memory_mib: ::core::option::Option<u32>,
-    /// With `memory_mib`: its limit per task in MiB, if one is configured.
-    #[prost(uint32, optional, tag = "7")]
-    pub task_memory_mib_max: ::core::option::Option<u32>,
-    /// Whether it was asked to stop. Attempts that it loses are then planned stops. Recorded from
-    /// cluster version 3.
-    #[prost(bool, tag = "12")]
-    pub stopping: bool,
-    /// Whether it is to be forgotten after a stop. Recorded from cluster version 3.
-    #[prost(bool, tag = "13")]
-    pub transient: bool,
-}
-/// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerEgressReport {
-    /// Revision of the plan that this report reflects; 0 before the first.
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-    /// Whether its firewall rules are in place.
-    #[prost(bool, tag = "2")]
-    pub enforces: bool,
-    /// Why they are not.
-    #[prost(string, tag = "3")]
-    pub problem: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "4")]
-    pub addresses: ::prost::alloc::vec::Vec<RunnerEgressAddress>,
-    #[prost(message, repeated, tag = "5")]
-    pub denied: ::prost::alloc::vec::Vec<RunnerEgressDenied>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerEgressAddress {
-    #[prost(fixed32, tag = "1")]
-    pub public: u32,
-    /// Absent for the address of a NAT gateway.
-    #[prost(fixed32, optional, tag = "2")]
-    pub local: ::core::option::Option<u32>,
-    /// `static`, `aws`, `local` or `external`.
-    #[prost(string, tag = "3")]
-    pub provider: ::prost::alloc::string::String,
-    /// `standby`, `claiming`, `ready`, `mismatch` or `failed`.
-    #[prost(string, tag = "4")]
-    pub state: ::prost::alloc::string::String,
-    #[prost(string, tag = "5")]
-    pub detail: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "6")]
-    pub verification: ::core::option::Option<RunnerEgressVerification>,
-}
-/// A match, unless `seen` or `inconclusive` is present.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerEgressVerification {
-    /// The plan's `verify_round` when it started.
-    #[prost(uint64, tag = "1")]
-    pub round: u64,
-    /// When it ended, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "2")]
-    pub at_ms: u64,
-    /// The unexpected source address.
-    #[prost(fixed32, optional, tag = "3")]
-    pub seen: ::core::option::Option<u32>,
-    /// Why there is no result.
-    #[prost(string, optional, tag = "4")]
-    pub inconclusive: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerEgressDenied {
-    /// Internal project number.
-    #[prost(fixed64, tag = "1")]
-    pub project: u64,
-    #[prost(uint64, tag = "2")]
-    pub connections: u64,
-}
-/// What a group requires of a runner's egress.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerEgressPlan {
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-    /// The addresses that the runner is to hold. Counts in group 0 only.
-    #[prost(fixed32, repeated, tag = "2")]
-    pub holds: ::prost::alloc::vec::Vec<u32>,
-    /// When it grows, the runner verifies its addresses. Counts in group 0 only.
-    #[prost(uint64, tag = "3")]
-    pub verify_round: u64,
-    #[prost(message, repeated, tag = "4")]
-    pub projects: ::prost::alloc::vec::Vec<RunnerEgressProject>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerEgressProject {
-    /// Internal project number.
-    #[prost(fixed64, tag = "1")]
-    pub number: u64,
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    /// Whether it uses the host's address instead of `addresses`.
-    #[prost(bool, tag = "3")]
-    pub uses_host: bool,
-    #[prost(fixed32, repeated, tag = "4")]
-    pub addresses: ::prost::alloc::vec::Vec<u32>,
-    /// The first that matches decides.
-    #[prost(message, repeated, tag = "5")]
-    pub rules: ::prost::alloc::vec::Vec<RunnerEgressRule>,
-    /// Whether connections that match no rule are allowed.
-    #[prost(bool, tag = "6")]
-    pub allows_others: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerEgressRule {
-    #[prost(bool, tag = "1")]
-    pub allows: bool,
-    /// In CIDR notation.
-    #[prost(string, tag = "2")]
-    pub network: ::prost::alloc::string::String,
-    /// `tcp`, `udp`, or empty for any.
-    #[prost(string, tag = "3")]
-    pub protocol: ::prost::alloc::string::String,
-    /// Both 0 for all ports.
-    #[prost(uint32, tag = "4")]
-    pub port_first: u32,
-    #[prost(uint32, tag = "5")]
-    pub port_last: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerJoinResponse {
-    /// Increases each time the runner's tasks are reassigned to other runners.
-    #[prost(uint64, tag = "1")]
-    pub incarnation: u64,
-    /// How long its tasks may run without another join, counted from when this one was sent. Nodes
-    /// without this setting send 0, which means 10 s.
-    #[prost(uint64, tag = "2")]
-    pub lease_ms: u64,
-    /// Present if the request had an egress report of another revision.
-    #[prost(message, optional, tag = "3")]
-    pub egress: ::core::option::Option<RunnerEgressPlan>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerHeldRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    /// Whether responses should carry the jobs of newly assigned attempts.
-    #[prost(bool, tag = "2")]
-    pub with_jobs: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerHeldResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub tasks: ::prost::alloc::vec::Vec<HeldTask>,
-    /// Jobs of attempts in `tasks` that the stream's previous response did not list. Any may be left
-    /// out, as large ones are; the runner then calls GetJob.
-    #[prost(message, repeated, tag = "2")]
-    pub jobs: ::prost::alloc::vec::Vec<Job>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeldTask {
-    #[prost(fixed64, tag = "1")]
-    pub task: u64,
-    /// Attempt number, from 1.
-    #[prost(uint32, tag = "2")]
-    pub attempt: u32,
-    /// The runner's incarnation when the task was assigned.
-    #[prost(uint64, tag = "3")]
-    pub incarnation: u64,
-    /// Whether the runner must stop the task.
-    #[prost(bool, tag = "4")]
-    pub cancelled: bool,
-    /// Whether the runner must stop the task and report it as lost, because of egress settings.
-    #[prost(bool, tag = "5")]
-    pub evicted: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetJobRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    #[prost(fixed64, tag = "2")]
-    pub task: u64,
-    /// The attempt that the runner holds. Without it, the job has no credential, and a job with
-    /// secrets is refused.
-    #[prost(uint32, tag = "3")]
-    pub attempt: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetJobResponse {
-    /// Absent if the task is not assigned to this runner.
-    #[prost(message, optional, tag = "1")]
-    pub job: ::core::option::Option<Job>,
-}
-/// Everything needed to run a task.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Job {
-    #[prost(fixed64, tag = "1")]
-    pub task: u64,
-    #[prost(string, tag = "2")]
-    pub code: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub revision: u32,
-    #[prost(message, optional, tag = "4")]
-    pub settings: ::core::option::Option<JobSettings>,
-    #[prost(bytes = "bytes", tag = "5")]
-    pub payload: ::prost::bytes::Bytes,
-    #[prost(uint64, tag = "6")]
-    pub timeout_ms: u64,
-    /// Whether the runner may report the start late. Its `run_ms` then says by how much.
-    #[prost(bool, tag = "20")]
-    pub may_defer_start: bool,
-    /// Internal project number, never reused.
-    #[prost(fixed64, tag = "7")]
-    pub project: u64,
-    /// The project's login for the image's registry, if it has one.
-    #[prost(message, optional, tag = "8")]
-    pub login: ::core::option::Option<JobLogin>,
-    /// The memory limit of the code package or pool, in MiB. If absent, the runner's limit applies.
-    #[prost(uint32, optional, tag = "9")]
-    pub memory_mib: ::core::option::Option<u32>,
-    /// The pool's disk limit per task, in MiB. If absent, the runner's limit applies.
-    #[prost(uint32, optional, tag = "10")]
-    pub disk_mib: ::core::option::Option<u32>,
-    /// The schedule that created the task.
-    #[prost(fixed64, optional, tag = "11")]
-    pub schedule: ::core::option::Option<u64>,
-    /// Headers of the webhook request that created the task, with lowercase names.
-    #[prost(message, repeated, tag = "12")]
-    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
-    /// Environment variables whose values the runner masks in the task's log.
-    #[prost(message, repeated, tag = "13")]
-    pub secrets: ::prost::alloc::vec::Vec<JobVariable>,
-    /// Absent below cluster version 2.
-    #[prost(message, optional, tag = "14")]
-    pub credential: ::core::option::Option<JobCredential>,
-    /// If present, the task must not be started.
-    #[prost(message, optional, tag = "15")]
-    pub problem: ::core::option::Option<JobProblem>,
-    /// Attributes of the message or the previous step that created the task.
-    #[prost(message, repeated, tag = "16")]
-    pub attributes: ::prost::alloc::vec::Vec<JobAttribute>,
-    /// SHA-256 of the zip archive, by which the runner caches it. Empty if there is none.
-    #[prost(bytes = "bytes", tag = "17")]
-    pub package_digest: ::prost::bytes::Bytes,
-    /// Present if the code package is warm.
-    #[prost(message, optional, tag = "21")]
-    pub warm: ::core::option::Option<WarmJob>,
-    /// Number of earlier attempts that ended in a planned stop.
-    #[prost(uint32, tag = "22")]
-    pub planned_stops: u32,
-}
-/// A revision of a code package, with the values that its secrets had.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WarmVersion {
-    /// Id of the code package.
-    #[prost(fixed64, tag = "1")]
-    pub code: u64,
-    #[prost(fixed64, tag = "2")]
-    pub stamp: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WarmJob {
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<WarmVersion>,
-    /// The task's own variables. They are not in the settings, which are the same for every task.
-    #[prost(message, repeated, tag = "2")]
-    pub variables: ::prost::alloc::vec::Vec<JobVariable>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetWarmPlanRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    /// The versions that the runner's idle instances have served. Only the first 4,096 are examined.
-    #[prost(message, repeated, tag = "2")]
-    pub versions: ::prost::alloc::vec::Vec<WarmVersion>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetWarmPlanResponse {
-    /// Those of the request's versions whose instances must be stopped.
-    #[prost(message, repeated, tag = "1")]
-    pub stale: ::prost::alloc::vec::Vec<WarmVersion>,
-    /// The runner keeps `warm_min` instances of each. They have no task, payload or token.
-    #[prost(message, repeated, tag = "2")]
-    pub standby: ::prost::alloc::vec::Vec<Job>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobAttribute {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// `String`, `Number` or `Binary`, optionally followed by `.` and a label.
-    #[prost(string, tag = "2")]
-    pub data_type: ::prost::alloc::string::String,
-    #[prost(bytes = "bytes", tag = "3")]
-    pub value: ::prost::bytes::Bytes,
-}
-/// How an attempt calls the API.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobCredential {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub token: ::prost::alloc::string::String,
-    /// The worker also gets the IRON_* variables.
-    #[prost(bool, tag = "3")]
-    pub for_iron: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobProblem {
-    /// For the task's user.
-    #[prost(string, tag = "1")]
-    pub message: ::prost::alloc::string::String,
-    /// Another node may not have the problem, so the runner passes the task on instead of failing it.
-    #[prost(bool, tag = "2")]
-    pub is_of_node: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobLogin {
-    #[prost(string, tag = "1")]
-    pub user: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub password: ::prost::alloc::string::String,
-}
-/// The settings of a revision; see CodeSettings.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JobSettings {
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub command: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub runtime: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub file_name: ::prost::alloc::string::String,
-    /// Id of the zip archive. Absent if there is none.
-    #[prost(fixed64, optional, tag = "5")]
-    pub package: ::core::option::Option<u64>,
-    #[prost(string, tag = "6")]
-    pub config: ::prost::alloc::string::String,
-    /// Environment variables, in ascending order of name.
-    #[prost(message, repeated, tag = "7")]
-    pub env: ::prost::alloc::vec::Vec<JobVariable>,
-    #[prost(uint32, optional, tag = "8")]
-    pub concurrency_max: ::core::option::Option<u32>,
-    #[prost(uint32, tag = "9")]
-    pub retries: u32,
-    #[prost(uint64, tag = "10")]
-    pub retry_delay_ms: u64,
-    /// 0 to 2. Higher priorities start first.
-    #[prost(uint32, tag = "11")]
-    pub priority: u32,
-    /// Whether the task also gets IronWorker-style command-line flags that repeat its environment.
-    #[prost(bool, tag = "12")]
-    pub old_flags: bool,
-    /// Whether consecutive tasks of this revision may reuse a container.
-    #[prost(bool, tag = "13")]
-    pub reuse: bool,
-    /// Name of a root file system or image in the runner's configuration.
-    #[prost(string, tag = "14")]
-    pub stack: ::prost::alloc::string::String,
-    /// The container's root file system is writable.
-    #[prost(bool, tag = "15")]
-    pub writable_root: bool,
-    #[prost(bool, tag = "16")]
-    pub warm: bool,
-    #[prost(string, tag = "17")]
-    pub handler: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "18")]
-    pub warm_min: u32,
-    /// Only if `warm`: tasks with different permissions never share an instance.
-    #[prost(string, repeated, tag = "19")]
-    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The memory that the revision declares, in MiB. The limit is the job's `memory_mib`.
-    #[prost(uint32, optional, tag = "20")]
-    pub memory_mib: ::core::option::Option<u32>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobVariable {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub value: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerPackageRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    #[prost(fixed64, tag = "2")]
-    pub package: u64,
-    /// Number of parts to skip, to resume a download.
-    #[prost(uint32, tag = "3")]
-    pub skip: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerPackagePart {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub data: ::prost::bytes::Bytes,
-    /// Size of the whole package.
-    #[prost(uint64, tag = "2")]
-    pub bytes: u64,
-    /// BLAKE3 hash of the whole package.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub digest: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RunnerReportRequest {
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<RunnerStart>,
-    /// 1 to 100 reports, applied in order.
-    #[prost(message, repeated, tag = "2")]
-    pub reports: ::prost::alloc::vec::Vec<AttemptReport>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunnerReportResponse {
-    /// For each report, whether the attempt is still assigned to the runner. If not, the runner stops
-    /// it.
-    #[prost(bool, repeated, tag = "1")]
-    pub accepted: ::prost::alloc::vec::Vec<bool>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AttemptReport {
-    #[prost(fixed64, tag = "1")]
-    pub task: u64,
-    #[prost(uint32, tag = "2")]
-    pub attempt: u32,
-    #[prost(uint64, tag = "3")]
-    pub incarnation: u64,
-    #[prost(oneof = "attempt_report::Event", tags = "4, 5, 6, 7, 8, 9, 10")]
-    pub event: ::core::option::Option<attempt_report::Event>,
-}
-/// Nested message and enum types in `AttemptReport`.
-pub mod attempt_report {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Event {
-        /// The runner is fetching what the task needs.
-        #[prost(message, tag = "4")]
-        Preparing(super::AttemptPreparing),
-        #[prost(message, tag = "5")]
-        Running(super::AttemptRunning),
-        #[prost(message, tag = "6")]
-        Logged(super::AttemptLogged),
-        #[prost(message, tag = "7")]
-        Ended(super::AttemptEnded),
-        /// The attempt was stopped because the lease expired, or never started. The task will run again.
-        #[prost(message, tag = "8")]
-        Lost(super::AttemptLost),
-        #[prost(message, tag = "9")]
-        Awaiting(super::AttemptAwaiting),
-        #[prost(message, tag = "10")]
-        Pinned(super::AttemptPinned),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptPreparing {}
-/// Tells the user what the attempt is waiting for before it can run.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptAwaiting {
-    /// Up to 1,024 bytes. Empty when the wait is over.
-    #[prost(string, tag = "1")]
-    pub message: ::prost::alloc::string::String,
-}
-/// Pins the revision's image: all later tasks of the revision use this digest.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptPinned {
-    /// The image name from the settings, followed by `@` and a digest.
-    #[prost(string, tag = "1")]
-    pub image: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptRunning {
-    #[prost(message, optional, tag = "1")]
-    pub took: ::core::option::Option<AttemptSteps>,
-}
-/// Duration of each step of an attempt, by the runner's clock. 0 for a step that was not reached.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptSteps {
-    /// Downloading and unpacking the package.
-    #[prost(uint64, tag = "1")]
-    pub code_ms: u64,
-    /// Creating the sandbox: files, cgroups and processes.
-    #[prost(uint64, tag = "2")]
-    pub create_ms: u64,
-    /// From the sandbox being ready until the program starts.
-    #[prost(uint64, tag = "3")]
-    pub release_ms: u64,
-    /// Running the program.
-    #[prost(uint64, tag = "4")]
-    pub run_ms: u64,
-    /// A warm instance was started for the attempt.
-    #[prost(bool, tag = "5")]
-    pub cold_start: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptLost {}
-/// The next part of an attempt's log.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AttemptLogged {
-    /// Offset of these bytes in the attempt's output.
-    #[prost(uint64, tag = "1")]
-    pub from: u64,
-    /// 1 to 262,144 bytes.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub bytes: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AttemptEnded {
-    #[prost(enumeration = "AttemptEnd", tag = "1")]
-    pub end: i32,
-    /// Why the attempt ended, up to 1,024 bytes.
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "3")]
-    pub took: ::core::option::Option<AttemptSteps>,
-    /// Absent if the worker wrote none. Dropped at cluster version 1.
-    #[prost(message, optional, tag = "4")]
-    pub result: ::core::option::Option<AttemptResult>,
-    /// The worker reported a permanent failure. Requires cluster version 3.
-    #[prost(bool, tag = "5")]
-    pub no_retry: bool,
-    /// The delay that the worker requested for its retry. Requires cluster version 3.
-    #[prost(uint64, optional, tag = "6")]
-    pub retry_after_ms: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AttemptResult {
-    /// Up to 262,144 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub body: ::prost::bytes::Bytes,
-    /// An HTTP status, or 0.
-    #[prost(uint32, tag = "2")]
-    pub status: u32,
-    /// Up to 255 bytes; may be empty.
-    #[prost(string, tag = "3")]
-    pub content_type: ::prost::alloc::string::String,
-    /// Headers for a route's response, with lowercase names. Up to 4,096 bytes.
-    #[prost(message, repeated, tag = "4")]
-    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum AttemptEnd {
-    Unspecified = 0,
-    Complete = 1,
-    Error = 2,
-    TimedOut = 3,
-    Cancelled = 4,
-}
-impl AttemptEnd {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ATTEMPT_END_UNSPECIFIED",
-            Self::Complete => "ATTEMPT_END_COMPLETE",
-            Self::Error => "ATTEMPT_END_ERROR",
-            Self::TimedOut => "ATTEMPT_END_TIMED_OUT",
-            Self::Cancelled => "ATTEMPT_END_CANCELLED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ATTEMPT_END_UNSPECIFIED" => Some(Self::Unspecified),
-            "ATTEMPT_END_COMPLETE" => Some(Self::Complete),
-            "ATTEMPT_END_ERROR" => Some(Self::Error),
-            "ATTEMPT_END_TIMED_OUT" => Some(Self::TimedOut),
-            "ATTEMPT_END_CANCELLED" => Some(Self::Cancelled),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod runner_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Any node serves any call, and every call is safe to retry. A runner token permits nothing else
-    /// (decision 0017).
-    ///
-    /// Projects are sharded into groups, and a runner joins each group separately. Unknown fields are
-    /// ignored, so upgrade nodes before runners.
-    #[derive(Debug, Clone)]
-    pub struct RunnerServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl<T> RunnerServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RunnerServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RunnerServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Returns the number of groups in the cluster.
-        pub async fn get_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/GetGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetGroups"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Offers the runner's slots and renews its lease.
-        pub async fn join(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunnerJoinRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunnerJoinResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/Join",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Join"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Streams the runner's assigned tasks: immediately, on each possible change, and every second.
-        pub async fn held(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunnerHeldRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::RunnerHeldResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/Held",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Held"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Returns what is needed to run a task that is assigned to the runner.
-        pub async fn get_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/GetJob",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns which idle warm instances the runner should stop, and which it should keep ready.
-        pub async fn get_warm_plan(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetWarmPlanRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetWarmPlanResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/GetWarmPlan",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetWarmPlan"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Downloads the package of an assigned task or a standby job, in parts of 262,144 bytes.
-        pub async fn get_package(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunnerPackageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::RunnerPackagePart>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/GetPackage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetPackage"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Reports the progress, logs and results of attempts.
-        pub async fn report(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunnerReportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunnerReportResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/bessemer.v1.RunnerService/Report",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Report"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchMessagesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -8168,12 +7761,206 @@ pub struct Excerpt {
     #[prost(string, tag = "4")]
     pub after: ::prost::alloc::string::String,
 }
+/// One entry of a journal.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Step {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "StepKind", tag = "2")]
+    pub kind: i32,
+    #[prost(enumeration = "StepState", tag = "3")]
+    pub state: i32,
+    /// The step's result or the signal's value, as JSON text. Secrets are not masked.
+    #[prost(string, optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
+    /// For the kind `tasks`, the name of the task group.
+    #[prost(string, tag = "5")]
+    pub group: ::prost::alloc::string::String,
+    /// When it was first stored.
+    #[prost(uint64, tag = "6")]
+    pub created_at_ms: u64,
+    /// When a sleep ends, or another wait times out.
+    #[prost(uint64, optional, tag = "7")]
+    pub deadline_ms: ::core::option::Option<u64>,
+    /// When it got its outcome.
+    #[prost(uint64, optional, tag = "8")]
+    pub ended_at_ms: ::core::option::Option<u64>,
+}
+/// What a suspended task waits for.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskWait {
+    /// Name of the step.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "StepKind", tag = "2")]
+    pub kind: i32,
+    /// When a sleep ends, or another wait times out.
+    #[prost(uint64, tag = "3")]
+    pub deadline_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStepsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Id of any try of the run.
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// The `next` of the previous response. Default: start at the first step.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Cuts each longer value to 200 bytes, followed by `…`.
+    #[prost(bool, tag = "4")]
+    pub preview: bool,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListStepsResponse {
+    /// Identifies the run, for idempotency keys. A retry with `fresh`, or a `replace`, changes it.
+    #[prost(string, tag = "1")]
+    pub run: ::prost::alloc::string::String,
+    /// Oldest first, about 1 MiB at most.
+    #[prost(message, repeated, tag = "2")]
+    pub steps: ::prost::alloc::vec::Vec<Step>,
+    /// Set if more may follow: send it as `previous`.
+    #[prost(string, optional, tag = "3")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SaveStepRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// 1 to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// JSON text, up to 64 KiB. Default: `null`.
+    #[prost(string, optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
+    /// Not needed, because `name` identifies the request.
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginWaitRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// 1 to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// `sleep`, `signal` or `tasks`.
+    #[prost(enumeration = "StepKind", tag = "4")]
+    pub kind: i32,
+    /// Up to 366 days, which is the default. Required for `sleep`. Only the first request sets the
+    /// deadline.
+    #[prost(uint64, optional, tag = "5")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// For `tasks`, the name of a task group. It must contain the `run` of ListSteps.
+    #[prost(string, tag = "6")]
+    pub group: ::prost::alloc::string::String,
+    /// Not needed, because `name` identifies the request.
+    #[prost(string, tag = "7")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalTaskRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Id of any try of the run.
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// Name of the wait, 1 to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// JSON text, up to 64 KiB. Default: `null`.
+    #[prost(string, optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
+    /// Not needed, because `name` identifies the request.
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepKind {
+    Unspecified = 0,
+    /// A saved result.
+    Step = 1,
+    Sleep = 2,
+    Signal = 3,
+    /// A wait for a task group to end, in any state.
+    Tasks = 4,
+}
+impl StepKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_KIND_UNSPECIFIED",
+            Self::Step => "STEP_KIND_STEP",
+            Self::Sleep => "STEP_KIND_SLEEP",
+            Self::Signal => "STEP_KIND_SIGNAL",
+            Self::Tasks => "STEP_KIND_TASKS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_KIND_STEP" => Some(Self::Step),
+            "STEP_KIND_SLEEP" => Some(Self::Sleep),
+            "STEP_KIND_SIGNAL" => Some(Self::Signal),
+            "STEP_KIND_TASKS" => Some(Self::Tasks),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepState {
+    Unspecified = 0,
+    /// A wait without an outcome.
+    Open = 1,
+    Done = 2,
+    /// The deadline came before the signal, or before the group's end.
+    TimedOut = 3,
+}
+impl StepState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_STATE_UNSPECIFIED",
+            Self::Open => "STEP_STATE_OPEN",
+            Self::Done => "STEP_STATE_DONE",
+            Self::TimedOut => "STEP_STATE_TIMED_OUT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_STATE_OPEN" => Some(Self::Open),
+            "STEP_STATE_DONE" => Some(Self::Done),
+            "STEP_STATE_TIMED_OUT" => Some(Self::TimedOut),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewTask {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 65,536 bytes.
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 1 MiB. In a schedule, or before
+    /// cluster version 4, up to 64 KiB.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
     /// Tasks with a higher priority start first. Default: the code package's priority.
@@ -8183,7 +7970,7 @@ pub struct NewTask {
     /// else 1 hour, or the quota if that is lower.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before the task may start, 0 to 604,800,000 (7 days). Default 0.
+    /// Delay before the task may start, up to 366 days (7 before cluster version 4). Default 0.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
     /// Runner pool, 1 to 64 bytes. Default: the code package's, or `default`.
@@ -8209,9 +7996,28 @@ pub struct NewTask {
     #[prost(bool, tag = "11")]
     pub replace: bool,
     /// With `replace`: the task is not postponed beyond this time after its creation, from `delay_ms`
-    /// to 7 days. Default: 10 times `delay_ms`, and at least 5 minutes.
+    /// to 366 days. Default: 10 times `delay_ms`, and at least 5 minutes.
     #[prost(uint64, optional, tag = "12")]
     pub delay_max_ms: ::core::option::Option<u64>,
+    /// The task is cancelled unless it is assigned to a runner within this time of the submit or the
+    /// scheduled run. Must exceed `delay_ms`, by at most 366 days. Retries do not expire. Default:
+    /// never. Requires cluster version 4.
+    #[prost(uint64, optional, tag = "13")]
+    pub expires_ms: ::core::option::Option<u64>,
+    /// A name by which ReferenceService finds this task and its retries, up to 255 bytes. Not allowed
+    /// in a schedule or a group. Requires cluster version 4.
+    #[prost(string, tag = "14")]
+    pub reference: ::prost::alloc::string::String,
+    /// If a retained task of the same code package was submitted with this value, it is returned
+    /// instead of a new one, even if it has ended. Up to 255 bytes. Not allowed in a schedule or a
+    /// group. Requires cluster version 4.
+    #[prost(string, tag = "15")]
+    pub once: ::prost::alloc::string::String,
+    /// Id of a running task of the same code package. The new task is its retry, and starts after it
+    /// has ended. If it has a retry, that is returned. Any token but that task's own needs `manage`.
+    /// Requires cluster version 4.
+    #[prost(string, tag = "16")]
+    pub retry_of: ::prost::alloc::string::String,
     /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
     /// take turns with other keys. Up to 255 bytes. Requires cluster version 3.
     #[prost(string, tag = "50")]
@@ -8290,7 +8096,8 @@ pub struct Task {
     /// The task's input. Returned only by GetTask.
     #[prost(bytes = "bytes", optional, tag = "18")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Oldest first. There are several if runners were lost. Returned only by GetTask.
+    /// Oldest first. There are several if runners were lost, or after waits. Older suspended attempts
+    /// may be omitted. Returned only by GetTask.
     #[prost(message, repeated, tag = "19")]
     pub attempts: ::prost::alloc::vec::Vec<Attempt>,
     /// Set if the task runs on the host instead of in its code package's image.
@@ -8299,7 +8106,7 @@ pub struct Task {
     /// Size of its result. Absent if it has none.
     #[prost(uint32, optional, tag = "21")]
     pub result_bytes: ::core::option::Option<u32>,
-    /// Id of the task whose `on_success` or `on_failure` created this one, if any.
+    /// Id of the task whose `on_success`, `on_failure` or `on_abort` created this one, if any.
     #[prost(string, optional, tag = "22")]
     pub parent: ::core::option::Option<::prost::alloc::string::String>,
     /// What its code package's `on_success` or `on_failure` created, if anything.
@@ -8339,7 +8146,7 @@ pub struct Task {
     /// message. Returned only by ListTasks with `preview` or `search`.
     #[prost(string, optional, tag = "40")]
     pub payload_preview: ::core::option::Option<::prost::alloc::string::String>,
-    /// Where the `search` of ListTasks matched: in `payload`, `label`, `key` or `unique`.
+    /// Where the `search` of ListTasks matched: in `payload`, `label`, `key`, `unique` or `reference`.
     #[prost(message, optional, tag = "41")]
     pub excerpt: ::core::option::Option<Excerpt>,
     /// A failed task's `message` as one line: the reason, and the exception or else the last output.
@@ -8355,6 +8162,53 @@ pub struct Task {
     /// Its index among the members of `group`. Absent for the callback.
     #[prost(uint32, optional, tag = "71")]
     pub group_index: ::core::option::Option<u32>,
+    /// When it expires unless it has started.
+    #[prost(uint64, optional, tag = "80")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    /// It was cancelled because it had not started by `expires_at_ms`.
+    #[prost(bool, tag = "81")]
+    pub expired: bool,
+    /// The exception of a failed handler. Not returned in lists, or before cluster version 4.
+    #[prost(message, optional, tag = "82")]
+    pub error: ::core::option::Option<TaskError>,
+    /// The reference that it was submitted with, if any.
+    #[prost(string, tag = "83")]
+    pub reference: ::prost::alloc::string::String,
+    /// If it was cancelled during its delay, when it would have been due.
+    #[prost(uint64, optional, tag = "90")]
+    pub due_at_ms: ::core::option::Option<u64>,
+    /// Id of the task whose token submitted this one, if any. Recorded from cluster version 4.
+    #[prost(string, optional, tag = "105")]
+    pub started_by: ::core::option::Option<::prost::alloc::string::String>,
+    /// Names of up to 20 task groups that it started and that failed, or whose member or callback did.
+    /// Of a retried group, only the latest retry counts. Returned only by GetTask.
+    #[prost(string, repeated, tag = "106")]
+    pub failed_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Ids of up to 20 tasks that it submitted and whose latest try failed. Returned only by GetTask.
+    #[prost(string, repeated, tag = "107")]
+    pub failed_tasks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long its last attempt ran, without a cold start. Absent until its runner reports its end.
+    #[prost(uint64, optional, tag = "100")]
+    pub run_ms: ::core::option::Option<u64>,
+    /// Set while it is suspended. Its state is then `delayed`.
+    #[prost(message, optional, tag = "110")]
+    pub wait: ::core::option::Option<TaskWait>,
+    /// Its run has a journal, which ListSteps returns.
+    #[prost(bool, tag = "111")]
+    pub has_steps: bool,
+}
+/// What a handler raised. Secrets are masked.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskError {
+    /// Name of the exception's class, up to 256 bytes.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Its message, up to 4 KiB.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// Its stack trace, if the runtime reports one. Beyond 16 KiB, the middle is omitted.
+    #[prost(string, tag = "3")]
+    pub traceback: ::prost::alloc::string::String,
 }
 /// The messages of a queue worker's task.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8393,7 +8247,7 @@ pub struct GetTaskResultRequest {
 /// What a task wrote to `$RESULT_FILE` and `$RESPONSE_FILE`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskResult {
-    /// Up to 262,144 bytes.
+    /// Up to 1 MiB; before cluster version 4, up to 256 KiB.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
     /// The task's own, or else inferred from the body.
@@ -8498,7 +8352,7 @@ pub struct Attempt {
     /// When the attempt ended.
     #[prost(uint64, optional, tag = "6")]
     pub ended_at_ms: ::core::option::Option<u64>,
-    /// True if the runner was lost or returned the task. Otherwise the attempt's result is the task's.
+    /// True if the runner was lost or returned the task.
     #[prost(bool, tag = "7")]
     pub lost: bool,
     /// Why the attempt was lost. Recorded from cluster version 2.
@@ -8527,6 +8381,9 @@ pub struct Attempt {
     /// time.
     #[prost(bool, tag = "15")]
     pub cold_start: bool,
+    /// True if it ended to let the task wait, which is not a failure.
+    #[prost(bool, tag = "110")]
+    pub suspended: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasksRequest {
@@ -8574,8 +8431,9 @@ pub struct ListTasksRequest {
     /// time of a request whose filters match few tasks.
     #[prost(uint32, tag = "14")]
     pub examine_max: u32,
-    /// Returns only tasks whose payload, label, key or unique value contains this text, of up to 256
-    /// bytes. It is literal, and ignores ASCII case. One request then examines at most 2,000 tasks.
+    /// Returns only tasks whose payload, label, key, unique value or reference contains this text, of
+    /// up to 256 bytes. It is literal, and ignores ASCII case. One request then examines at most 2,000
+    /// tasks.
     #[prost(string, tag = "15")]
     pub search: ::prost::alloc::string::String,
     /// Returns only tasks that ended at or after this time.
@@ -8748,6 +8606,7 @@ pub struct Spent {
     /// `slot`: waiting for a free slot. `code`: fetching the package. `create`: creating the sandbox.
     /// `release`: starting the program. `run`: running it. `report`: communication between cluster and
     /// runner. `lost`: lost attempts. `cold_start`: starting a warm instance, in place of `release`.
+    /// `suspended`: waits of durable steps.
     #[prost(enumeration = "TaskPart", tag = "1")]
     pub part: i32,
     /// Duration of the phase.
@@ -8801,7 +8660,7 @@ pub struct RetryTaskRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// Delay before the new task may start, 0 to 604,800,000 (7 days). Default 0.
+    /// Delay before the new task may start, up to 366 days (7 before cluster version 4). Default 0.
     #[prost(uint64, tag = "3")]
     pub delay_ms: u64,
     #[prost(string, tag = "4")]
@@ -8810,6 +8669,12 @@ pub struct RetryTaskRequest {
     /// named none. Requires cluster version 3.
     #[prost(string, tag = "5")]
     pub pool: ::prost::alloc::string::String,
+    /// The new task starts no earlier than the task was due. Requires cluster version 4.
+    #[prost(bool, tag = "90")]
+    pub keep_due: bool,
+    /// Starts with an empty journal, so that saved steps run again. Requires cluster version 4.
+    #[prost(bool, tag = "110")]
+    pub fresh: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskResponse {
@@ -8836,6 +8701,13 @@ pub struct BulkRetryTasksRequest {
     /// Not needed. With or without it, a repeated request counts earlier retries as skipped.
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Each new task starts no earlier than its task was due, which undoes a cancellation. Requires
+    /// cluster version 4.
+    #[prost(bool, tag = "90")]
+    pub keep_due: bool,
+    /// Starts with an empty journal, so that saved steps run again. Requires cluster version 4.
+    #[prost(bool, tag = "110")]
+    pub fresh: bool,
 }
 /// Skips a task that has ended or no longer exists. A scoped token needs `manage` for the code
 /// package of every task.
@@ -8866,6 +8738,9 @@ pub struct BulkTasksResponse {
     /// some tasks. Send them again, which either continues or returns the error.
     #[prost(string, repeated, tag = "3")]
     pub remaining: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of retries that may start before their tasks were due, because `keep_due` was not set.
+    #[prost(uint32, tag = "90")]
+    pub early: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetProgressRequest {
@@ -8889,7 +8764,7 @@ pub struct SetProgressResponse {}
 #[repr(i32)]
 pub enum TaskState {
     Unspecified = 0,
-    /// Its delay has not elapsed.
+    /// Its delay has not elapsed, or it is suspended: see `wait`.
     Delayed = 1,
     /// Waiting for a free slot.
     Waiting = 2,
@@ -8962,6 +8837,8 @@ pub enum TaskPart {
     Lost = 9,
     /// From the sandbox being ready until a new warm instance asked for its first task.
     ColdStart = 10,
+    /// Waits of durable steps.
+    Suspended = 11,
 }
 impl TaskPart {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8981,6 +8858,7 @@ impl TaskPart {
             Self::Report => "TASK_PART_REPORT",
             Self::Lost => "TASK_PART_LOST",
             Self::ColdStart => "TASK_PART_COLD_START",
+            Self::Suspended => "TASK_PART_SUSPENDED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8997,6 +8875,7 @@ impl TaskPart {
             "TASK_PART_REPORT" => Some(Self::Report),
             "TASK_PART_LOST" => Some(Self::Lost),
             "TASK_PART_COLD_START" => Some(Self::ColdStart),
+            "TASK_PART_SUSPENDED" => Some(Self::Suspended),
             _ => None,
         }
     }
@@ -9419,6 +9298,1313 @@ pub mod task_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Reference {
+    /// 1 to 255 bytes without NUL.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Changes with each write, and when its task is replaced or ends. 0 for an unknown name.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Its value is final, or its newest task has ended, or it is cancelled and has no task.
+    #[prost(bool, tag = "3")]
+    pub settled: bool,
+    /// The stored value, if any.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The value was stored as final, and no task has been submitted with the reference since.
+    #[prost(bool, tag = "5")]
+    pub is_final: bool,
+    /// Id of the task that the reference named when the value was stored, if any.
+    #[prost(string, optional, tag = "6")]
+    pub value_task: ::core::option::Option<::prost::alloc::string::String>,
+    /// New tasks with this reference are cancelled at once.
+    #[prost(bool, tag = "7")]
+    pub cancelled: bool,
+    /// Number of parts.
+    #[prost(uint32, tag = "8")]
+    pub parts: u32,
+    /// Its newest task while that is retained, with `error` and without `payload`.
+    #[prost(message, optional, tag = "9")]
+    pub task: ::core::option::Option<Task>,
+    /// The result of `task`, if it has one.
+    #[prost(bytes = "bytes", optional, tag = "10")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// An unknown name is not an error, and can be awaited. A scoped token also needs `read` or `invoke`
+/// for the code package of the reference's task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetReferenceRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    /// How long to wait until it is settled, 0 to 30,000. After that, its current state is returned.
+    /// Default 0.
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+/// As GetReference, for each name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadReferencesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// 1 to 1,000 names.
+    #[prost(string, repeated, tag = "2")]
+    pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long to wait until any of them is settled, 0 to 30,000. Default 0.
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
+    /// The known `version` of each name. The wait then ends only when one differs, settled or not.
+    #[prost(uint64, repeated, tag = "4")]
+    pub versions: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadReferencesResponse {
+    /// In the order of the request. The list ends early to stay below 4 MiB, and is never empty.
+    #[prost(message, repeated, tag = "1")]
+    pub references: ::prost::alloc::vec::Vec<Reference>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutReferenceRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    /// Up to 1 MiB. It replaces the previous value.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// Settles the reference, which ends the waits for it.
+    #[prost(bool, tag = "4")]
+    pub is_final: bool,
+    /// How long to keep the reference after this write or its task's end, up to 366 days. Default 1
+    /// day.
+    #[prost(uint64, optional, tag = "5")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutReferenceResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddReferencePartRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    /// Name of the part, 1 to 255 bytes.
+    #[prost(string, tag = "3")]
+    pub part: ::prost::alloc::string::String,
+    /// Up to 1 MiB.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: ::prost::bytes::Bytes,
+    /// How long to keep the reference after this write or its task's end, up to 366 days. Default 1
+    /// day.
+    #[prost(uint64, optional, tag = "5")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddReferencePartResponse {
+    /// Number of parts that the reference has now.
+    #[prost(uint32, tag = "1")]
+    pub parts: u32,
+    /// The part's place in the order of arrival, from 1. A repeated request gets the same one.
+    #[prost(uint32, tag = "2")]
+    pub position: u32,
+    /// The part existed, and keeps its first value.
+    #[prost(bool, tag = "3")]
+    pub existed: bool,
+    /// The reference's own value, if any.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReferencePartsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    /// The `next` of the previous response. Default: start at the first part.
+    #[prost(string, tag = "3")]
+    pub previous: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListReferencePartsResponse {
+    /// Up to 1,000, and less than 4 MiB.
+    #[prost(message, repeated, tag = "1")]
+    pub parts: ::prost::alloc::vec::Vec<ReferencePart>,
+    /// Set if more may follow: send it as `previous`.
+    #[prost(string, optional, tag = "2")]
+    pub next: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReferencePart {
+    /// Name of the part.
+    #[prost(string, tag = "1")]
+    pub part: ::prost::alloc::string::String,
+    /// The value that it was first added with.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// The name need not be known. A scoped token also needs `invoke` or `manage` for the code package
+/// of the reference's task.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelReferenceRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    /// Lets a task that is running finish.
+    #[prost(bool, tag = "3")]
+    pub keep_running: bool,
+    /// How long to keep the reference after this write or its task's end, up to 366 days. Default 1
+    /// day.
+    #[prost(uint64, optional, tag = "4")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelReferenceResponse {}
+/// The task itself is not changed. Deleting an unknown name succeeds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteReferenceRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the reference.
+    #[prost(string, tag = "2")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteReferenceResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteSettings {
+    /// GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, or ANY for all of them.
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// Starts with `/`, and has up to 255 bytes. A final `/*` matches any rest. From cluster version 4,
+    /// the parameter `{name}` matches one segment, and a final `{name+}` a non-empty rest.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// The code package that handles a request. Exactly one of `code` and `queue` is required.
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    /// The queue that gets each request as a message.
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
+    /// With `code`: the runner pool. Default: the code package's, or `default`.
+    #[prost(string, tag = "5")]
+    pub pool: ::prost::alloc::string::String,
+    /// With `code`: the maximum run time of a task. Default: as for a submitted task.
+    #[prost(uint64, optional, tag = "6")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// With `code`: how long a request waits for the result, 0 to 300,000. Default 30,000.
+    #[prost(uint64, optional, tag = "7")]
+    pub wait_ms: ::core::option::Option<u64>,
+    /// Default `token`.
+    #[prost(enumeration = "RouteAuth", tag = "8")]
+    pub auth: i32,
+    /// Name of the project's secret that holds the signing key. Required unless `auth` is `token`.
+    #[prost(string, tag = "9")]
+    pub secret: ::prost::alloc::string::String,
+    /// Rate limit per node, in requests per second. 0 disables the limit. Default 100.
+    #[prost(uint32, optional, tag = "10")]
+    pub rate_per_s: ::core::option::Option<u32>,
+    /// A request that repeats a value of this header within 24 hours is not applied again. Empty turns
+    /// that off. Default: `x-hub-signature-256`, which stands for the body, for `github`, and
+    /// `webhook-id` for `standard_webhooks`.
+    #[prost(string, optional, tag = "11")]
+    pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `code`: a request whose task has not ended after `wait_ms` gets 200 with this body, instead
+    /// of 202. Up to 4,096 bytes, and may be empty. Needs cluster version 3.
+    #[prost(string, optional, tag = "12")]
+    pub reply: ::core::option::Option<::prost::alloc::string::String>,
+    /// The content type of `reply`. Default: JSON or plain text, according to the body.
+    #[prost(string, tag = "13")]
+    pub reply_content_type: ::prost::alloc::string::String,
+    /// With `code`: a handler's event and response follow the rules of an API Gateway HTTP API or of a
+    /// Lambda function URL. Needs cluster version 4.
+    #[prost(enumeration = "EventFormat", tag = "14")]
+    pub event_format: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HttpRoute {
+    #[prost(message, optional, tag = "1")]
+    pub settings: ::core::option::Option<RouteSettings>,
+    /// Where every node serves it: `/r/{project}{path}`.
+    #[prost(string, tag = "2")]
+    pub url_path: ::prost::alloc::string::String,
+}
+/// A scoped token needs `manage:*`, the permission to invoke or post to the target, and `deploy` for
+/// the secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutRouteRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<RouteSettings>,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRoutesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRoutesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub routes: ::prost::alloc::vec::Vec<HttpRoute>,
+}
+/// A scoped token needs `manage:*`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRouteRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The route's method.
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// The route's path.
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRouteResponse {}
+/// How a route authenticates requests: by a Bessemer token, or by the sender's signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RouteAuth {
+    Unspecified = 0,
+    Token = 1,
+    Github = 2,
+    Slack = 3,
+    Stripe = 4,
+    StandardWebhooks = 5,
+}
+impl RouteAuth {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROUTE_AUTH_UNSPECIFIED",
+            Self::Token => "ROUTE_AUTH_TOKEN",
+            Self::Github => "ROUTE_AUTH_GITHUB",
+            Self::Slack => "ROUTE_AUTH_SLACK",
+            Self::Stripe => "ROUTE_AUTH_STRIPE",
+            Self::StandardWebhooks => "ROUTE_AUTH_STANDARD_WEBHOOKS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROUTE_AUTH_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROUTE_AUTH_TOKEN" => Some(Self::Token),
+            "ROUTE_AUTH_GITHUB" => Some(Self::Github),
+            "ROUTE_AUTH_SLACK" => Some(Self::Slack),
+            "ROUTE_AUTH_STRIPE" => Some(Self::Stripe),
+            "ROUTE_AUTH_STANDARD_WEBHOOKS" => Some(Self::StandardWebhooks),
+            _ => None,
+        }
+    }
+}
+/// The AWS service whose rules apply to a handler's event and response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EventFormat {
+    Unspecified = 0,
+    HttpApi = 1,
+    FunctionUrl = 2,
+}
+impl EventFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EVENT_FORMAT_UNSPECIFIED",
+            Self::HttpApi => "EVENT_FORMAT_HTTP_API",
+            Self::FunctionUrl => "EVENT_FORMAT_FUNCTION_URL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EVENT_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "EVENT_FORMAT_HTTP_API" => Some(Self::HttpApi),
+            "EVENT_FORMAT_FUNCTION_URL" => Some(Self::FunctionUrl),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetGroupsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetGroupsResponse {
+    /// Number of groups. They are numbered from 0.
+    #[prost(uint32, tag = "1")]
+    pub groups: u32,
+    /// For a worker: the group of its project.
+    #[prost(uint32, optional, tag = "2")]
+    pub worker_group: ::core::option::Option<u32>,
+    /// Whether this node leads `worker_group`.
+    #[prost(bool, tag = "3")]
+    pub leads_worker_group: bool,
+}
+/// Identifies the caller. `boot` is secret, so no other runner can read or report on its tasks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerStart {
+    /// The group that the call addresses.
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    /// Runner name, 1 to 64 bytes. The prefix `node-` is reserved for the runners built into nodes.
+    #[prost(string, tag = "2")]
+    pub runner: ::prost::alloc::string::String,
+    /// A random number chosen when the runner started.
+    #[prost(fixed64, tag = "3")]
+    pub boot: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerJoinRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    /// Whether this runner has joined before. If so, the request is rejected when another runner has
+    /// since joined under the same name.
+    #[prost(bool, tag = "2")]
+    pub again: bool,
+    /// Equal to `start.boot`. A runner that leaves sends a different value and no slots.
+    #[prost(fixed64, tag = "3")]
+    pub boot: u64,
+    /// Number of tasks that the runner can run at once, 0 to 1,000.
+    #[prost(uint32, tag = "4")]
+    pub slots: u32,
+    /// The pools that the runner serves, 1 to 16.
+    #[prost(string, repeated, tag = "5")]
+    pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent from runners that predate this field.
+    #[prost(message, optional, tag = "6")]
+    pub capabilities: ::core::option::Option<RunnerCapabilities>,
+    /// Required from a worker, and refused from other runners.
+    #[prost(message, optional, tag = "7")]
+    pub functions: ::core::option::Option<WorkerFunctions>,
+}
+/// The functions that a worker has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkerFunctions {
+    /// Up to 64 bytes that change whenever the names do.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: ::prost::bytes::Bytes,
+    /// Up to 1,000 names of code packages. Empty unless a response had `needs_functions`.
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerCapabilities {
+    /// Whether the runner runs each task in a container.
+    #[prost(bool, tag = "1")]
+    pub containers: bool,
+    /// Names of the stacks that its operator configured.
+    #[prost(string, repeated, tag = "2")]
+    pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if it has no egress settings.
+    #[prost(message, optional, tag = "3")]
+    pub egress: ::core::option::Option<RunnerEgressReport>,
+    /// Version of the runner's program, up to 64 visible ASCII characters.
+    #[prost(string, tag = "4")]
+    pub program_version: ::prost::alloc::string::String,
+    /// Whether it can run warm code packages. Recorded from cluster version 3.
+    #[prost(bool, tag = "5")]
+    pub handlers: bool,
+    /// Memory for all tasks that declare theirs, in MiB. Recorded from cluster version 3.
+    #[prost(uint32, optional, tag = "6")]
+    pub memory_mib: ::core::option::Option<u32>,
+    /// With `memory_mib`: its limit per task in MiB, if one is configured.
+    #[prost(uint32, optional, tag = "7")]
+    pub task_memory_mib_max: ::core::option::Option<u32>,
+    /// Whether it was asked to stop. Attempts that it loses are then planned stops. Recorded from
+    /// cluster version 3.
+    #[prost(bool, tag = "12")]
+    pub stopping: bool,
+    /// Whether it is to be forgotten after a stop. Recorded from cluster version 3.
+    #[prost(bool, tag = "13")]
+    pub transient: bool,
+    /// Whether it implements the setting `lambda_compat`. Recorded from cluster version 4.
+    #[prost(bool, tag = "14")]
+    pub lambda_compat: bool,
+    /// Whether it runs the attempts of a shared slot in one instance. Recorded from cluster version 4.
+    #[prost(bool, tag = "33")]
+    pub concurrent_instances: bool,
+    /// A worker's default for `instance_concurrency`; 0 counts as 1.
+    #[prost(uint32, tag = "34")]
+    pub threads: u32,
+}
+/// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressReport {
+    /// Revision of the plan that this report reflects; 0 before the first.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// Whether its firewall rules are in place.
+    #[prost(bool, tag = "2")]
+    pub enforces: bool,
+    /// Why they are not.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<RunnerEgressAddress>,
+    #[prost(message, repeated, tag = "5")]
+    pub denied: ::prost::alloc::vec::Vec<RunnerEgressDenied>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressAddress {
+    #[prost(fixed32, tag = "1")]
+    pub public: u32,
+    /// Absent for the address of a NAT gateway.
+    #[prost(fixed32, optional, tag = "2")]
+    pub local: ::core::option::Option<u32>,
+    /// `static`, `aws`, `local` or `external`.
+    #[prost(string, tag = "3")]
+    pub provider: ::prost::alloc::string::String,
+    /// `standby`, `claiming`, `ready`, `mismatch` or `failed`.
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub verification: ::core::option::Option<RunnerEgressVerification>,
+}
+/// A match, unless `seen` or `inconclusive` is present.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressVerification {
+    /// The plan's `verify_round` when it started.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    /// When it ended, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// The unexpected source address.
+    #[prost(fixed32, optional, tag = "3")]
+    pub seen: ::core::option::Option<u32>,
+    /// Why there is no result.
+    #[prost(string, optional, tag = "4")]
+    pub inconclusive: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressDenied {
+    /// Internal project number.
+    #[prost(fixed64, tag = "1")]
+    pub project: u64,
+    #[prost(uint64, tag = "2")]
+    pub connections: u64,
+}
+/// What a group requires of a runner's egress.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressPlan {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The addresses that the runner is to hold. Counts in group 0 only.
+    #[prost(fixed32, repeated, tag = "2")]
+    pub holds: ::prost::alloc::vec::Vec<u32>,
+    /// When it grows, the runner verifies its addresses. Counts in group 0 only.
+    #[prost(uint64, tag = "3")]
+    pub verify_round: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub projects: ::prost::alloc::vec::Vec<RunnerEgressProject>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerEgressProject {
+    /// Internal project number.
+    #[prost(fixed64, tag = "1")]
+    pub number: u64,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Whether it uses the host's address instead of `addresses`.
+    #[prost(bool, tag = "3")]
+    pub uses_host: bool,
+    #[prost(fixed32, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<u32>,
+    /// The first that matches decides.
+    #[prost(message, repeated, tag = "5")]
+    pub rules: ::prost::alloc::vec::Vec<RunnerEgressRule>,
+    /// Whether connections that match no rule are allowed.
+    #[prost(bool, tag = "6")]
+    pub allows_others: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerEgressRule {
+    #[prost(bool, tag = "1")]
+    pub allows: bool,
+    /// In CIDR notation.
+    #[prost(string, tag = "2")]
+    pub network: ::prost::alloc::string::String,
+    /// `tcp`, `udp`, or empty for any.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Both 0 for all ports.
+    #[prost(uint32, tag = "4")]
+    pub port_first: u32,
+    #[prost(uint32, tag = "5")]
+    pub port_last: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerJoinResponse {
+    /// Increases each time the runner's tasks are reassigned to other runners.
+    #[prost(uint64, tag = "1")]
+    pub incarnation: u64,
+    /// How long its tasks may run without another join, counted from when this one was sent. Nodes
+    /// without this setting send 0, which means 10 s.
+    #[prost(uint64, tag = "2")]
+    pub lease_ms: u64,
+    /// Present if the request had an egress report of another revision.
+    #[prost(message, optional, tag = "3")]
+    pub egress: ::core::option::Option<RunnerEgressPlan>,
+    /// The worker has not joined. It must repeat the request with the names of its functions.
+    #[prost(bool, tag = "4")]
+    pub needs_functions: bool,
+    /// Those of the request's names that the token does not cover. The worker gets no tasks of them.
+    #[prost(string, repeated, tag = "5")]
+    pub uncovered_functions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerHeldRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    /// Whether responses should carry the jobs of newly assigned attempts.
+    #[prost(bool, tag = "2")]
+    pub with_jobs: bool,
+    /// Whether the runner accepts responses with `partial`.
+    #[prost(bool, tag = "3")]
+    pub allow_partial: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerHeldResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: ::prost::alloc::vec::Vec<HeldTask>,
+    /// Jobs of attempts in `tasks` that the stream has not listed before. Any may be left out, as
+    /// large ones are; the runner then calls GetJob.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+    /// `tasks` has only new and changed attempts, and the runner keeps its others. A stream's first
+    /// response is complete, and so is one about every second.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldTask {
+    #[prost(fixed64, tag = "1")]
+    pub task: u64,
+    /// Attempt number, from 1.
+    #[prost(uint32, tag = "2")]
+    pub attempt: u32,
+    /// The runner's incarnation when the task was assigned.
+    #[prost(uint64, tag = "3")]
+    pub incarnation: u64,
+    /// Whether the runner must stop the task.
+    #[prost(bool, tag = "4")]
+    pub cancelled: bool,
+    /// Whether the runner must stop the task and report it as lost, because of egress settings.
+    #[prost(bool, tag = "5")]
+    pub evicted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    #[prost(fixed64, tag = "2")]
+    pub task: u64,
+    /// The attempt that the runner holds. Without it, the job has no credential, and a job with
+    /// secrets is refused.
+    #[prost(uint32, tag = "3")]
+    pub attempt: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetJobResponse {
+    /// Absent if the task is not assigned to this runner.
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<Job>,
+}
+/// Everything needed to run a task.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Job {
+    #[prost(fixed64, tag = "1")]
+    pub task: u64,
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub revision: u32,
+    #[prost(message, optional, tag = "4")]
+    pub settings: ::core::option::Option<JobSettings>,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub payload: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "6")]
+    pub timeout_ms: u64,
+    /// Whether the runner may report the start late. Its `run_ms` then says by how much.
+    #[prost(bool, tag = "20")]
+    pub may_defer_start: bool,
+    /// Internal project number, never reused.
+    #[prost(fixed64, tag = "7")]
+    pub project: u64,
+    /// The project's login for the image's registry, if it has one.
+    #[prost(message, optional, tag = "8")]
+    pub login: ::core::option::Option<JobLogin>,
+    /// The memory limit of the code package or pool, in MiB. If absent, the runner's limit applies.
+    #[prost(uint32, optional, tag = "9")]
+    pub memory_mib: ::core::option::Option<u32>,
+    /// The pool's disk limit per task, in MiB. If absent, the runner's limit applies.
+    #[prost(uint32, optional, tag = "10")]
+    pub disk_mib: ::core::option::Option<u32>,
+    /// The schedule that created the task.
+    #[prost(fixed64, optional, tag = "11")]
+    pub schedule: ::core::option::Option<u64>,
+    /// Headers of the webhook request that created the task, with lowercase names.
+    #[prost(message, repeated, tag = "12")]
+    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
+    /// Environment variables whose values the runner masks in the task's log.
+    #[prost(message, repeated, tag = "13")]
+    pub secrets: ::prost::alloc::vec::Vec<JobVariable>,
+    /// Absent below cluster version 2.
+    #[prost(message, optional, tag = "14")]
+    pub credential: ::core::option::Option<JobCredential>,
+    /// If present, the task must not be started.
+    #[prost(message, optional, tag = "15")]
+    pub problem: ::core::option::Option<JobProblem>,
+    /// Attributes of the message or the previous step that created the task.
+    #[prost(message, repeated, tag = "16")]
+    pub attributes: ::prost::alloc::vec::Vec<JobAttribute>,
+    /// SHA-256 of the zip archive, by which the runner caches it. Empty if there is none.
+    #[prost(bytes = "bytes", tag = "17")]
+    pub package_digest: ::prost::bytes::Bytes,
+    /// Present if the code package is warm.
+    #[prost(message, optional, tag = "21")]
+    pub warm: ::core::option::Option<WarmJob>,
+    /// Number of earlier attempts that ended in a planned stop.
+    #[prost(uint32, tag = "22")]
+    pub planned_stops: u32,
+    /// Absent if the attempt is alone in its instance.
+    #[prost(message, optional, tag = "33")]
+    pub shared: ::core::option::Option<SharedSlot>,
+}
+/// The attempts of a runner and Raft group that have the same one run in the same instance.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedSlot {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// Maximum number of attempts at once.
+    #[prost(uint32, tag = "2")]
+    pub concurrency: u32,
+}
+/// A revision of a code package, with the values that its secrets had.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WarmVersion {
+    /// Id of the code package.
+    #[prost(fixed64, tag = "1")]
+    pub code: u64,
+    #[prost(fixed64, tag = "2")]
+    pub stamp: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WarmJob {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<WarmVersion>,
+    /// The task's own variables. They are not in the settings, which are the same for every task.
+    #[prost(message, repeated, tag = "2")]
+    pub variables: ::prost::alloc::vec::Vec<JobVariable>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetWarmPlanRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    /// The versions that the runner's idle instances have served. Only the first 4,096 are examined.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<WarmVersion>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetWarmPlanResponse {
+    /// Those of the request's versions whose instances must be stopped.
+    #[prost(message, repeated, tag = "1")]
+    pub stale: ::prost::alloc::vec::Vec<WarmVersion>,
+    /// The runner keeps `warm_min` instances of each. They have no task, payload or token.
+    #[prost(message, repeated, tag = "2")]
+    pub standby: ::prost::alloc::vec::Vec<Job>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobAttribute {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `String`, `Number` or `Binary`, optionally followed by `.` and a label.
+    #[prost(string, tag = "2")]
+    pub data_type: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// How an attempt calls the API.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobCredential {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+    /// The worker also gets the IRON_* variables.
+    #[prost(bool, tag = "3")]
+    pub for_iron: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobProblem {
+    /// For the task's user.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+    /// Another node may not have the problem, so the runner passes the task on instead of failing it.
+    #[prost(bool, tag = "2")]
+    pub is_of_node: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobLogin {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub password: ::prost::alloc::string::String,
+}
+/// The settings of a revision; see CodeSettings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobSettings {
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub runtime: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub file_name: ::prost::alloc::string::String,
+    /// Id of the zip archive. Absent if there is none.
+    #[prost(fixed64, optional, tag = "5")]
+    pub package: ::core::option::Option<u64>,
+    #[prost(string, tag = "6")]
+    pub config: ::prost::alloc::string::String,
+    /// Environment variables, in ascending order of name.
+    #[prost(message, repeated, tag = "7")]
+    pub env: ::prost::alloc::vec::Vec<JobVariable>,
+    #[prost(uint32, optional, tag = "8")]
+    pub concurrency_max: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "9")]
+    pub retries: u32,
+    #[prost(uint64, tag = "10")]
+    pub retry_delay_ms: u64,
+    /// 0 to 2. Higher priorities start first.
+    #[prost(uint32, tag = "11")]
+    pub priority: u32,
+    /// Whether the task also gets IronWorker-style command-line flags that repeat its environment.
+    #[prost(bool, tag = "12")]
+    pub old_flags: bool,
+    /// Whether consecutive tasks of this revision may reuse a container.
+    #[prost(bool, tag = "13")]
+    pub reuse: bool,
+    /// Name of a root file system or image in the runner's configuration.
+    #[prost(string, tag = "14")]
+    pub stack: ::prost::alloc::string::String,
+    /// The container's root file system is writable.
+    #[prost(bool, tag = "15")]
+    pub writable_root: bool,
+    #[prost(bool, tag = "16")]
+    pub warm: bool,
+    #[prost(string, tag = "17")]
+    pub handler: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "18")]
+    pub warm_min: u32,
+    /// Only if `warm`: tasks with different permissions never share an instance.
+    #[prost(string, repeated, tag = "19")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The memory that the revision declares, in MiB. The limit is the job's `memory_mib`.
+    #[prost(uint32, optional, tag = "20")]
+    pub memory_mib: ::core::option::Option<u32>,
+    #[prost(bool, tag = "21")]
+    pub lambda_compat: bool,
+    #[prost(bool, tag = "30")]
+    pub on_workers: bool,
+    #[prost(bool, tag = "31")]
+    pub at_most_once: bool,
+    #[prost(uint32, optional, tag = "33")]
+    pub instance_concurrency: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobVariable {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerPackageRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    #[prost(fixed64, tag = "2")]
+    pub package: u64,
+    /// Number of parts to skip, to resume a download.
+    #[prost(uint32, tag = "3")]
+    pub skip: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerPackagePart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    /// Size of the whole package.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// BLAKE3 hash of the whole package.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerReportRequest {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<RunnerStart>,
+    /// 1 to 100 reports, applied in order.
+    #[prost(message, repeated, tag = "2")]
+    pub reports: ::prost::alloc::vec::Vec<AttemptReport>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerReportResponse {
+    /// For each report, whether the attempt is still assigned to the runner. If not, the runner stops
+    /// it.
+    #[prost(bool, repeated, tag = "1")]
+    pub accepted: ::prost::alloc::vec::Vec<bool>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AttemptReport {
+    #[prost(fixed64, tag = "1")]
+    pub task: u64,
+    #[prost(uint32, tag = "2")]
+    pub attempt: u32,
+    #[prost(uint64, tag = "3")]
+    pub incarnation: u64,
+    #[prost(oneof = "attempt_report::Event", tags = "4, 5, 6, 7, 8, 9, 10")]
+    pub event: ::core::option::Option<attempt_report::Event>,
+}
+/// Nested message and enum types in `AttemptReport`.
+pub mod attempt_report {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Event {
+        /// The runner is fetching what the task needs.
+        #[prost(message, tag = "4")]
+        Preparing(super::AttemptPreparing),
+        #[prost(message, tag = "5")]
+        Running(super::AttemptRunning),
+        #[prost(message, tag = "6")]
+        Logged(super::AttemptLogged),
+        #[prost(message, tag = "7")]
+        Ended(super::AttemptEnded),
+        /// The attempt was stopped because the lease expired, or never started. The task will run again.
+        #[prost(message, tag = "8")]
+        Lost(super::AttemptLost),
+        #[prost(message, tag = "9")]
+        Awaiting(super::AttemptAwaiting),
+        #[prost(message, tag = "10")]
+        Pinned(super::AttemptPinned),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptPreparing {}
+/// Tells the user what the attempt is waiting for before it can run.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptAwaiting {
+    /// Up to 1,024 bytes. Empty when the wait is over.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Pins the revision's image: all later tasks of the revision use this digest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptPinned {
+    /// The image name from the settings, followed by `@` and a digest.
+    #[prost(string, tag = "1")]
+    pub image: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptRunning {
+    #[prost(message, optional, tag = "1")]
+    pub took: ::core::option::Option<AttemptSteps>,
+}
+/// Duration of each step of an attempt, by the runner's clock. 0 for a step that was not reached.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptSteps {
+    /// Downloading and unpacking the package.
+    #[prost(uint64, tag = "1")]
+    pub code_ms: u64,
+    /// Creating the sandbox: files, cgroups and processes.
+    #[prost(uint64, tag = "2")]
+    pub create_ms: u64,
+    /// From the sandbox being ready until the program starts.
+    #[prost(uint64, tag = "3")]
+    pub release_ms: u64,
+    /// Running the program.
+    #[prost(uint64, tag = "4")]
+    pub run_ms: u64,
+    /// A warm instance was started for the attempt.
+    #[prost(bool, tag = "5")]
+    pub cold_start: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptLost {}
+/// The next part of an attempt's log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptLogged {
+    /// Offset of these bytes in the attempt's output.
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    /// 1 to 262,144 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub bytes: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AttemptEnded {
+    #[prost(enumeration = "AttemptEnd", tag = "1")]
+    pub end: i32,
+    /// Why the attempt ended, up to 1,024 bytes.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub took: ::core::option::Option<AttemptSteps>,
+    /// Absent if the worker wrote none. Dropped at cluster version 1.
+    #[prost(message, optional, tag = "4")]
+    pub result: ::core::option::Option<AttemptResult>,
+    /// The worker reported a permanent failure. Requires cluster version 3.
+    #[prost(bool, tag = "5")]
+    pub no_retry: bool,
+    /// The delay that the worker requested for its retry. Requires cluster version 3.
+    #[prost(uint64, optional, tag = "6")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AttemptResult {
+    /// Up to 1 MiB. Before cluster version 4, more than 256 KiB fails the task.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: ::prost::bytes::Bytes,
+    /// An HTTP status, or 0.
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+    /// Up to 255 bytes; may be empty.
+    #[prost(string, tag = "3")]
+    pub content_type: ::prost::alloc::string::String,
+    /// Headers for a route's response, with lowercase names. Up to 4,096 bytes.
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<JobVariable>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AttemptEnd {
+    Unspecified = 0,
+    Complete = 1,
+    Error = 2,
+    TimedOut = 3,
+    Cancelled = 4,
+}
+impl AttemptEnd {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ATTEMPT_END_UNSPECIFIED",
+            Self::Complete => "ATTEMPT_END_COMPLETE",
+            Self::Error => "ATTEMPT_END_ERROR",
+            Self::TimedOut => "ATTEMPT_END_TIMED_OUT",
+            Self::Cancelled => "ATTEMPT_END_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ATTEMPT_END_UNSPECIFIED" => Some(Self::Unspecified),
+            "ATTEMPT_END_COMPLETE" => Some(Self::Complete),
+            "ATTEMPT_END_ERROR" => Some(Self::Error),
+            "ATTEMPT_END_TIMED_OUT" => Some(Self::TimedOut),
+            "ATTEMPT_END_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod runner_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Any node serves any call, and every call is safe to retry. A runner token permits nothing else
+    /// (decision 0017).
+    ///
+    /// Projects are sharded into groups, and a runner joins each group separately. Unknown fields are
+    /// ignored, so upgrade nodes before runners.
+    ///
+    /// A caller with a project token is a worker of that project. It joins only the project's group.
+    #[derive(Debug, Clone)]
+    pub struct RunnerServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> RunnerServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RunnerServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RunnerServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the number of groups in the cluster.
+        pub async fn get_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/GetGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Offers the runner's slots and renews its lease.
+        pub async fn join(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunnerJoinRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunnerJoinResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/Join",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Join"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams the runner's assigned tasks: immediately, on each possible change, and every second.
+        pub async fn held(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunnerHeldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RunnerHeldResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/Held",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Held"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Returns what is needed to run a task that is assigned to the runner.
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetJobResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/GetJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns which idle warm instances the runner should stop, and which it should keep ready.
+        pub async fn get_warm_plan(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetWarmPlanRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetWarmPlanResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/GetWarmPlan",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetWarmPlan"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Downloads the package of an assigned task or a standby job, in parts of 262,144 bytes.
+        pub async fn get_package(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunnerPackageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RunnerPackagePart>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/GetPackage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "GetPackage"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Reports the progress, logs and results of attempts.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunnerReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunnerReportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.RunnerService/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.RunnerService", "Report"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 /// The definition of a schedule. Without `every_ms` and `cron`, it runs once, at its start time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewSchedule {
@@ -9429,7 +10615,8 @@ pub struct NewSchedule {
     /// A new schedule starts now if this is omitted or in the past.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 60,000. Mutually exclusive with `cron`.
+    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
+    /// Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes: minute, hour, day of the month, month and day of the week,
@@ -9514,6 +10701,20 @@ pub struct Schedule {
     /// requested, or 0 for none. An update without a start keeps it. Recorded from cluster version 2.
     #[prost(uint64, optional, tag = "12")]
     pub requested_start_at_ms: ::core::option::Option<u64>,
+    /// When one of its tasks, or an automatic retry of one, last completed. Recorded from cluster
+    /// version 4.
+    #[prost(uint64, optional, tag = "100")]
+    pub last_success_at_ms: ::core::option::Option<u64>,
+    /// Id of that task.
+    #[prost(string, optional, tag = "101")]
+    pub last_success_task: ::core::option::Option<::prost::alloc::string::String>,
+    /// Id of the unfinished task that the next run must not overlap.
+    #[prost(string, optional, tag = "102")]
+    pub running_task: ::core::option::Option<::prost::alloc::string::String>,
+    /// Number of runs that were skipped behind `running_task` and its earlier tries. Counted from
+    /// cluster version 4.
+    #[prost(uint64, tag = "103")]
+    pub skipped_in_a_row: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSchedulesRequest {
@@ -9589,7 +10790,8 @@ pub struct PatchScheduleRequest {
     /// Time of the first run, or with `cron` the earliest time, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "4")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 60,000. Replaces `cron`.
+    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
+    /// Replaces `cron`.
     #[prost(uint64, optional, tag = "5")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes. Replaces `every_ms`. The time zone is kept.
@@ -9610,8 +10812,8 @@ pub struct PatchScheduleRequest {
     /// What to do with runs missed during an outage.
     #[prost(enumeration = "CatchUp", tag = "11")]
     pub catch_up: i32,
-    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, `pool`, `timeout_ms`, or `repeat` to
-    /// run only once more.
+    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, `pool`, `timeout_ms`, `expires_ms`, or
+    /// `repeat` to run only once more.
     #[prost(string, repeated, tag = "12")]
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
@@ -9635,7 +10837,7 @@ pub struct TaskPatch {
     /// Maximum run time, from 1,000 to the quota `run_time_ms_max`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before each task may start, 0 to 604,800,000 (7 days).
+    /// Delay before each task may start, up to 366 days (7 before cluster version 4).
     #[prost(uint64, optional, tag = "5")]
     pub delay_ms: ::core::option::Option<u64>,
     /// Runner pool, 1 to 64 bytes.
@@ -9644,6 +10846,9 @@ pub struct TaskPatch {
     /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, optional, tag = "7")]
     pub label: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time after which a task that has not started is cancelled. Requires cluster version 4.
+    #[prost(uint64, optional, tag = "8")]
+    pub expires_ms: ::core::option::Option<u64>,
     /// Key for per-key limits, up to 255 bytes; empty for none. Requires cluster version 3.
     #[prost(string, optional, tag = "50")]
     pub key: ::core::option::Option<::prost::alloc::string::String>,
@@ -9711,7 +10916,8 @@ pub struct PreviewTimetableRequest {
     /// If omitted or in the past: now.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 60,000. Mutually exclusive with `cron`.
+    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
+    /// Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes, as in `30 3 * * mon-fri`. Mutually exclusive with
@@ -10405,6 +11611,10 @@ pub struct StatsPoint {
     /// Tasks that waited for a runner at the end of the step.
     #[prost(uint64, tag = "11")]
     pub tasks_waiting: u64,
+    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
+    /// all of them.
+    #[prost(uint64, tag = "100")]
+    pub tasks_final_failures: u64,
 }
 /// What a project has now.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10491,6 +11701,10 @@ pub struct UsageDay {
     /// Total time from the end of their delay to their first start.
     #[prost(uint64, tag = "8")]
     pub wait_ms: u64,
+    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
+    /// all of them.
+    #[prost(uint64, tag = "100")]
+    pub final_failures: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCodeStatsRequest {
@@ -10546,6 +11760,80 @@ pub struct CodeStats {
     /// One for each requested day, oldest first, including days without tasks.
     #[prost(message, repeated, tag = "13")]
     pub days: ::prost::alloc::vec::Vec<UsageDay>,
+    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
+    /// all of them.
+    #[prost(uint64, tag = "100")]
+    pub final_failures: u64,
+    /// Failures of the last 24 hours that have not been retried, whatever the requested period.
+    #[prost(uint64, tag = "101")]
+    pub unresolved_failures: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCodeStatsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Number of UTC days up to and including today, 1 to 31. Default (0): the last 60 to 70 minutes,
+    /// which requires cluster version 4.
+    #[prost(uint32, tag = "2")]
+    pub days: u32,
+    /// Default `name`.
+    #[prost(enumeration = "CodeSort", tag = "3")]
+    pub sort: i32,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCodeStatsResponse {
+    /// At most 1,000, which is the limit of a project.
+    #[prost(message, repeated, tag = "1")]
+    pub codes: ::prost::alloc::vec::Vec<CodeSummary>,
+    /// Start of the period.
+    #[prost(uint64, tag = "2")]
+    pub from_ms: u64,
+    /// The time of the read, which ends the period.
+    #[prost(uint64, tag = "3")]
+    pub now_ms: u64,
+}
+/// A code package, and its tasks that ended in the period.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CodeSummary {
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// Number of the newest revision.
+    #[prost(uint32, tag = "2")]
+    pub revision: u32,
+    /// Whether new tasks are prevented from starting.
+    #[prost(bool, tag = "3")]
+    pub paused: bool,
+    /// When the code package was last changed.
+    #[prost(uint64, tag = "4")]
+    pub changed_at_ms: u64,
+    /// Tasks that are delayed or waiting for a slot now.
+    #[prost(uint64, tag = "5")]
+    pub waiting: u64,
+    /// Tasks that are assigned to a runner now.
+    #[prost(uint64, tag = "6")]
+    pub running: u64,
+    /// Tasks that completed.
+    #[prost(uint64, tag = "7")]
+    pub complete: u64,
+    /// Errors and timeouts, including those that were retried.
+    #[prost(uint64, tag = "8")]
+    pub failed: u64,
+    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
+    /// all of them.
+    #[prost(uint64, tag = "9")]
+    pub final_failures: u64,
+    /// Failures of the last 24 hours that have not been retried, whatever the requested period.
+    #[prost(uint64, tag = "10")]
+    pub unresolved_failures: u64,
+    /// Mean time from the end of a task's delay to its first start. Absent if no task ran.
+    #[prost(uint64, optional, tag = "11")]
+    pub wait_ms_mean: ::core::option::Option<u64>,
+    /// Mean run time, without cold starts. Absent if no task ran.
+    #[prost(uint64, optional, tag = "12")]
+    pub run_ms_mean: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQueueStatsRequest {
@@ -10680,6 +11968,50 @@ impl StatsRange {
             "STATS_RANGE_UNSPECIFIED" => Some(Self::Unspecified),
             "STATS_RANGE_HOUR" => Some(Self::Hour),
             "STATS_RANGE_DAY" => Some(Self::Day),
+            _ => None,
+        }
+    }
+}
+/// Numbers sort from the highest, and equal ones by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CodeSort {
+    Unspecified = 0,
+    /// By name, in byte order.
+    Name = 1,
+    /// By `complete` + `failed`.
+    Rate = 2,
+    /// By `final_failures`, then by `failed`.
+    Failures = 3,
+    /// By `wait_ms_mean`.
+    Wait = 4,
+    /// By `run_ms_mean`.
+    Run = 5,
+}
+impl CodeSort {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CODE_SORT_UNSPECIFIED",
+            Self::Name => "CODE_SORT_NAME",
+            Self::Rate => "CODE_SORT_RATE",
+            Self::Failures => "CODE_SORT_FAILURES",
+            Self::Wait => "CODE_SORT_WAIT",
+            Self::Run => "CODE_SORT_RUN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CODE_SORT_UNSPECIFIED" => Some(Self::Unspecified),
+            "CODE_SORT_NAME" => Some(Self::Name),
+            "CODE_SORT_RATE" => Some(Self::Rate),
+            "CODE_SORT_FAILURES" => Some(Self::Failures),
+            "CODE_SORT_WAIT" => Some(Self::Wait),
+            "CODE_SORT_RUN" => Some(Self::Run),
             _ => None,
         }
     }
@@ -11026,6 +12358,25 @@ pub struct TaskGroup {
     /// When the group ended.
     #[prost(uint64, optional, tag = "15")]
     pub ended_at_ms: ::core::option::Option<u64>,
+    /// The callback is created only if every member succeeds.
+    #[prost(bool, tag = "16")]
+    pub callback_on_success: bool,
+    /// Name of the group that this one retries, if any. That group may have been deleted.
+    #[prost(string, tag = "90")]
+    pub retry_of: ::prost::alloc::string::String,
+    /// Name of the group that retries this one, if any.
+    #[prost(string, tag = "91")]
+    pub retried_as: ::prost::alloc::string::String,
+    /// Unsuccessful members of `retry_of` that could not be run again. Their `message` says why.
+    #[prost(uint32, tag = "92")]
+    pub not_rerun: u32,
+    /// Members of `retry_of` are still being copied or submitted. One that is not copied yet counts as
+    /// pending, and is not listed.
+    #[prost(bool, tag = "93")]
+    pub preparing: bool,
+    /// Id of the task whose token created the group, if any. Recorded from cluster version 4.
+    #[prost(string, optional, tag = "105")]
+    pub started_by: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewTaskGroupMember {
@@ -11050,7 +12401,8 @@ pub struct CreateTaskGroupRequest {
     /// `results_dropped` and `payload`. Default: no callback.
     #[prost(message, optional, tag = "3")]
     pub then: ::core::option::Option<TaskDestination>,
-    /// The text for `payload` in the callback, up to 65,536 bytes.
+    /// The text for `payload` in the callback, up to 1 MiB. For a queue, or before cluster version 4,
+    /// up to 64 KiB.
     #[prost(string, tag = "4")]
     pub then_payload: ::prost::alloc::string::String,
     /// 0 to 1,000 members.
@@ -11064,6 +12416,10 @@ pub struct CreateTaskGroupRequest {
     pub seal_within_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "8")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Creates the callback only if every member succeeded. Otherwise the group fails once all members
+    /// have ended. Requires `then`, and cluster version 4.
+    #[prost(bool, tag = "9")]
+    pub callback_on_success: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTaskGroupResponse {
@@ -11119,6 +12475,27 @@ pub struct CancelTaskGroupRequest {
     pub group: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
+}
+/// A group is retried once: a repeated request returns the same new group. A scoped token needs
+/// `manage` for the callback and all members, and the permissions to submit them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryTaskGroupRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the group. It, its members and its callback task must have ended.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryTaskGroupResponse {
+    /// The new group.
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<TaskGroup>,
+    /// False if the group had been retried before.
+    #[prost(bool, tag = "2")]
+    pub created: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteTaskGroupRequest {
@@ -11200,6 +12577,9 @@ pub struct ListTaskGroupMembersRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "7")]
     pub stale: bool,
+    /// Includes the members' arguments.
+    #[prost(bool, tag = "105")]
+    pub arguments: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTaskGroupMembersResponse {
@@ -11238,6 +12618,10 @@ pub struct TaskGroupMember {
     /// `message` in one line, with the exception's own line if it quotes a stack trace.
     #[prost(string, tag = "9")]
     pub summary: ::prost::alloc::string::String,
+    /// If requested, up to 200 characters for people: the arguments of an SDK call, or else the
+    /// payload. Absent if the task is not kept or may not be read, and after 16 MiB of a page's payloads.
+    #[prost(string, optional, tag = "105")]
+    pub arguments: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// In COMPLETE, FAILED and CANCELLED, the group has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -11250,7 +12634,8 @@ pub enum TaskGroupState {
     Sealed = 2,
     /// Every member has ended, in whatever state, and the callback was created.
     Complete = 3,
-    /// It was not sealed in time, or its callback could not be created.
+    /// It was not sealed in time, its callback could not be created, or it has `callback_on_success`
+    /// and a member did not succeed.
     Failed = 4,
     Cancelled = 5,
 }
@@ -11319,4 +12704,47 @@ impl TaskGroupMemberState {
             _ => None,
         }
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListWorkersRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListWorkersResponse {
+    /// The workers that hold a lease, by name. A slot is one process.
+    #[prost(message, repeated, tag = "1")]
+    pub workers: ::prost::alloc::vec::Vec<RunnerInfo>,
+    /// Up to 100 pools with workers or with work for them, by name.
+    #[prost(message, repeated, tag = "2")]
+    pub pools: ::prost::alloc::vec::Vec<WorkerPool>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkerPool {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Processes of the workers that serve it. A worker with several pools counts in each.
+    #[prost(uint32, tag = "2")]
+    pub slots: u32,
+    /// Tasks that wait for a process or a limit. Paused work is left out.
+    #[prost(uint64, tag = "3")]
+    pub waiting: u64,
+    /// Processes that the pool could use now, as `GetWorkerDemand` returns them.
+    #[prost(uint64, tag = "4")]
+    pub demand_slots: u64,
+}
+/// An unknown pool has a demand of 0.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetWorkerDemandRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Name of the pool.
+    #[prost(string, tag = "2")]
+    pub pool: ::prost::alloc::string::String,
+    /// Reads the responding node's state without asking the leader. It may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
 }

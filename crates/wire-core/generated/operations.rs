@@ -152,6 +152,23 @@ impl Operation for UpdateApplicationRequest {
 impl Unary for UpdateApplicationRequest {}
 impl Routed for UpdateApplicationRequest {}
 
+impl Operation for ListDeploymentsRequest {
+    type Response = ListDeploymentsResponse;
+    const SPEC: Spec = Spec { name: "list_deployments", rpc: "/bessemer.v1.ApplicationService/ListDeployments", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications/{application}/history", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListDeploymentsRequest {}
+impl Routed for ListDeploymentsRequest {}
+
+impl Operation for RollbackApplicationRequest {
+    type Response = RollbackApplicationResponse;
+    const SPEC: Spec = Spec { name: "rollback_application", rpc: "/bessemer.v1.ApplicationService/RollbackApplication", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/rollback", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for RollbackApplicationRequest {}
+impl Routed for RollbackApplicationRequest {}
+
 impl Operation for DeleteApplicationRequest {
     type Response = DeleteApplicationResponse;
     const SPEC: Spec = Spec { name: "delete_application", rpc: "/bessemer.v1.ApplicationService/DeleteApplication", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
@@ -330,6 +347,15 @@ impl Operation for RollbackCodeRequest {
 }
 impl Unary for RollbackCodeRequest {}
 impl Routed for RollbackCodeRequest {}
+
+impl Operation for MoveWaitingTasksRequest {
+    type Response = MoveWaitingTasksResponse;
+    const SPEC: Spec = Spec { name: "move_waiting_tasks", rpc: "/bessemer.v1.CodeService/MoveWaitingTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/move-waiting", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for MoveWaitingTasksRequest {}
+impl Routed for MoveWaitingTasksRequest {}
 
 impl Operation for GetPackageRequest {
     type Response = PackagePart;
@@ -809,6 +835,87 @@ impl Operation for GetMessageLineageRequest {
 impl Unary for GetMessageLineageRequest {}
 impl Routed for GetMessageLineageRequest {}
 
+impl Operation for ListNotificationsRequest {
+    type Response = ListNotificationsResponse;
+    const SPEC: Spec = Spec { name: "list_notifications", rpc: "/bessemer.v1.NotificationService/ListNotifications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/notifications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for ListNotificationsRequest {}
+impl Routed for ListNotificationsRequest {}
+
+impl Operation for PutNotificationRequest {
+    type Response = PutNotificationResponse;
+    const SPEC: Spec = Spec { name: "put_notification", rpc: "/bessemer.v1.NotificationService/PutNotification", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutNotificationRequest {}
+impl Routed for PutNotificationRequest {}
+
+impl Operation for DeleteNotificationRequest {
+    type Response = DeleteNotificationResponse;
+    const SPEC: Spec = Spec { name: "delete_notification", rpc: "/bessemer.v1.NotificationService/DeleteNotification", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteNotificationRequest {}
+impl Routed for DeleteNotificationRequest {}
+
+impl Operation for MuteNotificationRequest {
+    type Response = Notification;
+    const SPEC: Spec = Spec { name: "mute_notification", rpc: "/bessemer.v1.NotificationService/MuteNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/mute", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for MuteNotificationRequest {}
+impl Routed for MuteNotificationRequest {}
+
+impl Operation for TestNotificationRequest {
+    type Response = TestNotificationResponse;
+    const SPEC: Spec = Spec { name: "test_notification", rpc: "/bessemer.v1.NotificationService/TestNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/test", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::LongPoll, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for TestNotificationRequest {}
+impl Routed for TestNotificationRequest {}
+
+impl Operation for ListClusterNotificationsRequest {
+    type Response = ListNotificationsResponse;
+    const SPEC: Spec = Spec { name: "list_cluster_notifications", rpc: "/bessemer.v1.NotificationService/ListClusterNotifications", route: Some(Route { method: "GET", path: "/v1/cluster/notifications", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListClusterNotificationsRequest {}
+impl Routed for ListClusterNotificationsRequest {}
+
+impl Operation for PutClusterNotificationRequest {
+    type Response = PutNotificationResponse;
+    const SPEC: Spec = Spec { name: "put_cluster_notification", rpc: "/bessemer.v1.NotificationService/PutClusterNotification", route: Some(Route { method: "PUT", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutClusterNotificationRequest {}
+impl Routed for PutClusterNotificationRequest {}
+
+impl Operation for DeleteClusterNotificationRequest {
+    type Response = DeleteNotificationResponse;
+    const SPEC: Spec = Spec { name: "delete_cluster_notification", rpc: "/bessemer.v1.NotificationService/DeleteClusterNotification", route: Some(Route { method: "DELETE", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteClusterNotificationRequest {}
+impl Routed for DeleteClusterNotificationRequest {}
+
+impl Operation for MuteClusterNotificationRequest {
+    type Response = Notification;
+    const SPEC: Spec = Spec { name: "mute_cluster_notification", rpc: "/bessemer.v1.NotificationService/MuteClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/mute", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for MuteClusterNotificationRequest {}
+impl Routed for MuteClusterNotificationRequest {}
+
+impl Operation for TestClusterNotificationRequest {
+    type Response = TestNotificationResponse;
+    const SPEC: Spec = Spec { name: "test_cluster_notification", rpc: "/bessemer.v1.NotificationService/TestClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/test", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 4, streams_requests: false, streams_responses: false };
+}
+impl Unary for TestClusterNotificationRequest {}
+impl Routed for TestClusterNotificationRequest {}
+
 impl Operation for ListPoolsRequest {
     type Response = ListPoolsResponse;
     const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -925,75 +1032,6 @@ impl Operation for DeleteProjectRequest {
 impl Unary for DeleteProjectRequest {}
 impl Routed for DeleteProjectRequest {}
 
-impl Operation for PutRouteRequest {
-    type Response = HttpRoute;
-    const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for PutRouteRequest {}
-impl Routed for PutRouteRequest {}
-
-impl Operation for ListRoutesRequest {
-    type Response = ListRoutesResponse;
-    const SPEC: Spec = Spec { name: "list_routes", rpc: "/bessemer.v1.RouteService/ListRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn is_stale(&self) -> bool { self.stale }
-}
-impl Unary for ListRoutesRequest {}
-impl Routed for ListRoutesRequest {}
-
-impl Operation for DeleteRouteRequest {
-    type Response = DeleteRouteResponse;
-    const SPEC: Spec = Spec { name: "delete_route", rpc: "/bessemer.v1.RouteService/DeleteRoute", route: Some(Route { method: "POST", path: "/v1/projects/{project}/routes/delete", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
-    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
-    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
-}
-impl Unary for DeleteRouteRequest {}
-impl Routed for DeleteRouteRequest {}
-
-impl Operation for GetGroupsRequest {
-    type Response = GetGroupsResponse;
-    const SPEC: Spec = Spec { name: "runner_groups", rpc: "/bessemer.v1.RunnerService/GetGroups", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for GetGroupsRequest {}
-
-impl Operation for RunnerJoinRequest {
-    type Response = RunnerJoinResponse;
-    const SPEC: Spec = Spec { name: "runner_join", rpc: "/bessemer.v1.RunnerService/Join", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for RunnerJoinRequest {}
-
-impl Operation for RunnerHeldRequest {
-    type Response = RunnerHeldResponse;
-    const SPEC: Spec = Spec { name: "runner_held", rpc: "/bessemer.v1.RunnerService/Held", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
-}
-impl ServerStreaming for RunnerHeldRequest {}
-
-impl Operation for GetJobRequest {
-    type Response = GetJobResponse;
-    const SPEC: Spec = Spec { name: "runner_job", rpc: "/bessemer.v1.RunnerService/GetJob", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for GetJobRequest {}
-
-impl Operation for GetWarmPlanRequest {
-    type Response = GetWarmPlanResponse;
-    const SPEC: Spec = Spec { name: "runner_warm_plan", rpc: "/bessemer.v1.RunnerService/GetWarmPlan", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for GetWarmPlanRequest {}
-
-impl Operation for RunnerPackageRequest {
-    type Response = RunnerPackagePart;
-    const SPEC: Spec = Spec { name: "runner_package", rpc: "/bessemer.v1.RunnerService/GetPackage", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
-}
-impl ServerStreaming for RunnerPackageRequest {}
-
-impl Operation for RunnerReportRequest {
-    type Response = RunnerReportResponse;
-    const SPEC: Spec = Spec { name: "runner_report", rpc: "/bessemer.v1.RunnerService/Report", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
-}
-impl Unary for RunnerReportRequest {}
-
 impl Operation for SearchMessagesRequest {
     type Response = SearchMessagesResponse;
     const SPEC: Spec = Spec { name: "search_messages", rpc: "/bessemer.v1.SearchService/SearchMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/search", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
@@ -1002,6 +1040,42 @@ impl Operation for SearchMessagesRequest {
 }
 impl Unary for SearchMessagesRequest {}
 impl Routed for SearchMessagesRequest {}
+
+impl Operation for ListStepsRequest {
+    type Response = ListStepsResponse;
+    const SPEC: Spec = Spec { name: "list_steps", rpc: "/bessemer.v1.StepService/ListSteps", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Identify, resource: Resource::Task, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListStepsRequest {}
+impl Routed for ListStepsRequest {}
+
+impl Operation for SaveStepRequest {
+    type Response = Step;
+    const SPEC: Spec = Spec { name: "save_step", rpc: "/bessemer.v1.StepService/SaveStep", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for SaveStepRequest {}
+impl Routed for SaveStepRequest {}
+
+impl Operation for BeginWaitRequest {
+    type Response = Step;
+    const SPEC: Spec = Spec { name: "begin_wait", rpc: "/bessemer.v1.StepService/BeginWait", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/waits", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for BeginWaitRequest {}
+impl Routed for BeginWaitRequest {}
+
+impl Operation for SignalTaskRequest {
+    type Response = Step;
+    const SPEC: Spec = Spec { name: "signal_task", rpc: "/bessemer.v1.StepService/SignalTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/signals", status: 200 }), action: Action::Signal, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for SignalTaskRequest {}
+impl Routed for SignalTaskRequest {}
 
 impl Operation for SubmitTasksRequest {
     type Response = SubmitTasksResponse;
@@ -1126,6 +1200,137 @@ impl Operation for SetProgressRequest {
 }
 impl Unary for SetProgressRequest {}
 impl Routed for SetProgressRequest {}
+
+impl Operation for GetReferenceRequest {
+    type Response = Reference;
+    const SPEC: Spec = Spec { name: "get_reference", rpc: "/bessemer.v1.ReferenceService/GetReference", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetReferenceRequest {}
+impl Routed for GetReferenceRequest {}
+
+impl Operation for ReadReferencesRequest {
+    type Response = ReadReferencesResponse;
+    const SPEC: Spec = Spec { name: "read_references", rpc: "/bessemer.v1.ReferenceService/ReadReferences", route: Some(Route { method: "POST", path: "/v1/projects/{project}/reference-reads", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for ReadReferencesRequest {}
+impl Routed for ReadReferencesRequest {}
+
+impl Operation for PutReferenceRequest {
+    type Response = PutReferenceResponse;
+    const SPEC: Spec = Spec { name: "put_reference", rpc: "/bessemer.v1.ReferenceService/PutReference", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutReferenceRequest {}
+impl Routed for PutReferenceRequest {}
+
+impl Operation for AddReferencePartRequest {
+    type Response = AddReferencePartResponse;
+    const SPEC: Spec = Spec { name: "add_reference_part", rpc: "/bessemer.v1.ReferenceService/AddReferencePart", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for AddReferencePartRequest {}
+impl Routed for AddReferencePartRequest {}
+
+impl Operation for ListReferencePartsRequest {
+    type Response = ListReferencePartsResponse;
+    const SPEC: Spec = Spec { name: "list_reference_parts", rpc: "/bessemer.v1.ReferenceService/ListReferenceParts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListReferencePartsRequest {}
+impl Routed for ListReferencePartsRequest {}
+
+impl Operation for CancelReferenceRequest {
+    type Response = CancelReferenceResponse;
+    const SPEC: Spec = Spec { name: "cancel_reference", rpc: "/bessemer.v1.ReferenceService/CancelReference", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/cancel", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for CancelReferenceRequest {}
+impl Routed for CancelReferenceRequest {}
+
+impl Operation for DeleteReferenceRequest {
+    type Response = DeleteReferenceResponse;
+    const SPEC: Spec = Spec { name: "delete_reference", rpc: "/bessemer.v1.ReferenceService/DeleteReference", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteReferenceRequest {}
+impl Routed for DeleteReferenceRequest {}
+
+impl Operation for PutRouteRequest {
+    type Response = HttpRoute;
+    const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for PutRouteRequest {}
+impl Routed for PutRouteRequest {}
+
+impl Operation for ListRoutesRequest {
+    type Response = ListRoutesResponse;
+    const SPEC: Spec = Spec { name: "list_routes", rpc: "/bessemer.v1.RouteService/ListRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListRoutesRequest {}
+impl Routed for ListRoutesRequest {}
+
+impl Operation for DeleteRouteRequest {
+    type Response = DeleteRouteResponse;
+    const SPEC: Spec = Spec { name: "delete_route", rpc: "/bessemer.v1.RouteService/DeleteRoute", route: Some(Route { method: "POST", path: "/v1/projects/{project}/routes/delete", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteRouteRequest {}
+impl Routed for DeleteRouteRequest {}
+
+impl Operation for GetGroupsRequest {
+    type Response = GetGroupsResponse;
+    const SPEC: Spec = Spec { name: "runner_groups", rpc: "/bessemer.v1.RunnerService/GetGroups", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetGroupsRequest {}
+
+impl Operation for RunnerJoinRequest {
+    type Response = RunnerJoinResponse;
+    const SPEC: Spec = Spec { name: "runner_join", rpc: "/bessemer.v1.RunnerService/Join", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for RunnerJoinRequest {}
+
+impl Operation for RunnerHeldRequest {
+    type Response = RunnerHeldResponse;
+    const SPEC: Spec = Spec { name: "runner_held", rpc: "/bessemer.v1.RunnerService/Held", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+}
+impl ServerStreaming for RunnerHeldRequest {}
+
+impl Operation for GetJobRequest {
+    type Response = GetJobResponse;
+    const SPEC: Spec = Spec { name: "runner_job", rpc: "/bessemer.v1.RunnerService/GetJob", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetJobRequest {}
+
+impl Operation for GetWarmPlanRequest {
+    type Response = GetWarmPlanResponse;
+    const SPEC: Spec = Spec { name: "runner_warm_plan", rpc: "/bessemer.v1.RunnerService/GetWarmPlan", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for GetWarmPlanRequest {}
+
+impl Operation for RunnerPackageRequest {
+    type Response = RunnerPackagePart;
+    const SPEC: Spec = Spec { name: "runner_package", rpc: "/bessemer.v1.RunnerService/GetPackage", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+}
+impl ServerStreaming for RunnerPackageRequest {}
+
+impl Operation for RunnerReportRequest {
+    type Response = RunnerReportResponse;
+    const SPEC: Spec = Spec { name: "runner_report", rpc: "/bessemer.v1.RunnerService/Report", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+}
+impl Unary for RunnerReportRequest {}
 
 impl Operation for CreateSchedulesRequest {
     type Response = CreateSchedulesResponse;
@@ -1300,6 +1505,15 @@ impl Operation for GetCodeStatsRequest {
 impl Unary for GetCodeStatsRequest {}
 impl Routed for GetCodeStatsRequest {}
 
+impl Operation for ListCodeStatsRequest {
+    type Response = ListCodeStatsResponse;
+    const SPEC: Spec = Spec { name: "list_code_stats", rpc: "/bessemer.v1.StatsService/ListCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/code-stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListCodeStatsRequest {}
+impl Routed for ListCodeStatsRequest {}
+
 impl Operation for GetQueueStatsRequest {
     type Response = QueueHistory;
     const SPEC: Spec = Spec { name: "get_queue_stats", rpc: "/bessemer.v1.StatsService/GetQueueStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/stats", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
@@ -1399,6 +1613,15 @@ impl Operation for CancelTaskGroupRequest {
 impl Unary for CancelTaskGroupRequest {}
 impl Routed for CancelTaskGroupRequest {}
 
+impl Operation for RetryTaskGroupRequest {
+    type Response = RetryTaskGroupResponse;
+    const SPEC: Spec = Spec { name: "retry_task_group", rpc: "/bessemer.v1.TaskGroupService/RetryTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/retry", status: 201 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for RetryTaskGroupRequest {}
+impl Routed for RetryTaskGroupRequest {}
+
 impl Operation for DeleteTaskGroupRequest {
     type Response = DeleteTaskGroupResponse;
     const SPEC: Spec = Spec { name: "delete_task_group", rpc: "/bessemer.v1.TaskGroupService/DeleteTaskGroup", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
@@ -1407,6 +1630,24 @@ impl Operation for DeleteTaskGroupRequest {
 }
 impl Unary for DeleteTaskGroupRequest {}
 impl Routed for DeleteTaskGroupRequest {}
+
+impl Operation for ListWorkersRequest {
+    type Response = ListWorkersResponse;
+    const SPEC: Spec = Spec { name: "list_workers", rpc: "/bessemer.v1.WorkerService/ListWorkers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/workers", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for ListWorkersRequest {}
+impl Routed for ListWorkersRequest {}
+
+impl Operation for GetWorkerDemandRequest {
+    type Response = PoolDemand;
+    const SPEC: Spec = Spec { name: "worker_demand", rpc: "/bessemer.v1.WorkerService/GetWorkerDemand", route: Some(Route { method: "GET", path: "/v1/projects/{project}/worker-pools/{pool}/demand", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+    fn is_stale(&self) -> bool { self.stale }
+}
+impl Unary for GetWorkerDemandRequest {}
+impl Routed for GetWorkerDemandRequest {}
 object!(crate::v1::AccessKey, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field { words: Role::WORDS, ..Field::new("role") }, &self.role, &mut self.role;
@@ -1433,6 +1674,20 @@ object!(crate::v1::AddAlertsRequest, self:
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
     2 Field { items_max: 100, required: true, ..Field::new("alerts") }, &self.alerts, &mut self.alerts;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AddReferencePartRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field { required: true, ..Field::new("part") }, &self.part, &mut self.part;
+    3 Field { base64_key: Some("value_base64"), ..Field::new("value") }, &self.value, &mut self.value;
+    4 Field::new("ttl_ms"), &self.ttl_ms, &mut self.ttl_ms;
+    5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AddReferencePartResponse, self:
+    0 Field::new("parts"), &self.parts, &mut self.parts;
+    1 Field::new("position"), &self.position, &mut self.position;
+    2 Field::new("existed"), &self.existed, &mut self.existed;
+    3 Field { base64_key: Some("value_base64"), ..Field::new("value") }, &self.value, &mut self.value;
 );
 object!(crate::v1::AddSubscribersRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1479,6 +1734,7 @@ object!(crate::v1::Application, self:
     3 Field::new("holder"), &self.holder, &mut self.holder;
     4 Field::new("locked"), &self.locked, &mut self.locked;
     5 Field::new("locked_at_ms"), &self.locked_at_ms, &mut self.locked_at_ms;
+    6 Field { omit_empty: true, ..Field::new("registrations") }, &self.registrations, &mut self.registrations;
 );
 object!(crate::v1::ApplicationResource, self:
     0 Field { required: true, ..Field::new("kind") }, &self.kind, &mut self.kind;
@@ -1506,6 +1762,7 @@ object!(crate::v1::Attempt, self:
     12 Field::new("log_from"), &self.log_from, &mut self.log_from;
     13 Field::new("egress_address"), &self.egress_address, &mut self.egress_address;
     14 Field { omit_empty: true, ..Field::new("cold_start") }, &self.cold_start, &mut self.cold_start;
+    15 Field { omit_empty: true, ..Field::new("suspended") }, &self.suspended, &mut self.suspended;
 );
 object!(crate::v1::AttentionItem, self:
     0 Field { words: AttentionKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
@@ -1513,6 +1770,8 @@ object!(crate::v1::AttentionItem, self:
     2 Field::new("count"), &self.count, &mut self.count;
     3 Field::new("age_ms"), &self.age_ms, &mut self.age_ms;
     4 Field::new("detail"), &self.detail, &mut self.detail;
+    5 Field::new("error"), &self.error, &mut self.error;
+    6 Field::new("task"), &self.task, &mut self.task;
 );
 object!(crate::v1::AuditRecord, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -1540,6 +1799,15 @@ object!(crate::v1::BackupStatus, self:
     6 Field::new("running"), &self.running, &mut self.running;
     7 Field { omit_empty: true, ..Field::new("recipients") }, &self.recipients, &mut self.recipients;
 );
+object!(crate::v1::BeginWaitRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    3 Field { words: StepKind::WORDS, required: true, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    4 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
+    5 Field::new("group"), &self.group, &mut self.group;
+    6 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::BlockingMessage, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field::new("ordering_key"), &self.ordering_key, &mut self.ordering_key;
@@ -1560,11 +1828,14 @@ object!(crate::v1::BulkRetryTasksRequest, self:
     1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
     2 Field::new("pool"), &self.pool, &mut self.pool;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    4 Field { omit_empty: true, ..Field::new("keep_due") }, &self.keep_due, &mut self.keep_due;
+    5 Field { omit_empty: true, ..Field::new("fresh") }, &self.fresh, &mut self.fresh;
 );
 object!(crate::v1::BulkTasksResponse, self:
     0 Field::new("changed"), &self.changed, &mut self.changed;
     1 Field::new("skipped"), &self.skipped, &mut self.skipped;
     2 Field::new("remaining"), &self.remaining, &mut self.remaining;
+    3 Field { omit_empty: true, ..Field::new("early") }, &self.early, &mut self.early;
 );
 object!(crate::v1::BuryMessageRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1581,6 +1852,14 @@ object!(crate::v1::CancelMoveRequest, self:
     2 Field { place: Place::Path, ..Field::new("move_task") }, &self.move_task, &mut self.move_task;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::CancelReferenceRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field::new("keep_running"), &self.keep_running, &mut self.keep_running;
+    3 Field::new("ttl_ms"), &self.ttl_ms, &mut self.ttl_ms;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::CancelReferenceResponse);
 object!(crate::v1::CancelScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
@@ -1668,15 +1947,23 @@ object!(crate::v1::Code, self:
     23 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
     24 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
     25 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
-    26 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    27 Field::new("paused"), &self.paused, &mut self.paused;
-    28 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    29 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    30 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    31 Field::new("running"), &self.running, &mut self.running;
-    32 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    33 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    34 Field::new("limits"), &self.limits, &mut self.limits;
+    26 Field { omit_empty: true, ..Field::new("lambda_compat") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(24)), self.settings.get_or_insert_default().get_mut(24);
+    27 Field { omit_empty: true, ..Field::new("on_workers") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(25)), self.settings.get_or_insert_default().get_mut(25);
+    28 Field { omit_empty: true, ..Field::new("at_most_once") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(26)), self.settings.get_or_insert_default().get_mut(26);
+    29 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
+    30 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
+    31 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
+    32 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    33 Field::new("paused"), &self.paused, &mut self.paused;
+    34 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    35 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    36 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    37 Field::new("running"), &self.running, &mut self.running;
+    38 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    39 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    40 Field::new("limits"), &self.limits, &mut self.limits;
+    41 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
+    42 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::CodeDependent, self:
     0 Field::new("kind"), &self.kind, &mut self.kind;
@@ -1721,6 +2008,12 @@ object!(crate::v1::CodeSettings, self:
     21 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
     22 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
     23 Field::new("memory_mib"), &self.memory_mib, &mut self.memory_mib;
+    24 Field { omit_empty: true, ..Field::new("lambda_compat") }, &self.lambda_compat, &mut self.lambda_compat;
+    25 Field { omit_empty: true, ..Field::new("on_workers") }, &self.on_workers, &mut self.on_workers;
+    26 Field { omit_empty: true, ..Field::new("at_most_once") }, &self.at_most_once, &mut self.at_most_once;
+    27 Field { omit_empty: true, ..Field::new("on_abort") }, &self.on_abort, &mut self.on_abort;
+    28 Field::new("instance_concurrency"), &self.instance_concurrency, &mut self.instance_concurrency;
+    29 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, &self.revision_policy, &mut self.revision_policy;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -1737,6 +2030,22 @@ object!(crate::v1::CodeStats, self:
     11 Field::new("wait_ms_p95"), &self.wait_ms_p95, &mut self.wait_ms_p95;
     12 Field::new("wait_ms_p99"), &self.wait_ms_p99, &mut self.wait_ms_p99;
     13 Field::new("days"), &self.days, &mut self.days;
+    14 Field::new("final_failures"), &self.final_failures, &mut self.final_failures;
+    15 Field::new("unresolved_failures"), &self.unresolved_failures, &mut self.unresolved_failures;
+);
+object!(crate::v1::CodeSummary, self:
+    0 Field::new("code"), &self.code, &mut self.code;
+    1 Field::new("revision"), &self.revision, &mut self.revision;
+    2 Field::new("paused"), &self.paused, &mut self.paused;
+    3 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    4 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    5 Field::new("running"), &self.running, &mut self.running;
+    6 Field::new("complete"), &self.complete, &mut self.complete;
+    7 Field::new("failed"), &self.failed, &mut self.failed;
+    8 Field::new("final_failures"), &self.final_failures, &mut self.final_failures;
+    9 Field::new("unresolved_failures"), &self.unresolved_failures, &mut self.unresolved_failures;
+    10 Field::new("wait_ms_mean"), &self.wait_ms_mean, &mut self.wait_ms_mean;
+    11 Field::new("run_ms_mean"), &self.run_ms_mean, &mut self.run_ms_mean;
 );
 object!(crate::v1::CountDeadLettersRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -1788,6 +2097,7 @@ object!(crate::v1::CreateTaskGroupRequest, self:
     5 Field::new("seal"), &self.seal, &mut self.seal;
     6 Field::new("seal_within_ms"), &self.seal_within_ms, &mut self.seal_within_ms;
     7 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    8 Field { omit_empty: true, ..Field::new("callback_on_success") }, &self.callback_on_success, &mut self.callback_on_success;
 );
 object!(crate::v1::CreateTaskGroupResponse, self:
     0 Field::new("group"), &self.group, &mut self.group;
@@ -1829,6 +2139,10 @@ object!(crate::v1::DeleteApplicationRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteApplicationResponse);
+object!(crate::v1::DeleteClusterNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    1 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::DeleteCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -1846,6 +2160,12 @@ object!(crate::v1::DeleteLoginRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteLoginResponse);
+object!(crate::v1::DeleteNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteNotificationResponse);
 object!(crate::v1::DeletePoolRequest, self:
     0 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
 );
@@ -1861,6 +2181,12 @@ object!(crate::v1::DeleteQueueRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteQueueResponse);
+object!(crate::v1::DeleteReferenceRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteReferenceResponse);
 object!(crate::v1::DeleteRouteRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { required: true, ..Field::new("method") }, &self.method, &mut self.method;
@@ -1880,6 +2206,38 @@ object!(crate::v1::DeleteTaskGroupRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteTaskGroupResponse);
+object!(crate::v1::Deployment, self:
+    0 Field::new("number"), &self.number, &mut self.number;
+    1 Field::new("kind"), &self.kind, &mut self.kind;
+    2 Field::new("started_at_ms"), &self.started_at_ms, &mut self.started_at_ms;
+    3 Field::new("actor"), &self.actor, &mut self.actor;
+    4 Field::new("actor_name"), &self.actor_name, &mut self.actor_name;
+    5 Field::new("holder"), &self.holder, &mut self.holder;
+    6 Field::new("git_commit"), &self.git_commit, &mut self.git_commit;
+    7 Field::new("environment"), &self.environment, &mut self.environment;
+    8 Field::new("complete"), &self.complete, &mut self.complete;
+    9 Field::new("restored"), &self.restored, &mut self.restored;
+    10 Field::new("changes"), &self.changes, &mut self.changes;
+    11 Field::new("changes_omitted"), &self.changes_omitted, &mut self.changes_omitted;
+    12 Field::new("tasks_completed"), &self.tasks_completed, &mut self.tasks_completed;
+    13 Field::new("tasks_failed"), &self.tasks_failed, &mut self.tasks_failed;
+);
+object!(crate::v1::DeploymentChange, self:
+    0 Field { required: true, ..Field::new("action") }, &self.action, &mut self.action;
+    1 Field { required: true, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    2 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    3 Field::new("field"), &self.field, &mut self.field;
+    4 Field::new("old"), &self.old, &mut self.old;
+    5 Field::new("new"), &self.new, &mut self.new;
+    6 Field::new("by_hand"), &self.by_hand, &mut self.by_hand;
+);
+object!(crate::v1::DeploymentReport, self:
+    0 Field { items_max: 2000, ..Field::new("changes") }, &self.changes, &mut self.changes;
+    1 Field::new("changes_omitted"), &self.changes_omitted, &mut self.changes_omitted;
+    2 Field::new("git_commit"), &self.git_commit, &mut self.git_commit;
+    3 Field::new("complete"), &self.complete, &mut self.complete;
+    4 Field::new("worker"), &self.worker, &mut self.worker;
+);
 object!(crate::v1::DrainRunnerRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
 );
@@ -2085,6 +2443,12 @@ object!(crate::v1::GetQueueStatsRequest, self:
     2 Field { place: Place::Query, words: StatsRange::WORDS, ..Field::new("range") }, &self.range, &mut self.range;
     3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetReferenceRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GetRunnerRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
     1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
@@ -2123,6 +2487,11 @@ object!(crate::v1::GetTaskResultRequest, self:
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
 );
+object!(crate::v1::GetWorkerDemandRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
 object!(crate::v1::GroupStatus, self:
     0 Field::new("group"), &self.group, &mut self.group;
     1 Field::new("leader"), &self.leader, &mut self.leader;
@@ -2156,7 +2525,8 @@ object!(crate::v1::HttpRoute, self:
     10 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
     11 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
-    13 Field::new("url_path"), &self.url_path, &mut self.url_path;
+    13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
+    14 Field::new("url_path"), &self.url_path, &mut self.url_path;
 );
 object!(crate::v1::Invocation, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2204,6 +2574,11 @@ object!(crate::v1::KickMessagesResponse, self:
 object!(crate::v1::LeaveRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
 );
+object!(crate::v1::LeftResource, self:
+    0 Field::new("kind"), &self.kind, &mut self.kind;
+    1 Field::new("name"), &self.name, &mut self.name;
+    2 Field::new("reason"), &self.reason, &mut self.reason;
+);
 object!(crate::v1::Lineage, self:
     0 Field::new("steps"), &self.steps, &mut self.steps;
     1 Field::new("last_error"), &self.last_error, &mut self.last_error;
@@ -2223,6 +2598,7 @@ object!(crate::v1::LineageStep, self:
     9 Field { omit_empty: true, ..Field::new("requested") }, &self.requested, &mut self.requested;
     10 Field { omit_empty: true, ..Field::new("failed") }, &self.failed, &mut self.failed;
     11 Field { omit_empty: true, ..Field::new("omitted") }, &self.omitted, &mut self.omitted;
+    12 Field::new("arguments"), &self.arguments, &mut self.arguments;
 );
 object!(crate::v1::ListAccessKeysRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2271,6 +2647,7 @@ object!(crate::v1::ListBuriedResponse, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
     1 Field::new("next"), &self.next, &mut self.next;
 );
+object!(crate::v1::ListClusterNotificationsRequest);
 object!(crate::v1::ListCodeDependentsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2289,6 +2666,17 @@ object!(crate::v1::ListCodeKeysRequest, self:
 object!(crate::v1::ListCodeKeysResponse, self:
     0 Field::new("keys"), &self.keys, &mut self.keys;
     1 Field::new("total"), &self.total, &mut self.total;
+);
+object!(crate::v1::ListCodeStatsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("days") }, &self.days, &mut self.days;
+    2 Field { place: Place::Query, words: CodeSort::WORDS, ..Field::new("sort") }, &self.sort, &mut self.sort;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListCodeStatsResponse, self:
+    0 Field::new("codes"), &self.codes, &mut self.codes;
+    1 Field::new("from_ms"), &self.from_ms, &mut self.from_ms;
+    2 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
 );
 object!(crate::v1::ListCodesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2310,6 +2698,17 @@ object!(crate::v1::ListConsumersResponse, self:
     1 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
     2 Field::new("recorded_since_ms"), &self.recorded_since_ms, &mut self.recorded_since_ms;
     3 Field::new("truncated"), &self.truncated, &mut self.truncated;
+);
+object!(crate::v1::ListDeploymentsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("application") }, &self.application, &mut self.application;
+    2 Field { place: Place::Query, ..Field::new("count") }, &self.count, &mut self.count;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListDeploymentsResponse, self:
+    0 Field::new("deployments"), &self.deployments, &mut self.deployments;
+    1 Field::new("rollback_to"), &self.rollback_to, &mut self.rollback_to;
+    2 Field::new("changed_by_hand"), &self.changed_by_hand, &mut self.changed_by_hand;
 );
 object!(crate::v1::ListEgressRequest, self:
     0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
@@ -2336,6 +2735,14 @@ object!(crate::v1::ListMovesRequest, self:
 );
 object!(crate::v1::ListMovesResponse, self:
     0 Field::new("moves"), &self.moves, &mut self.moves;
+);
+object!(crate::v1::ListNotificationsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+);
+object!(crate::v1::ListNotificationsResponse, self:
+    0 Field::new("notifications"), &self.notifications, &mut self.notifications;
+    1 Field::new("kinds"), &self.kinds, &mut self.kinds;
+    2 Field::new("default_kinds"), &self.default_kinds, &mut self.default_kinds;
 );
 object!(crate::v1::ListOperatorTokensRequest);
 object!(crate::v1::ListPoolsRequest, self:
@@ -2396,6 +2803,16 @@ object!(list_queues_response::Entry, self:
     13 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
     14 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
 );
+object!(crate::v1::ListReferencePartsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListReferencePartsResponse, self:
+    0 Field::new("parts"), &self.parts, &mut self.parts;
+    1 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListRevisionsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2443,6 +2860,18 @@ object!(crate::v1::ListSignInsRequest);
 object!(crate::v1::ListSignInsResponse, self:
     0 Field::new("sign_ins"), &self.sign_ins, &mut self.sign_ins;
 );
+object!(crate::v1::ListStepsRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
+    3 Field { place: Place::Query, ..Field::new("preview") }, &self.preview, &mut self.preview;
+    4 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListStepsResponse, self:
+    0 Field::new("run"), &self.run, &mut self.run;
+    1 Field::new("steps"), &self.steps, &mut self.steps;
+    2 Field::new("next"), &self.next, &mut self.next;
+);
 object!(crate::v1::ListSubscribersRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -2480,6 +2909,7 @@ object!(crate::v1::ListTaskGroupMembersRequest, self:
     4 Field { place: Place::Query, words: TaskGroupMemberState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
     5 Field { place: Place::Query, ..Field::new("results") }, &self.results, &mut self.results;
     6 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    7 Field { place: Place::Query, ..Field::new("arguments") }, &self.arguments, &mut self.arguments;
 );
 object!(crate::v1::ListTaskGroupMembersResponse, self:
     0 Field::new("members"), &self.members, &mut self.members;
@@ -2543,6 +2973,14 @@ object!(crate::v1::ListUsageRequest, self:
 object!(crate::v1::ListUsageResponse, self:
     0 Field::new("days"), &self.days, &mut self.days;
     1 Field::new("next"), &self.next, &mut self.next;
+);
+object!(crate::v1::ListWorkersRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+);
+object!(crate::v1::ListWorkersResponse, self:
+    0 Field::new("workers"), &self.workers, &mut self.workers;
+    1 Field::new("pools"), &self.pools, &mut self.pools;
 );
 object!(crate::v1::Member, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -2634,6 +3072,26 @@ object!(crate::v1::MoveTask, self:
     10 Field::new("strict"), &self.strict, &mut self.strict;
     11 Field { words: RedriveResult::WORDS, ..Field::new("failure") }, &self.failure, &mut self.failure;
 );
+object!(crate::v1::MoveWaitingTasksRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::MoveWaitingTasksResponse, self:
+    0 Field::new("revision"), &self.revision, &mut self.revision;
+    1 Field::new("moved"), &self.moved, &mut self.moved;
+);
+object!(crate::v1::MuteClusterNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    1 Field { required: true, ..Field::new("duration_ms") }, &self.duration_ms, &mut self.duration_ms;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::MuteNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    2 Field { required: true, ..Field::new("duration_ms") }, &self.duration_ms, &mut self.duration_ms;
+    3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::NewMessage, self:
     0 Field { base64_key: Some("body_base64"), required: true, ..Field::new("body") }, &self.body, &mut self.body;
     1 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
@@ -2673,7 +3131,11 @@ object!(crate::v1::NewTask, self:
     9 Field { omit_empty: true, ..Field::new("unique") }, &self.unique, &mut self.unique;
     10 Field { omit_empty: true, ..Field::new("replace") }, &self.replace, &mut self.replace;
     11 Field::new("delay_max_ms"), &self.delay_max_ms, &mut self.delay_max_ms;
-    12 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+    12 Field::new("expires_ms"), &self.expires_ms, &mut self.expires_ms;
+    13 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    14 Field { omit_empty: true, ..Field::new("once") }, &self.once, &mut self.once;
+    15 Field { omit_empty: true, ..Field::new("retry_of") }, &self.retry_of, &mut self.retry_of;
+    16 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
 );
 object!(crate::v1::NewTaskGroupMember, self:
     0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
@@ -2688,8 +3150,12 @@ object!(crate::v1::NewTaskGroupMember, self:
     9 Field { omit_empty: true, ..Field::new("unique") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.task.get_or_insert_default().get_mut(9);
     10 Field { omit_empty: true, ..Field::new("replace") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.task.get_or_insert_default().get_mut(10);
     11 Field::new("delay_max_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.task.get_or_insert_default().get_mut(11);
-    12 Field { omit_empty: true, ..Field::new("key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.task.get_or_insert_default().get_mut(12);
-    13 Field::new("name"), &self.name, &mut self.name;
+    12 Field::new("expires_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.task.get_or_insert_default().get_mut(12);
+    13 Field { omit_empty: true, ..Field::new("reference") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.task.get_or_insert_default().get_mut(13);
+    14 Field { omit_empty: true, ..Field::new("once") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.task.get_or_insert_default().get_mut(14);
+    15 Field { omit_empty: true, ..Field::new("retry_of") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.task.get_or_insert_default().get_mut(15);
+    16 Field { omit_empty: true, ..Field::new("key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.task.get_or_insert_default().get_mut(16);
+    17 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -2703,6 +3169,30 @@ object!(crate::v1::NodeSettingDifference, self:
 object!(crate::v1::NodeSettingsComparison, self:
     0 Field::new("nodes"), &self.nodes, &mut self.nodes;
     1 Field::new("differences"), &self.differences, &mut self.differences;
+);
+object!(crate::v1::Notification, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field { words: NotificationFormat::WORDS, ..Field::new("format") }, &self.format, &mut self.format;
+    2 Field::new("kinds"), &self.kinds, &mut self.kinds;
+    3 Field::new("include_errors"), &self.include_errors, &mut self.include_errors;
+    4 Field::new("heartbeat"), &self.heartbeat, &mut self.heartbeat;
+    5 Field::new("signed"), &self.signed, &mut self.signed;
+    6 Field::new("muted_until_ms"), &self.muted_until_ms, &mut self.muted_until_ms;
+    7 Field::new("pending"), &self.pending, &mut self.pending;
+    8 Field::new("last_success_at_ms"), &self.last_success_at_ms, &mut self.last_success_at_ms;
+    9 Field::new("last_failure_at_ms"), &self.last_failure_at_ms, &mut self.last_failure_at_ms;
+    10 Field::new("failures_in_a_row"), &self.failures_in_a_row, &mut self.failures_in_a_row;
+    11 Field::new("last_error"), &self.last_error, &mut self.last_error;
+    12 Field::new("heartbeat_error"), &self.heartbeat_error, &mut self.heartbeat_error;
+    13 Field::new("active"), &self.active, &mut self.active;
+);
+object!(crate::v1::NotificationSettings, self:
+    0 Field::new("url"), &self.url, &mut self.url;
+    1 Field { words: NotificationFormat::WORDS, ..Field::new("format") }, &self.format, &mut self.format;
+    2 Field { items_max: 64, ..Field::new("kinds") }, &self.kinds, &mut self.kinds;
+    3 Field::new("include_errors"), &self.include_errors, &mut self.include_errors;
+    4 Field::new("heartbeat_url"), &self.heartbeat_url, &mut self.heartbeat_url;
+    5 Field::new("signing_key"), &self.signing_key, &mut self.signing_key;
 );
 object!(crate::v1::PatchScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2852,6 +3342,17 @@ object!(crate::v1::PushStatus, self:
     5 Field::new("last_attempt"), &self.last_attempt, &mut self.last_attempt;
     6 Field::new("next_try_at_ms"), &self.next_try_at_ms, &mut self.next_try_at_ms;
 );
+object!(crate::v1::PutClusterNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    1 Field::new("url"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.settings.get_or_insert_default().get_mut(0);
+    2 Field { words: NotificationFormat::WORDS, ..Field::new("format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.settings.get_or_insert_default().get_mut(1);
+    3 Field { items_max: 64, ..Field::new("kinds") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.settings.get_or_insert_default().get_mut(2);
+    4 Field::new("include_errors"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.settings.get_or_insert_default().get_mut(3);
+    5 Field::new("heartbeat_url"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.settings.get_or_insert_default().get_mut(4);
+    6 Field::new("signing_key"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.settings.get_or_insert_default().get_mut(5);
+    7 Field::new("dry_run"), &self.dry_run, &mut self.dry_run;
+    8 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::PutCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
@@ -2879,20 +3380,29 @@ object!(crate::v1::PutCodeRequest, self:
     23 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
     24 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
     25 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
-    26 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    27 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    28 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    29 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
-    30 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
-    31 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
-    32 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    33 Field::new("limits"), &self.limits, &mut self.limits;
+    26 Field { omit_empty: true, ..Field::new("lambda_compat") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(24)), self.settings.get_or_insert_default().get_mut(24);
+    27 Field { omit_empty: true, ..Field::new("on_workers") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(25)), self.settings.get_or_insert_default().get_mut(25);
+    28 Field { omit_empty: true, ..Field::new("at_most_once") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(26)), self.settings.get_or_insert_default().get_mut(26);
+    29 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
+    30 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
+    31 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
+    32 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    33 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    34 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    35 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    36 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    37 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    38 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    39 Field::new("limits"), &self.limits, &mut self.limits;
+    40 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("revision"), &self.revision, &mut self.revision;
     2 Field { omit_empty: true, ..Field::new("dropped_settings") }, &self.dropped_settings, &mut self.dropped_settings;
     3 Field { omit_empty: true, ..Field::new("warnings") }, &self.warnings, &mut self.warnings;
+    4 Field { omit_empty: true, ..Field::new("moved") }, &self.moved, &mut self.moved;
+    5 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::PutLoginRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -2902,6 +3412,21 @@ object!(crate::v1::PutLoginRequest, self:
     4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutLoginResponse);
+object!(crate::v1::PutNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    2 Field::new("url"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.settings.get_or_insert_default().get_mut(0);
+    3 Field { words: NotificationFormat::WORDS, ..Field::new("format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.settings.get_or_insert_default().get_mut(1);
+    4 Field { items_max: 64, ..Field::new("kinds") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.settings.get_or_insert_default().get_mut(2);
+    5 Field::new("include_errors"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.settings.get_or_insert_default().get_mut(3);
+    6 Field::new("heartbeat_url"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.settings.get_or_insert_default().get_mut(4);
+    7 Field::new("signing_key"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.settings.get_or_insert_default().get_mut(5);
+    8 Field::new("dry_run"), &self.dry_run, &mut self.dry_run;
+    9 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PutNotificationResponse, self:
+    0 Field { omit_empty: true, ..Field::new("changes") }, &self.changes, &mut self.changes;
+);
 object!(crate::v1::PutPoolRequest, self:
     0 Field { place: Place::Path, ..Field::new("pool") }, &self.pool, &mut self.pool;
     1 Field::new("reserved"), &self.reserved, &mut self.reserved;
@@ -2917,6 +3442,15 @@ object!(crate::v1::PutQueueRequest, self:
     2 Field { required: true, ..Field::new("settings") }, &self.settings, &mut self.settings;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::PutReferenceRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    2 Field { base64_key: Some("value_base64"), ..Field::new("value") }, &self.value, &mut self.value;
+    3 Field { key: "final", ..Field::new("is_final") }, &self.is_final, &mut self.is_final;
+    4 Field::new("ttl_ms"), &self.ttl_ms, &mut self.ttl_ms;
+    5 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::PutReferenceResponse);
 object!(crate::v1::PutRouteRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { required: true, ..Field::new("method") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.settings.get_or_insert_default().get_mut(0);
@@ -2932,7 +3466,8 @@ object!(crate::v1::PutRouteRequest, self:
     11 Field::new("dedupe_header"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(10)), self.settings.get_or_insert_default().get_mut(10);
     12 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     13 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
-    14 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    14 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
+    15 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3081,6 +3616,15 @@ object!(crate::v1::QuotaPatch, self:
     11 Field::new("history_tasks_max"), &self.history_tasks_max, &mut self.history_tasks_max;
     12 Field::new("history_bytes_max"), &self.history_bytes_max, &mut self.history_bytes_max;
 );
+object!(crate::v1::ReadReferencesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { items_max: 1000, required: true, ..Field::new("references") }, &self.references, &mut self.references;
+    2 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+    3 Field { items_max: 1000, ..Field::new("versions") }, &self.versions, &mut self.versions;
+);
+object!(crate::v1::ReadReferencesResponse, self:
+    0 Field::new("references"), &self.references, &mut self.references;
+);
 object!(crate::v1::RedriveRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -3100,6 +3644,22 @@ object!(redrive_response::Entry, self:
     0 Field::new("id"), &self.id, &mut self.id;
     1 Field { words: RedriveResult::WORDS, ..Field::new("result") }, &self.result, &mut self.result;
     2 Field::new("to"), &self.to, &mut self.to;
+);
+object!(crate::v1::Reference, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("version"), &self.version, &mut self.version;
+    2 Field::new("settled"), &self.settled, &mut self.settled;
+    3 Field { base64_key: Some("value_base64"), ..Field::new("value") }, &self.value, &mut self.value;
+    4 Field { key: "final", ..Field::new("is_final") }, &self.is_final, &mut self.is_final;
+    5 Field::new("value_task"), &self.value_task, &mut self.value_task;
+    6 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
+    7 Field::new("parts"), &self.parts, &mut self.parts;
+    8 Field::new("task"), &self.task, &mut self.task;
+    9 Field { base64_key: Some("result_base64"), ..Field::new("result") }, &self.result, &mut self.result;
+);
+object!(crate::v1::ReferencePart, self:
+    0 Field::new("part"), &self.part, &mut self.part;
+    1 Field { base64_key: Some("value_base64"), ..Field::new("value") }, &self.value, &mut self.value;
 );
 object!(crate::v1::Registry, self:
     0 Field::new("registry"), &self.registry, &mut self.registry;
@@ -3149,6 +3709,11 @@ object!(crate::v1::ReplaceSubscribersRequest, self:
     2 Field { items_max: 100, required: true, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::ReportedProblem, self:
+    0 Field::new("kind"), &self.kind, &mut self.kind;
+    1 Field::new("subject"), &self.subject, &mut self.subject;
+    2 Field::new("since_ms"), &self.since_ms, &mut self.since_ms;
+);
 object!(crate::v1::ReserveMessagesRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -3182,12 +3747,23 @@ object!(crate::v1::ResumeScheduleRequest, self:
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::ResumeScheduleResponse);
+object!(crate::v1::RetryTaskGroupRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("group") }, &self.group, &mut self.group;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::RetryTaskGroupResponse, self:
+    0 Field::new("group"), &self.group, &mut self.group;
+    1 Field::new("created"), &self.created, &mut self.created;
+);
 object!(crate::v1::RetryTaskRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
     4 Field::new("pool"), &self.pool, &mut self.pool;
+    5 Field { omit_empty: true, ..Field::new("keep_due") }, &self.keep_due, &mut self.keep_due;
+    6 Field { omit_empty: true, ..Field::new("fresh") }, &self.fresh, &mut self.fresh;
 );
 object!(crate::v1::RetryTaskResponse, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -3219,10 +3795,16 @@ object!(crate::v1::Revision, self:
     22 Field { omit_empty: true, ..Field::new("pool") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.settings.get_or_insert_default().get_mut(21);
     23 Field::new("timeout_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.settings.get_or_insert_default().get_mut(22);
     24 Field::new("memory_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.settings.get_or_insert_default().get_mut(23);
-    25 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    26 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    27 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    28 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    25 Field { omit_empty: true, ..Field::new("lambda_compat") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(24)), self.settings.get_or_insert_default().get_mut(24);
+    26 Field { omit_empty: true, ..Field::new("on_workers") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(25)), self.settings.get_or_insert_default().get_mut(25);
+    27 Field { omit_empty: true, ..Field::new("at_most_once") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(26)), self.settings.get_or_insert_default().get_mut(26);
+    28 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
+    29 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
+    30 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
+    31 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    32 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    33 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    34 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3244,11 +3826,31 @@ object!(crate::v1::RewindClockRequest);
 object!(crate::v1::RewindClockResponse, self:
     0 Field::new("rewound_ms"), &self.rewound_ms, &mut self.rewound_ms;
 );
+object!(crate::v1::RollbackApplicationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("application") }, &self.application, &mut self.application;
+    2 Field::new("to"), &self.to, &mut self.to;
+    3 Field::new("dry_run"), &self.dry_run, &mut self.dry_run;
+    4 Field::new("holder"), &self.holder, &mut self.holder;
+    5 Field::new("move_waiting"), &self.move_waiting, &mut self.move_waiting;
+);
+object!(crate::v1::RollbackApplicationResponse, self:
+    0 Field::new("restored"), &self.restored, &mut self.restored;
+    1 Field::new("deployment"), &self.deployment, &mut self.deployment;
+    2 Field::new("changes"), &self.changes, &mut self.changes;
+    3 Field::new("left"), &self.left, &mut self.left;
+    4 Field::new("partial"), &self.partial, &mut self.partial;
+    5 Field::new("codes"), &self.codes, &mut self.codes;
+    6 Field::new("failed_since_ms"), &self.failed_since_ms, &mut self.failed_since_ms;
+    7 Field::new("moved"), &self.moved, &mut self.moved;
+    8 Field::new("waiting_on_older_revisions"), &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
+);
 object!(crate::v1::RollbackCodeRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field::new("revision"), &self.revision, &mut self.revision;
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    4 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
 );
 object!(crate::v1::RollbackCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -3256,6 +3858,8 @@ object!(crate::v1::RollbackCodeResponse, self:
     2 Field::new("restored_revision"), &self.restored_revision, &mut self.restored_revision;
     3 Field { omit_empty: true, ..Field::new("dropped_settings") }, &self.dropped_settings, &mut self.dropped_settings;
     4 Field { omit_empty: true, ..Field::new("warnings") }, &self.warnings, &mut self.warnings;
+    5 Field { omit_empty: true, ..Field::new("moved") }, &self.moved, &mut self.moved;
+    6 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::RotateEncryptionKeyRequest, self:
     0 Field::new("force"), &self.force, &mut self.force;
@@ -3280,6 +3884,7 @@ object!(crate::v1::RouteSettings, self:
     10 Field::new("dedupe_header"), &self.dedupe_header, &mut self.dedupe_header;
     11 Field::new("reply"), &self.reply, &mut self.reply;
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, &self.reply_content_type, &mut self.reply_content_type;
+    13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, &self.event_format, &mut self.event_format;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3300,6 +3905,14 @@ object!(crate::v1::RunnerInfo, self:
     7 Field::new("last_contact_ms"), &self.last_contact_ms, &mut self.last_contact_ms;
     8 Field { omit_empty: true, ..Field::new("memory_mib") }, &self.memory_mib, &mut self.memory_mib;
     9 Field { omit_empty: true, ..Field::new("memory_used_mib") }, &self.memory_used_mib, &mut self.memory_used_mib;
+    10 Field { omit_empty: true, ..Field::new("extra_tasks") }, &self.extra_tasks, &mut self.extra_tasks;
+);
+object!(crate::v1::SaveStepRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    3 Field::new("value"), &self.value, &mut self.value;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::Schedule, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -3323,6 +3936,10 @@ object!(crate::v1::Schedule, self:
     18 Field::new("queued"), &self.queued, &mut self.queued;
     19 Field::new("message"), &self.message, &mut self.message;
     20 Field::new("requested_start_at_ms"), &self.requested_start_at_ms, &mut self.requested_start_at_ms;
+    21 Field::new("last_success_at_ms"), &self.last_success_at_ms, &mut self.last_success_at_ms;
+    22 Field::new("last_success_task"), &self.last_success_task, &mut self.last_success_task;
+    23 Field::new("running_task"), &self.running_task, &mut self.running_task;
+    24 Field { omit_empty: true, ..Field::new("skipped_in_a_row") }, &self.skipped_in_a_row, &mut self.skipped_in_a_row;
 );
 object!(crate::v1::SchedulePreview, self:
     0 Field::new("runs"), &self.runs, &mut self.runs;
@@ -3406,6 +4023,13 @@ object!(crate::v1::SignIn, self:
     3 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
     4 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
 );
+object!(crate::v1::SignalTaskRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { required: true, ..Field::new("name") }, &self.name, &mut self.name;
+    3 Field::new("value"), &self.value, &mut self.value;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
 object!(crate::v1::Spent, self:
     0 Field { words: TaskPart::WORDS, ..Field::new("part") }, &self.part, &mut self.part;
     1 Field::new("ms"), &self.ms, &mut self.ms;
@@ -3441,6 +4065,17 @@ object!(crate::v1::StatsPoint, self:
     9 Field::new("tasks_failed"), &self.tasks_failed, &mut self.tasks_failed;
     10 Field::new("messages"), &self.messages, &mut self.messages;
     11 Field::new("tasks_waiting"), &self.tasks_waiting, &mut self.tasks_waiting;
+    12 Field::new("tasks_final_failures"), &self.tasks_final_failures, &mut self.tasks_final_failures;
+);
+object!(crate::v1::Step, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field { words: StepKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    2 Field { words: StepState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    3 Field::new("value"), &self.value, &mut self.value;
+    4 Field { omit_empty: true, ..Field::new("group") }, &self.group, &mut self.group;
+    5 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    6 Field::new("deadline_ms"), &self.deadline_ms, &mut self.deadline_ms;
+    7 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
 );
 object!(crate::v1::SubmitTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3521,6 +4156,17 @@ object!(crate::v1::Task, self:
     36 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
     37 Field::new("group"), &self.group, &mut self.group;
     38 Field::new("group_index"), &self.group_index, &mut self.group_index;
+    39 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    40 Field { omit_empty: true, ..Field::new("expired") }, &self.expired, &mut self.expired;
+    41 Field::new("error"), &self.error, &mut self.error;
+    42 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    43 Field::new("due_at_ms"), &self.due_at_ms, &mut self.due_at_ms;
+    44 Field::new("started_by"), &self.started_by, &mut self.started_by;
+    45 Field { omit_empty: true, ..Field::new("failed_groups") }, &self.failed_groups, &mut self.failed_groups;
+    46 Field { omit_empty: true, ..Field::new("failed_tasks") }, &self.failed_tasks, &mut self.failed_tasks;
+    47 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    48 Field::new("wait"), &self.wait, &mut self.wait;
+    49 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -3530,6 +4176,11 @@ object!(crate::v1::TaskDestination, self:
     0 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
     1 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
+);
+object!(crate::v1::TaskError, self:
+    0 Field { key: "type", ..Field::new("kind") }, &self.kind, &mut self.kind;
+    1 Field::new("message"), &self.message, &mut self.message;
+    2 Field::new("traceback"), &self.traceback, &mut self.traceback;
 );
 object!(crate::v1::TaskFailureGroup, self:
     0 Field::new("cause"), &self.cause, &mut self.cause;
@@ -3559,6 +4210,12 @@ object!(crate::v1::TaskGroup, self:
     12 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
     13 Field::new("seal_by_ms"), &self.seal_by_ms, &mut self.seal_by_ms;
     14 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
+    15 Field { omit_empty: true, ..Field::new("callback_on_success") }, &self.callback_on_success, &mut self.callback_on_success;
+    16 Field { omit_empty: true, ..Field::new("retry_of") }, &self.retry_of, &mut self.retry_of;
+    17 Field { omit_empty: true, ..Field::new("retried_as") }, &self.retried_as, &mut self.retried_as;
+    18 Field { omit_empty: true, ..Field::new("not_rerun") }, &self.not_rerun, &mut self.not_rerun;
+    19 Field { omit_empty: true, ..Field::new("preparing") }, &self.preparing, &mut self.preparing;
+    20 Field::new("started_by"), &self.started_by, &mut self.started_by;
 );
 object!(crate::v1::TaskGroupMember, self:
     0 Field::new("index"), &self.index, &mut self.index;
@@ -3570,6 +4227,7 @@ object!(crate::v1::TaskGroupMember, self:
     6 Field { base64_key: Some("result_base64"), ..Field::new("result") }, &self.result, &mut self.result;
     7 Field { omit_empty: true, ..Field::new("result_dropped") }, &self.result_dropped, &mut self.result_dropped;
     8 Field { omit_empty: true, ..Field::new("summary") }, &self.summary, &mut self.summary;
+    9 Field::new("arguments"), &self.arguments, &mut self.arguments;
 );
 object!(crate::v1::TaskPatch, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -3579,12 +4237,31 @@ object!(crate::v1::TaskPatch, self:
     4 Field::new("delay_ms"), &self.delay_ms, &mut self.delay_ms;
     5 Field::new("pool"), &self.pool, &mut self.pool;
     6 Field::new("label"), &self.label, &mut self.label;
-    7 Field::new("key"), &self.key, &mut self.key;
+    7 Field::new("expires_ms"), &self.expires_ms, &mut self.expires_ms;
+    8 Field::new("key"), &self.key, &mut self.key;
 );
 object!(crate::v1::TaskResult, self:
     0 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
     1 Field::new("content_type"), &self.content_type, &mut self.content_type;
     2 Field { omit_empty: true, ..Field::new("status") }, &self.status, &mut self.status;
+);
+object!(crate::v1::TaskWait, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field { words: StepKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    2 Field::new("deadline_ms"), &self.deadline_ms, &mut self.deadline_ms;
+);
+object!(crate::v1::TestClusterNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    1 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+);
+object!(crate::v1::TestNotificationRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("notification") }, &self.notification, &mut self.notification;
+    2 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+);
+object!(crate::v1::TestNotificationResponse, self:
+    0 Field::new("delivered"), &self.delivered, &mut self.delivered;
+    1 Field::new("error"), &self.error, &mut self.error;
 );
 object!(crate::v1::Token, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -3671,6 +4348,8 @@ object!(crate::v1::UpdateApplicationRequest, self:
     7 Field { items_max: 2000, ..Field::new("own") }, &self.own, &mut self.own;
     8 Field { items_max: 2000, ..Field::new("disown") }, &self.disown, &mut self.disown;
     9 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    10 Field { omit_empty: true, ..Field::new("registration") }, &self.registration, &mut self.registration;
+    11 Field::new("deployment"), &self.deployment, &mut self.deployment;
 );
 object!(crate::v1::UpdateApplicationResponse);
 object!(crate::v1::UpdateProjectRequest, self:
@@ -3713,6 +4392,7 @@ object!(crate::v1::Usage, self:
     6 Field::new("short_keys"), &self.short_keys, &mut self.short_keys;
     7 Field::new("history_tasks"), &self.history_tasks, &mut self.history_tasks;
     8 Field::new("history_bytes"), &self.history_bytes, &mut self.history_bytes;
+    9 Field::new("slots_used"), &self.slots_used, &mut self.slots_used;
 );
 object!(crate::v1::UsageDay, self:
     0 Field::new("day"), &self.day, &mut self.day;
@@ -3723,6 +4403,7 @@ object!(crate::v1::UsageDay, self:
     5 Field::new("cancelled"), &self.cancelled, &mut self.cancelled;
     6 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
     7 Field::new("wait_ms"), &self.wait_ms, &mut self.wait_ms;
+    8 Field::new("final_failures"), &self.final_failures, &mut self.final_failures;
 );
 object!(crate::v1::VerifyEgressRequest, self:
     0 Field::new("project"), &self.project, &mut self.project;
@@ -3740,10 +4421,17 @@ object!(crate::v1::WaitCause, self:
     4 Field { omit_empty: true, ..Field::new("advice") }, &self.advice, &mut self.advice;
     5 Field::new("since_ms"), &self.since_ms, &mut self.since_ms;
 );
+object!(crate::v1::WorkerPool, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("slots"), &self.slots, &mut self.slots;
+    2 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    3 Field::new("demand_slots"), &self.demand_slots, &mut self.demand_slots;
+);
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
+impl Word for CodeSort { const WORDS: &[&str] = &["name", "rate", "failures", "wait", "run"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry", "manual"]; }
 impl Word for DeduplicationScope { const WORDS: &[&str] = &["queue", "ordering_key"]; }
 impl Word for EgressAction { const WORDS: &[&str] = &["allow", "deny"]; }
@@ -3753,25 +4441,30 @@ impl Word for EgressProvider { const WORDS: &[&str] = &["static", "aws", "local"
 impl Word for EgressResult { const WORDS: &[&str] = &["match", "mismatch", "inconclusive"]; }
 impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
+impl Word for EventFormat { const WORDS: &[&str] = &["http_api", "function_url"]; }
 impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for LineageKind { const WORDS: &[&str] = &["message", "task", "group", "push"]; }
-impl Word for LineageLink { const WORDS: &[&str] = &["start", "delivery", "retry", "on_success", "on_failure", "chain", "member", "callback", "dead_letter", "moved", "batch"]; }
+impl Word for LineageLink { const WORDS: &[&str] = &["start", "delivery", "retry", "on_success", "on_failure", "chain", "member", "callback", "dead_letter", "moved", "batch", "started"]; }
 impl Word for MessageState { const WORDS: &[&str] = &["ready", "delayed", "reserved", "buried", "failed", "blocked"]; }
 impl Word for MoveState { const WORDS: &[&str] = &["running", "completed", "cancelled", "failed"]; }
+impl Word for NotificationFormat { const WORDS: &[&str] = &["json", "slack"]; }
 impl Word for Overlap { const WORDS: &[&str] = &["allow", "skip", "replace", "queue"]; }
 impl Word for Priority { const WORDS: &[&str] = &["low", "medium", "high"]; }
 impl Word for PushState { const WORDS: &[&str] = &["queued", "reserved", "retrying", "delivered", "failed"]; }
 impl Word for QueueType { const WORDS: &[&str] = &["pull", "unicast", "multicast"]; }
 impl Word for RedriveResult { const WORDS: &[&str] = &["moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing", "forbidden"]; }
+impl Word for RevisionPolicy { const WORDS: &[&str] = &["pinned", "latest"]; }
 impl Word for Role { const WORDS: &[&str] = &["reader", "member", "owner"]; }
 impl Word for RouteAuth { const WORDS: &[&str] = &["token", "github", "slack", "stripe", "standard_webhooks"]; }
 impl Word for RunnerState { const WORDS: &[&str] = &["active", "draining", "drained", "unavailable", "stopped", "lost"]; }
 impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cancelled", "paused"]; }
 impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
+impl Word for StepKind { const WORDS: &[&str] = &["step", "sleep", "signal", "tasks"]; }
+impl Word for StepState { const WORDS: &[&str] = &["open", "done", "timed_out"]; }
 impl Word for TaskGroupMemberState { const WORDS: &[&str] = &["pending", "complete", "failed", "cancelled"]; }
 impl Word for TaskGroupState { const WORDS: &[&str] = &["open", "sealed", "complete", "failed", "cancelled"]; }
-impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start"]; }
+impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start", "suspended"]; }
 impl Word for TaskState { const WORDS: &[&str] = &["delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"]; }
 impl Word for UnblockAction { const WORDS: &[&str] = &["release", "dead_letter", "delete"]; }
 impl Word for WaitKind { const WORDS: &[&str] = &["queue_paused", "cluster_paused", "code_paused", "code_missing", "limit", "no_runner", "runners_busy", "egress", "subscriber_failing", "subscriber_limit", "no_consumer", "blocked", "dead_letters", "backlog", "in_flight", "retrying", "delayed", "buried", "unknown"]; }
@@ -3794,6 +4487,8 @@ pub const SPECS: &[Spec] = &[
     RemoveAlertRequest::SPEC,
     ListApplicationsRequest::SPEC,
     UpdateApplicationRequest::SPEC,
+    ListDeploymentsRequest::SPEC,
+    RollbackApplicationRequest::SPEC,
     DeleteApplicationRequest::SPEC,
     ListAttentionRequest::SPEC,
     ListAuditRequest::SPEC,
@@ -3817,6 +4512,7 @@ pub const SPECS: &[Spec] = &[
     ListCodeDependentsRequest::SPEC,
     ListRevisionsRequest::SPEC,
     RollbackCodeRequest::SPEC,
+    MoveWaitingTasksRequest::SPEC,
     GetPackageRequest::SPEC,
     PauseCodeRequest::SPEC,
     ResumeCodeRequest::SPEC,
@@ -3873,6 +4569,16 @@ pub const SPECS: &[Spec] = &[
     ResumeClusterRequest::SPEC,
     GetTaskLineageRequest::SPEC,
     GetMessageLineageRequest::SPEC,
+    ListNotificationsRequest::SPEC,
+    PutNotificationRequest::SPEC,
+    DeleteNotificationRequest::SPEC,
+    MuteNotificationRequest::SPEC,
+    TestNotificationRequest::SPEC,
+    ListClusterNotificationsRequest::SPEC,
+    PutClusterNotificationRequest::SPEC,
+    DeleteClusterNotificationRequest::SPEC,
+    MuteClusterNotificationRequest::SPEC,
+    TestClusterNotificationRequest::SPEC,
     ListPoolsRequest::SPEC,
     GetPoolDemandRequest::SPEC,
     PutPoolRequest::SPEC,
@@ -3887,17 +4593,11 @@ pub const SPECS: &[Spec] = &[
     ListLoginsRequest::SPEC,
     DeleteLoginRequest::SPEC,
     DeleteProjectRequest::SPEC,
-    PutRouteRequest::SPEC,
-    ListRoutesRequest::SPEC,
-    DeleteRouteRequest::SPEC,
-    GetGroupsRequest::SPEC,
-    RunnerJoinRequest::SPEC,
-    RunnerHeldRequest::SPEC,
-    GetJobRequest::SPEC,
-    GetWarmPlanRequest::SPEC,
-    RunnerPackageRequest::SPEC,
-    RunnerReportRequest::SPEC,
     SearchMessagesRequest::SPEC,
+    ListStepsRequest::SPEC,
+    SaveStepRequest::SPEC,
+    BeginWaitRequest::SPEC,
+    SignalTaskRequest::SPEC,
     SubmitTasksRequest::SPEC,
     ListTasksRequest::SPEC,
     ListTaskFailuresRequest::SPEC,
@@ -3912,6 +4612,23 @@ pub const SPECS: &[Spec] = &[
     BulkRetryTasksRequest::SPEC,
     BulkCancelTasksRequest::SPEC,
     SetProgressRequest::SPEC,
+    GetReferenceRequest::SPEC,
+    ReadReferencesRequest::SPEC,
+    PutReferenceRequest::SPEC,
+    AddReferencePartRequest::SPEC,
+    ListReferencePartsRequest::SPEC,
+    CancelReferenceRequest::SPEC,
+    DeleteReferenceRequest::SPEC,
+    PutRouteRequest::SPEC,
+    ListRoutesRequest::SPEC,
+    DeleteRouteRequest::SPEC,
+    GetGroupsRequest::SPEC,
+    RunnerJoinRequest::SPEC,
+    RunnerHeldRequest::SPEC,
+    GetJobRequest::SPEC,
+    GetWarmPlanRequest::SPEC,
+    RunnerPackageRequest::SPEC,
+    RunnerReportRequest::SPEC,
     CreateSchedulesRequest::SPEC,
     ListSchedulesRequest::SPEC,
     GetScheduleRequest::SPEC,
@@ -3932,6 +4649,7 @@ pub const SPECS: &[Spec] = &[
     GetStatsRequest::SPEC,
     ListUsageRequest::SPEC,
     GetCodeStatsRequest::SPEC,
+    ListCodeStatsRequest::SPEC,
     GetQueueStatsRequest::SPEC,
     ListConsumersRequest::SPEC,
     ProduceRequest::SPEC,
@@ -3944,7 +4662,10 @@ pub const SPECS: &[Spec] = &[
     ListTaskGroupMembersRequest::SPEC,
     SealTaskGroupRequest::SPEC,
     CancelTaskGroupRequest::SPEC,
+    RetryTaskGroupRequest::SPEC,
     DeleteTaskGroupRequest::SPEC,
+    ListWorkersRequest::SPEC,
+    GetWorkerDemandRequest::SPEC,
 ];
 
 /// Calls a macro with the request types of the unary operations: first those whose route takes and
@@ -3968,6 +4689,8 @@ macro_rules! with_operations {
             RemoveAlertRequest,
             ListApplicationsRequest,
             UpdateApplicationRequest,
+            ListDeploymentsRequest,
+            RollbackApplicationRequest,
             DeleteApplicationRequest,
             ListAttentionRequest,
             ListAuditRequest,
@@ -3989,6 +4712,7 @@ macro_rules! with_operations {
             ListCodeDependentsRequest,
             ListRevisionsRequest,
             RollbackCodeRequest,
+            MoveWaitingTasksRequest,
             PauseCodeRequest,
             ResumeCodeRequest,
             SetCodeLimitsRequest,
@@ -4044,6 +4768,16 @@ macro_rules! with_operations {
             ResumeClusterRequest,
             GetTaskLineageRequest,
             GetMessageLineageRequest,
+            ListNotificationsRequest,
+            PutNotificationRequest,
+            DeleteNotificationRequest,
+            MuteNotificationRequest,
+            TestNotificationRequest,
+            ListClusterNotificationsRequest,
+            PutClusterNotificationRequest,
+            DeleteClusterNotificationRequest,
+            MuteClusterNotificationRequest,
+            TestClusterNotificationRequest,
             ListPoolsRequest,
             GetPoolDemandRequest,
             PutPoolRequest,
@@ -4058,10 +4792,11 @@ macro_rules! with_operations {
             ListLoginsRequest,
             DeleteLoginRequest,
             DeleteProjectRequest,
-            PutRouteRequest,
-            ListRoutesRequest,
-            DeleteRouteRequest,
             SearchMessagesRequest,
+            ListStepsRequest,
+            SaveStepRequest,
+            BeginWaitRequest,
+            SignalTaskRequest,
             SubmitTasksRequest,
             ListTasksRequest,
             ListTaskFailuresRequest,
@@ -4072,6 +4807,16 @@ macro_rules! with_operations {
             BulkRetryTasksRequest,
             BulkCancelTasksRequest,
             SetProgressRequest,
+            GetReferenceRequest,
+            ReadReferencesRequest,
+            PutReferenceRequest,
+            AddReferencePartRequest,
+            ListReferencePartsRequest,
+            CancelReferenceRequest,
+            DeleteReferenceRequest,
+            PutRouteRequest,
+            ListRoutesRequest,
+            DeleteRouteRequest,
             CreateSchedulesRequest,
             ListSchedulesRequest,
             GetScheduleRequest,
@@ -4092,6 +4837,7 @@ macro_rules! with_operations {
             GetStatsRequest,
             ListUsageRequest,
             GetCodeStatsRequest,
+            ListCodeStatsRequest,
             GetQueueStatsRequest,
             ListConsumersRequest,
             CreateTaskGroupRequest,
@@ -4101,17 +4847,20 @@ macro_rules! with_operations {
             ListTaskGroupMembersRequest,
             SealTaskGroupRequest,
             CancelTaskGroupRequest,
+            RetryTaskGroupRequest,
             DeleteTaskGroupRequest,
+            ListWorkersRequest,
+            GetWorkerDemandRequest,
         ] [
             PutCodeRequest,
+            GetTaskResultRequest,
+            InvokeCodeRequest,
+            GetInvocationRequest,
             GetGroupsRequest,
             RunnerJoinRequest,
             GetJobRequest,
             GetWarmPlanRequest,
             RunnerReportRequest,
-            GetTaskResultRequest,
-            InvokeCodeRequest,
-            GetInvocationRequest,
         ])
     };
 }

@@ -3,9 +3,10 @@
 //! Everything in `generated/` is written from `proto/` by `tests/generate`, which also checks that
 //! it is current. Not here: I/O, and what an operation does.
 //!
-//! `bessemer-wire` re-exports all but `v1`, so the other public items may only gain additions.
+//! `bessemer-wire` re-exports all but `v1` and `diff`, so the other public items may only grow.
 
 mod codec;
+pub mod diff;
 pub mod http;
 pub mod json;
 pub mod operation;

@@ -1,10 +1,11 @@
 //! Applications: the resources that a deploy created, and its lock. They need cluster version 3.
 //!
-//! Both are advisory: only the commands on applications read them.
+//! Both are advisory: they keep no other command from changing a resource.
 
 use std::fmt;
 use std::str::FromStr;
 
+use crate::ids::CodeName;
 use crate::limits::{
     APPLICATION_LOCK_MAX, APPLICATION_RESOURCES_MAX, APPLICATION_TEXT_BYTES_MAX,
     IDENTIFIER_BYTES_MAX, RESOURCE_NAME_BYTES_MAX,
@@ -12,6 +13,7 @@ use crate::limits::{
 use crate::message::shortened;
 use crate::rejection::{Quotum, Rejection};
 use crate::units::Millis;
+use crate::work::deployment::DeploymentReport;
 
 /// Stored as its position. Only append.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -57,6 +59,12 @@ pub struct OwnedResource {
     pub name: Box<str>,
 }
 
+impl OwnedResource {
+    pub fn code(name: &CodeName) -> OwnedResource {
+        OwnedResource { kind: ResourceKind::Code, name: name.as_str().into() }
+    }
+}
+
 impl fmt::Display for OwnedResource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind.name(), self.name)
@@ -79,6 +87,10 @@ pub struct ApplicationUpdate {
     pub own: Vec<OwnedResource>,
     /// Ignored if it is in `own`, or is not the application's.
     pub disown: Vec<OwnedResource>,
+    /// A digest of what a worker registered; empty for none. Needs cluster version 4.
+    pub registration: Box<str>,
+    /// Writes this lock's entry in the history. Needs cluster version 4.
+    pub deployment: Option<DeploymentReport>,
 }
 
 impl ApplicationUpdate {
@@ -93,12 +105,14 @@ impl ApplicationUpdate {
         };
         let environment = self.environment.as_deref().unwrap_or_default();
         length("lock id", &self.lock_id, 1, IDENTIFIER_BYTES_MAX)?;
+        length("registration", &self.registration, 0, IDENTIFIER_BYTES_MAX)?;
         length("holder", &self.holder, 0, APPLICATION_TEXT_BYTES_MAX)?;
         length("environment", environment, 0, APPLICATION_TEXT_BYTES_MAX)?;
         if self.lock_for > APPLICATION_LOCK_MAX {
             let why = format!("A lock lasts at most {APPLICATION_LOCK_MAX}. Renew it instead");
             return Err(Rejection::setting(why));
         }
+        self.deployment.iter().try_for_each(DeploymentReport::check)?;
         check_resource_count(self.own.len().max(self.disown.len()))?;
         let mut all = self.own.iter().chain(&self.disown);
         all.try_for_each(|one| length("resource name", &one.name, 1, RESOURCE_NAME_BYTES_MAX))

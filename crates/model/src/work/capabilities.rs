@@ -5,6 +5,7 @@
 use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
 use crate::work::CodeSettings;
+use crate::work::worker::WorkerOffer;
 
 /// Maximum length of `Capabilities::version`.
 const VERSION_BYTES_MAX: usize = 64;
@@ -29,6 +30,14 @@ pub struct Capabilities {
     pub stopping: bool,
     /// It is not expected back after a stop. Recorded from cluster version 3.
     pub transient: bool,
+    /// It implements `CodeSettings::lambda_compat`. Recorded from cluster version 4.
+    pub lambda_compat: bool,
+    /// It runs the attempts of a shared slot in one instance. Recorded from cluster version 4.
+    pub concurrent_instances: bool,
+    /// A worker's default for `CodeSettings::instance_concurrency`; 0 counts as 1.
+    pub threads: u32,
+    /// Set for a project's worker. Needs cluster version 4.
+    pub worker: Option<Box<WorkerOffer>>,
 }
 
 /// The memory that a runner offers to tasks that declare theirs.
@@ -53,6 +62,11 @@ impl RunnerMemory {
 }
 
 impl Capabilities {
+    /// Tasks per slot of functions that set no concurrency; 0 if the runner cannot share slots.
+    pub fn threads_of(runner: Option<&Capabilities>) -> u32 {
+        runner.filter(|it| it.concurrent_instances).map_or(0, |it| it.threads.max(1))
+    }
+
     /// Whether the runner is leaving for good.
     pub fn is_departing(&self) -> bool {
         self.stopping && self.transient
@@ -86,6 +100,8 @@ pub struct Requirements {
     pub newer_setting: Option<&'static str>,
     /// The runner must have `Capabilities::handlers`.
     pub handlers: bool,
+    /// The runner must have `Capabilities::lambda_compat`.
+    pub lambda_compat: bool,
 }
 
 impl Requirements {
@@ -97,7 +113,8 @@ impl Requirements {
             ("writable_root", settings.writable_root),
         ];
         let newer_setting = newer.into_iter().find_map(|(name, is_set)| is_set.then_some(name));
-        Requirements { image: settings.image.clone(), newer_setting, handlers: settings.warm }
+        let (handlers, lambda_compat) = (settings.warm, settings.lambda_compat);
+        Requirements { image: settings.image.clone(), newer_setting, handlers, lambda_compat }
     }
 
     /// Whether the runner's release implements the settings. From cluster version 2,
@@ -105,6 +122,7 @@ impl Requirements {
     pub fn are_supported_by(&self, runner: Option<&Capabilities>) -> bool {
         (self.newer_setting.is_none() || runner.is_some())
             && (!self.handlers || runner.is_some_and(|runner| runner.handlers))
+            && (!self.lambda_compat || runner.is_some_and(|runner| runner.lambda_compat))
     }
 }
 

@@ -75,6 +75,24 @@ pub struct CodeSettings {
     pub handler: Box<str>,
     /// Instances that are kept ready without tasks. Implies `warm` unless it is 0.
     pub warm_min: u32,
+    /// Tasks that one instance runs at once; `None` for 1, or for a worker's threads. Requires
+    /// `warm`, and cluster version 4.
+    pub instance_concurrency: Option<u32>,
+    /// A private `/tmp`, and AWS Lambda's rules in the loaders. Needs cluster version 4.
+    pub lambda_compat: bool,
+    /// It runs on its project's workers. Implies `warm`. Needs cluster version 4.
+    pub on_workers: bool,
+    /// A task whose attempt is lost after it may have started fails, and is not retried. Needs
+    /// cluster version 4.
+    pub at_most_once: bool,
+    /// Gets a task for each task that ends for good without a response of its handler. Needs
+    /// cluster version 4.
+    pub on_abort: Option<CodeName>,
+    /// Tasks start with the newest revision: this upload and the next one move all that wait. Needs
+    /// cluster version 4.
+    pub runs_latest: bool,
+    /// The upload includes a `MoveWaitingTasks`. False in a stored revision.
+    pub moves_waiting: bool,
     /// What an upload changes of the code package's limits. Empty in a stored revision.
     pub limits: LimitsPatch,
     pub defaults: TaskDefaults,

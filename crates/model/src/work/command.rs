@@ -2,6 +2,7 @@
 
 use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
+use crate::permission::needs_version_4;
 use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::application::ApplicationUpdate;
@@ -12,9 +13,11 @@ use crate::work::defaults::TaskDefaults;
 use crate::work::login::SealedLogin;
 use crate::work::message::{MessageSlot, MessageTask};
 use crate::work::pool::PoolSettings;
+use crate::work::reference::ReferenceChange;
 use crate::work::runner::{Assignment, Event, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
+use crate::work::step::{Step, StepCommand};
 use crate::work::task::{Headers, NewTask, Variables};
 use crate::work::task_group::{GroupOutcome, TaskGroupCommand};
 
@@ -35,6 +38,9 @@ pub enum WorkCommand {
     /// Changes limits without a revision. Running tasks continue. → `Done`. `CodeMissing`,
     /// `SettingInvalid`.
     SetCodeLimits { code: CodeRef, patch: LimitsPatch },
+    /// Gives the newest revision to the waiting and delayed tasks, and to later attempts and retries
+    /// of the running ones. → `TasksMoved`. `CodeMissing`.
+    MoveWaitingTasks { code: CodeRef },
     /// The name is free; tasks that are there go on to their end. → `Done`. `CodeMissing`.
     DeleteCode { code: CodeRef },
 
@@ -63,9 +69,15 @@ pub enum WorkCommand {
     SetProgress { task: TaskId, percent: u8, message: Box<str> },
     /// Runs an ended task once more, as a new one. → `Submitted`. `TaskMissing`, `CodeMissing`.
     /// `pool` replaces its pool. → `Deduplicated` if its unique value is in use.
-    RetryTask { task: TaskId, delay: Millis, pool: Option<PoolName> },
+    /// With `keeps_due`, it starts no earlier than the task was due.
+    /// With `fresh`, it begins a new run, whose journal is empty. `RunBusy`.
+    RetryTask { task: TaskId, delay: Millis, pool: Option<PoolName>, keeps_due: bool, fresh: bool },
+    /// → `Step`.
+    Step(Box<StepCommand>),
     /// → `TaskGroup`.
     TaskGroup(Box<TaskGroupCommand>),
+    /// As `ReferenceChange` says.
+    ChangeReference { name: Box<str>, change: ReferenceChange },
 
     /// 1..=`SCHEDULES_COUNT_MAX`, all or none. → `Scheduled`. `ScheduleNameTaken`.
     CreateSchedules { schedules: Vec<NewSchedule> },
@@ -106,6 +118,9 @@ pub enum WorkCommand {
     DrainRunner { runner: RunnerId, drained: bool },
     /// Each where it is still possible. → `Assigned`.
     AssignTasks { assignments: Vec<Assignment> },
+    /// From now on, the entry that frees a slot or queues a task also assigns, except to the
+    /// runners of these nodes. Replaces the previous list. → `Done`.
+    EnableRefill { unavailable: Vec<crate::NodeId> },
     /// What a pool is to do from now on. → `Done`. `ProjectMissing`, and `PoolTooSmall` when its runners cannot keep so
     /// many slots.
     PutPool { pool: PoolName, settings: PoolSettings },
@@ -119,10 +134,10 @@ pub enum WorkCommand {
 }
 
 impl WorkCommand {
-    /// Whether one of its tasks sets an option.
-    fn has_task_options(&self) -> bool {
-        let has = |task: &NewTask| !task.options.is_default();
+    /// Whether one of its tasks satisfies `has`.
+    fn has_task(&self, has: impl Fn(&NewTask) -> bool) -> bool {
         match self {
+            WorkCommand::TaskGroup(command) => command.members().iter().any(|it| has(&it.task)),
             WorkCommand::SubmitTasks { tasks } => tasks.iter().any(has),
             WorkCommand::SubmitWebhook { task, .. } => has(task),
             WorkCommand::CreateSchedules { schedules } => schedules.iter().any(|it| has(&it.task)),
@@ -131,9 +146,60 @@ impl WorkCommand {
         }
     }
 
+    fn uses_shared_slots(&self) -> bool {
+        match self {
+            WorkCommand::PutCode { settings, .. } => settings.instance_concurrency.is_some(),
+            WorkCommand::JoinRunner { capabilities: Some(known), .. } => {
+                known.concurrent_instances || known.threads > 0
+            }
+            WorkCommand::AssignTasks { assignments } => {
+                assignments.iter().any(|it| it.slot.is_some())
+            }
+            WorkCommand::AssignMessages { slots } => slots.iter().any(|it| it.slot.is_some()),
+            _ => false,
+        }
+    }
+
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            _ if self.uses_shared_slots() => ClusterVersion::V4,
+            WorkCommand::MoveWaitingTasks { .. } => ClusterVersion::V4,
+            WorkCommand::PutCode { settings, .. }
+                if settings.runs_latest || settings.moves_waiting =>
+            {
+                ClusterVersion::V4
+            }
+            _ if self.has_task(|task| task.options.expires.is_some()) => ClusterVersion::V4,
+            _ if self.has_task(|task| task.options.has_identity()) => ClusterVersion::V4,
+            WorkCommand::ChangeReference { .. } => ClusterVersion::V4,
+            WorkCommand::PutCode { settings, .. }
+                if settings.at_most_once || settings.on_abort.is_some() =>
+            {
+                ClusterVersion::V4
+            }
+            WorkCommand::TaskGroup(command) if command.has_condition() => ClusterVersion::V4,
+            WorkCommand::TaskGroup(command) if command.is_retry() => ClusterVersion::V4,
+            WorkCommand::Step(_) | WorkCommand::RetryTask { fresh: true, .. } => ClusterVersion::V4,
+            WorkCommand::RetryTask { keeps_due: true, .. } => ClusterVersion::V4,
+            WorkCommand::PutCode { settings, .. }
+                if settings.on_workers || needs_version_4(&settings.allow) =>
+            {
+                ClusterVersion::V4
+            }
+            WorkCommand::JoinRunner { capabilities: Some(known), .. } if known.worker.is_some() => {
+                ClusterVersion::V4
+            }
+            WorkCommand::UpdateApplication(update)
+                if !update.registration.is_empty() || update.deployment.is_some() =>
+            {
+                ClusterVersion::V4
+            }
+            WorkCommand::PutCode { settings, .. } if settings.lambda_compat => ClusterVersion::V4,
+            WorkCommand::JoinRunner { capabilities: Some(known), .. } if known.lambda_compat => {
+                ClusterVersion::V4
+            }
+            WorkCommand::EnableRefill { .. } => ClusterVersion::V4,
             WorkCommand::TaskGroup(_)
             | WorkCommand::UpdateApplication(_)
             | WorkCommand::DeleteApplication { .. } => ClusterVersion::V3,
@@ -148,7 +214,7 @@ impl WorkCommand {
             WorkCommand::UpdateSchedule { asked, .. } if !asked.name.is_empty() => {
                 ClusterVersion::V3
             }
-            _ if self.has_task_options() => ClusterVersion::V3,
+            _ if self.has_task(|task| !task.options.is_default()) => ClusterVersion::V3,
             WorkCommand::SetCodeLimits { .. } => ClusterVersion::V3,
             WorkCommand::PutCode { settings, .. } if !settings.limits.is_empty() => {
                 ClusterVersion::V3
@@ -256,6 +322,9 @@ impl WorkCommand {
     pub fn grows(&self) -> bool {
         match self {
             WorkCommand::TaskGroup(command) => command.grows(),
+            WorkCommand::ChangeReference { change, .. } => {
+                matches!(change, ReferenceChange::Put { .. } | ReferenceChange::AddPart { .. })
+            }
             // Small and bounded, and a prune that frees space needs the lock.
             WorkCommand::UpdateApplication(_) | WorkCommand::DeleteApplication { .. } => false,
             WorkCommand::BeginPackage { .. }
@@ -269,9 +338,11 @@ impl WorkCommand {
             | WorkCommand::UpdateSchedule { .. }
             | WorkCommand::SubmitWebhook { .. }
             | WorkCommand::RunSchedule { .. }
+            | WorkCommand::Step(_)
             | WorkCommand::AssignMessages { .. } => true,
             WorkCommand::PauseCode { .. }
             | WorkCommand::SetCodeLimits { .. }
+            | WorkCommand::MoveWaitingTasks { .. }
             | WorkCommand::DeleteCode { .. }
             | WorkCommand::SetShare { .. }
             | WorkCommand::DeleteLogin { .. }
@@ -284,6 +355,7 @@ impl WorkCommand {
             | WorkCommand::LoseRunner { .. }
             | WorkCommand::DrainRunner { .. }
             | WorkCommand::AssignTasks { .. }
+            | WorkCommand::EnableRefill { .. }
             | WorkCommand::PauseSchedule { .. }
             | WorkCommand::ReportAttempts { .. } => false,
         }
@@ -301,6 +373,12 @@ pub enum WorkOutcome {
         /// From 1.
         revision: u32,
     },
+    TasksMoved {
+        /// The newest.
+        revision: u32,
+        /// Waiting and delayed tasks that had an older one.
+        tasks: u64,
+    },
     CodePaused {
         /// False when it was so before.
         changed: bool,
@@ -315,6 +393,18 @@ pub enum WorkOutcome {
         existed: Vec<bool>,
     },
     TaskGroup(GroupOutcome),
+    Step {
+        step: Box<Step>,
+        /// An earlier write has won.
+        existed: bool,
+    },
+    PartAdded {
+        /// How many the reference has now.
+        parts: u32,
+        /// The part's place in the order of arrival, from 1.
+        position: u32,
+        existed: bool,
+    },
     Scheduled {
         ids: Vec<ScheduleId>,
     },

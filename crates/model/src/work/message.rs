@@ -11,6 +11,8 @@ pub struct MessageSlot {
     pub runner: RunnerId,
     /// Of the runner, as far as the one who places knows.
     pub incarnation: u64,
+    /// As in `Assignment`.
+    pub slot: Option<u32>,
 }
 
 /// What became of a slot.

@@ -3,24 +3,31 @@
 //! Not here: queues, but for their messages that become tasks. All of it is asked for through `Command::Work`.
 
 pub mod application;
+mod bounds;
 pub mod capabilities;
 pub mod code;
 pub mod code_limits;
 pub mod command;
 pub mod defaults;
+pub mod deployment;
 pub mod failure;
 pub mod login;
 pub mod message;
 pub mod pool;
+pub mod reference;
 pub mod response;
 pub mod retry;
 pub mod runner;
 pub mod schedule;
 pub mod share;
+pub mod shared;
+pub mod step;
 pub mod task;
 pub mod task_group;
 pub mod warm;
+pub mod worker;
 
+pub use bounds::Bounds;
 pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
 pub use code::{CodeRef, CodeSettings};
 pub use code_limits::{CodeLimits, LimitsPatch, Rate};
@@ -29,6 +36,7 @@ pub use defaults::TaskDefaults;
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
 pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
+pub use reference::ReferenceChange;
 pub use retry::RetryHint;
 pub use runner::{
     Assignment, Event, Grant, HeldTask, Job, JobProblem, Offer, Ran, Report, Sensitive,
@@ -36,6 +44,7 @@ pub use runner::{
 };
 pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable};
 pub use share::Share;
+pub use shared::{SharedSlot, SharedSlots, Sharing};
 pub use task::{
     End, Headers, LostReason, NewTask, Priority, TaskOptions, TaskResult, TaskState, Unique,
     Variables,

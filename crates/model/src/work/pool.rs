@@ -91,6 +91,19 @@ impl Standing {
         if self.owes(project) { 0 } else { self.projects.values().map(Part::owed).sum() }
     }
 
+    /// Whether `project` would get one of its slots again if it gave that up.
+    pub fn may_keep(&self, project: u64) -> bool {
+        self.projects.get(&project).is_some_and(|part| part.running <= part.reserved)
+            || self.free >= self.projects.values().map(Part::owed).sum()
+    }
+
+    /// The pool after `project` has given up a slot.
+    pub fn without_slot_of(&self, project: u64) -> Standing {
+        let mut projects = self.projects.clone();
+        projects.entry(project).and_modify(|part| part.running = part.running.saturating_sub(1));
+        Standing { free: self.free + 1, projects }
+    }
+
     fn owes(&self, project: u64) -> bool {
         self.projects.get(&project).is_some_and(|part| part.owed() > 0)
     }

@@ -15,6 +15,7 @@ use crate::work::code::CodeSettings;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
 use crate::work::retry::RetryHint;
+use crate::work::shared::SharedSlot;
 use crate::work::task::{End, Headers, TaskResult};
 use crate::work::warm::WarmJob;
 
@@ -85,11 +86,13 @@ pub struct Job {
     pub payload: Vec<u8>,
     pub timeout: Millis,
     /// The runner may report the start a moment late. Not below cluster version 3, which would
-    /// record a wrong time; nor under a pool's start time target; nor after a lost attempt, because
-    /// only reported starts count towards `TASK_ATTEMPTS_MAX`.
+    /// record a wrong time; nor under a pool's start time target; nor if the task can expire; nor
+    /// after a lost attempt, because only reported starts count towards `TASK_ATTEMPTS_MAX`.
     pub may_defer_start: bool,
-    /// Earlier attempts that ended in a planned stop.
+    /// Earlier attempts that do not count: planned stops, and all up to the last suspension.
     pub planned_stops: u32,
+    /// `None` if it is alone in its instance.
+    pub shared: Option<SharedSlot>,
     /// Those of its pool, with the memory that its code package declares.
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
@@ -155,6 +158,7 @@ impl Job {
             timeout,
             may_defer_start: false,
             planned_stops: 0,
+            shared: None,
             limits,
             login,
             schedule,
@@ -175,6 +179,8 @@ pub struct Assignment {
     pub runner: RunnerId,
     /// Of the runner, as far as the one who places knows.
     pub incarnation: u64,
+    /// The only shared slot that it may join; `None` for any slot. Needs cluster version 4.
+    pub slot: Option<u32>,
 }
 
 /// What a runner says of one attempt.

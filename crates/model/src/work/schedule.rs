@@ -51,6 +51,7 @@ pub struct SchedulePatch {
     pub pool: Option<PoolName>,
     pub label: Option<Box<str>>,
     pub key: Option<Box<str>>,
+    pub expires: Option<Option<Millis>>,
     pub start: Option<Millis>,
     pub timetable: Option<Timetable>,
     pub end: Option<Option<Millis>>,
@@ -78,6 +79,7 @@ impl SchedulePatch {
                 trace: None,
                 options: TaskOptions {
                     key: self.key.unwrap_or(old.task.options.key),
+                    expires: self.expires.unwrap_or(old.task.options.expires),
                     ..old.task.options
                 },
             },
@@ -143,6 +145,6 @@ pub struct Plan {
     pub schedule: ScheduleId,
     /// How far it was planned when this was made. Another plan since, and this one is void.
     pub after: Millis,
-    /// 1..=`PLAN_SLOTS_MAX`, ascending, later than `after`, `SCHEDULE_EVERY_MIN` apart at least.
+    /// 1..=`PLAN_SLOTS_MAX`, ascending, later than `after`, at least a minute apart.
     pub slots: Vec<Millis>,
 }

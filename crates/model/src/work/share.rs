@@ -3,7 +3,7 @@
 /// A project's share of the runners. Source: design P7 and section 6.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Share {
-    /// Tasks that runners may have at once; `None` for any number.
+    /// Slots that its tasks may use at once; `None` for any number.
     pub running_max: Option<u32>,
     /// While projects compete for slots, each has them in proportion to its weight.
     /// 1..=`SHARE_WEIGHT_MAX`, as systemd's `CPUWeight`.

@@ -1,6 +1,6 @@
 //! Tasks: one run of a code, with its end. Source: ironworker-v2.md section 4.
 
-use crate::ids::{CodeName, MessageId, PoolName};
+use crate::ids::{CodeName, MessageId, PoolName, TaskId};
 use crate::trace::TraceContext;
 use crate::units::Millis;
 use crate::work::RetryHint;
@@ -22,13 +22,13 @@ impl Priority {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTask {
     pub code: CodeName,
-    /// 0..=`WORK_TEXT_BYTES_MAX` bytes, handed to the worker as a file. Those that messages make are as large as these.
+    /// 0..=`PAYLOAD_BYTES_MAX` bytes, handed to the worker as a file. Those that messages make are as large as these.
     pub payload: Vec<u8>,
     /// `None` takes the code's.
     pub priority: Option<Priority>,
     /// How long it may run: 1 s..=`Quota::run_time_ms_max`, or `Quota::inherited_timeout`.
     pub timeout: Millis,
-    /// Not started before this much log time has passed: 0..=`DELAY_MAX`.
+    /// Not started before this much log time has passed: 0..=`TASK_DELAY_MAX`.
     pub delay: Millis,
     /// Whose slots it may take, or `PoolName::inherited`.
     pub pool: PoolName,
@@ -47,9 +47,24 @@ pub struct TaskOptions {
     pub key: Box<str>,
     /// Only in `SubmitTasks`.
     pub unique: Option<Unique>,
+    /// It is cancelled unless it starts within this time of its creation. Exceeds `NewTask::delay`
+    /// by 1 ms..=`TASK_DELAY_MAX`. Needs cluster version 4.
+    pub expires: Option<Millis>,
+    /// The reference that names this task and its retries from now on; empty for none.
+    pub reference: Box<str>,
+    /// Unless it is empty, a kept task of the same code package and value is returned instead.
+    pub once: Box<str>,
+    /// The running task, of the same code package, whose retry this is.
+    pub retry_of: Option<TaskId>,
 }
 
 impl TaskOptions {
+    /// Whether it has `reference`, `once` or `retry_of`. They need cluster version 4, and are only
+    /// valid in `SubmitTasks`.
+    pub fn has_identity(&self) -> bool {
+        !self.reference.is_empty() || !self.once.is_empty() || self.retry_of.is_some()
+    }
+
     pub fn is_default(&self) -> bool {
         *self == TaskOptions::default()
     }
@@ -63,7 +78,7 @@ pub struct Unique {
     /// Overwrites a task that was never assigned; any other gets a successor.
     pub replace: bool,
     /// With `replace`: the task is not postponed beyond this time after its creation.
-    /// `NewTask::delay`..=`DELAY_MAX`; `None` for the default.
+    /// `NewTask::delay`..=`TASK_DELAY_MAX`; `None` for the default.
     pub delay_max: Option<Millis>,
 }
 
@@ -92,6 +107,15 @@ pub struct TaskResult {
 }
 
 impl TaskResult {
+    /// Marks the result of a failed task as its handler's exception: a JSON object with the strings
+    /// `type`, `message` and `traceback`. It is stored like a result, but never served as one.
+    pub const ERROR_CONTENT_TYPE: &str = "application/vnd.bessemer.error+json";
+
+    /// Whether this is the exception of a task that ended as `end`.
+    pub fn is_error(&self, end: End) -> bool {
+        end != End::Complete && *self.content_type == *Self::ERROR_CONTENT_TYPE
+    }
+
     /// Whether it uses a field that cluster version 3 added.
     pub fn needs_version_3(&self) -> bool {
         !self.headers.is_empty() || !self.failed_messages.is_empty() || !self.retry_hints.is_empty()
@@ -147,6 +171,8 @@ pub enum LostReason {
     Evicted,
     /// The runner had announced its stop. From cluster version 3.
     PlannedStop,
+    /// The runner gave it up while it ran in a shared slot. From cluster version 4.
+    InstanceLost,
 }
 
 impl LostReason {
@@ -160,6 +186,7 @@ impl LostReason {
             ),
             LostReason::RunnerRestarted => Some("The runner was stopped or restarted"),
             LostReason::PlannedStop => Some("The runner was shut down in a planned stop"),
+            LostReason::InstanceLost => Some("The instance that it shared with other tasks ended"),
             LostReason::Returned => Some("The runner could not start the task"),
             LostReason::Evicted => {
                 Some("The runner no longer met the project's egress settings, and stopped the task")

@@ -39,8 +39,10 @@ pub struct NewGroup {
     pub name: Box<str>,
     /// Gets the callback.
     pub then: Option<Destination>,
-    /// Passed to the callback: 0..=`WORK_TEXT_BYTES_MAX` bytes.
+    /// Passed to the callback: 0..=`PAYLOAD_BYTES_MAX` bytes, or `WORK_TEXT_BYTES_MAX` for a queue.
     pub payload: Box<str>,
+    /// Unless every member is complete, the group fails without a callback. Needs cluster version 4.
+    pub callback_on_success: bool,
     /// The group fails if it is open for this long: 1 s..=`DELAY_MAX`.
     pub seal_within: Millis,
     /// For the callback.
@@ -68,19 +70,32 @@ pub enum TaskGroupCommand {
     Cancel { group: GroupRef },
     /// Frees the name. A timer deletes the members. `TaskGroupMissing`, `TaskGroupBusy`.
     Delete { group: GroupRef },
+    /// Creates a group that reuses the successful members and runs the others again, or returns the
+    /// one that an earlier retry created. Needs cluster version 4. `TaskGroupMissing`,
+    /// `TaskGroupBusy`.
+    Retry { group: GroupRef },
 }
 
 impl TaskGroupCommand {
     pub fn members(&self) -> &[NewMember] {
         match self {
             Self::Create { members, .. } | Self::Add { members, .. } => members,
-            Self::Cancel { .. } | Self::Delete { .. } => &[],
+            Self::Cancel { .. } | Self::Delete { .. } | Self::Retry { .. } => &[],
         }
+    }
+
+    /// Whether it creates a group with `NewGroup::callback_on_success`.
+    pub fn has_condition(&self) -> bool {
+        matches!(self, Self::Create { group, .. } if group.callback_on_success)
+    }
+
+    pub fn is_retry(&self) -> bool {
+        matches!(self, Self::Retry { .. })
     }
 
     /// As `Command::grows`.
     pub fn grows(&self) -> bool {
-        matches!(self, Self::Create { .. }) || !self.members().is_empty()
+        matches!(self, Self::Create { .. } | Self::Retry { .. }) || !self.members().is_empty()
     }
 
     /// The trace contexts of the callback and of the members.
@@ -88,7 +103,7 @@ impl TaskGroupCommand {
         let (callback, members): (_, &mut [NewMember]) = match self {
             Self::Create { group, members, .. } => (Some(&mut group.trace), members),
             Self::Add { members, .. } => (None, members),
-            Self::Cancel { .. } | Self::Delete { .. } => (None, &mut []),
+            Self::Cancel { .. } | Self::Delete { .. } | Self::Retry { .. } => (None, &mut []),
         };
         callback.into_iter().chain(members.iter_mut().map(|member| &mut member.task.trace))
     }
@@ -110,7 +125,7 @@ pub enum GroupState {
     Sealed = 1,
     /// Every member has ended, and the callback was created.
     Complete = 2,
-    /// It was not sealed in time, or its callback could not be created.
+    /// It was not sealed in time, or it ended without its callback.
     Failed = 3,
     Cancelled = 4,
 }

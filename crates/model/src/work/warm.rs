@@ -1,9 +1,10 @@
 //! Warm instances: workers that stay alive, and get one attempt after another through AWS Lambda's
 //! Runtime API.
 //!
-//! Invariant: instances are a runner's own matter. The replicated state knows only attempts.
+//! Invariant: instances are a runner's own matter. The replicated state knows attempts and slots.
 
 use crate::ids::CodeId;
+use crate::limits::INSTANCE_CONCURRENCY_MAX;
 use crate::runtimes;
 use crate::work::{CodeSettings, Job, Variables};
 
@@ -53,7 +54,7 @@ impl Job {
 impl CodeSettings {
     /// Whether `warm` is set, or implied by another setting.
     pub fn implies_warm(&self) -> bool {
-        self.warm || !self.handler.is_empty() || self.warm_min > 0
+        self.warm || self.on_workers || !self.handler.is_empty() || self.warm_min > 0
     }
 
     /// Whether an embedded loader calls the handler.
@@ -84,6 +85,11 @@ impl CodeSettings {
             Err(format!("handler must have at most {HANDLER_BYTES_MAX} bytes and no spaces"))
         } else if self.warm_min > WARM_MIN_MAX {
             Err(format!("warm_min must be 0 to {WARM_MIN_MAX}"))
+        } else if !(1..=INSTANCE_CONCURRENCY_MAX).contains(&self.instance_concurrency.unwrap_or(1))
+        {
+            Err(format!("instance_concurrency must be 1 to {INSTANCE_CONCURRENCY_MAX}"))
+        } else if self.instance_concurrency.is_some() && !self.warm {
+            Err("instance_concurrency applies only to handlers. Set handler or warm".to_owned())
         } else if self.warm != self.implies_warm() {
             Err("handler and warm_min require warm".to_owned())
         } else {

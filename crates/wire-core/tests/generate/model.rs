@@ -109,6 +109,7 @@ impl Operation {
             "ADMINISTER" => "the owner role",
             "OPERATE" => "the admin token",
             "RUN" => "a runner token",
+            "CHECKPOINT" => "the task's own token",
             "SCALE" => "an operator token or a runner token of the pool",
             _ => "the member role",
         }
