@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_model::limits::{APPLICATION_RESOURCES_MAX, APPLICATIONS_MAX};
+use bessemer_model::limits::{
+    APPLICATION_REGISTRATIONS_MAX, APPLICATION_RESOURCES_MAX, APPLICATIONS_MAX,
+};
 use bessemer_model::message::shortened;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::work::application::{ApplicationUpdate, check_resource_count};
@@ -13,10 +15,10 @@ use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::{Fault, Refusal};
-use crate::read_applications;
 use crate::state::State;
 use crate::tables::application::{self, ApplicationRow};
 use crate::tables::{end_of, read};
+use crate::{deployment, read_applications};
 
 /// An update that may be applied, with the keys of the resources whose owner changes.
 struct Checked {
@@ -32,7 +34,7 @@ pub(crate) fn update(
     update: ApplicationUpdate,
 ) -> Result<Outcome, Refusal> {
     let checked = check(state, project, &update)?;
-    change(state, checked, update);
+    change(state, checked, update)?;
     Ok(Outcome::Done)
 }
 
@@ -84,7 +86,7 @@ fn check(
     Ok(Checked { project, row, added, removed })
 }
 
-fn change(state: &mut State, checked: Checked, update: ApplicationUpdate) {
+fn change(state: &mut State, checked: Checked, update: ApplicationUpdate) -> Result<(), Fault> {
     let Checked { project, mut row, added, removed } = checked;
     assert!(removed.len() <= row.resources as usize, "an application counts its resources");
     row.resources = row.resources + added.len() as u32 - removed.len() as u32;
@@ -95,7 +97,15 @@ fn change(state: &mut State, checked: Checked, update: ApplicationUpdate) {
         state.rows.put(Table::Row, key, row.name.as_bytes().to_vec());
     }
     if !update.renew {
-        (row.holder, row.locked_at) = (update.holder, state.now());
+        (row.holder, row.locked_at) = (update.holder.clone(), state.now());
+    }
+    deployment::record(state, project, &mut row, &update)?;
+    if !update.registration.is_empty() {
+        row.registrations.retain(|known| *known != update.registration);
+        if row.registrations.len() >= APPLICATION_REGISTRATIONS_MAX {
+            row.registrations.remove(0);
+        }
+        row.registrations.push(update.registration);
     }
     row.environment = update.environment.unwrap_or(row.environment);
     (row.lock_id, row.locked_until) = match update.lock_for {
@@ -104,10 +114,12 @@ fn change(state: &mut State, checked: Checked, update: ApplicationUpdate) {
     };
     let key = application::key(project, &row.name);
     if row.lock_id.is_empty() && row.resources == 0 {
+        deployment::delete_all(state, project, &row.name)?;
         state.rows.delete(Table::Row, key);
     } else {
         state.rows.put(Table::Row, key, row.encode());
     }
+    Ok(())
 }
 
 pub(crate) fn delete(
@@ -133,10 +145,14 @@ fn remove(state: &mut State, project: u64, row: &ApplicationRow) -> Result<(), F
         state.rows.delete(Table::Row, key);
     }
     state.rows.delete(Table::Row, application::key(project, &row.name));
-    Ok(())
+    deployment::delete_all(state, project, &row.name)
 }
 
-fn find(state: &State, project: u64, name: &str) -> Result<Option<ApplicationRow>, Fault> {
+pub(crate) fn find(
+    state: &State,
+    project: u64,
+    name: &str,
+) -> Result<Option<ApplicationRow>, Fault> {
     read(&state.rows, Table::Row, &application::key(project, name), ApplicationRow::decode)
 }
 

@@ -99,13 +99,14 @@ impl<K: Kv> Engine<K> {
         crate::task_group::callback::create_due(&mut self.state)?;
         overlap::follow(&mut self.state)?;
         alerts::evaluate(&mut self.state)?;
+        let refilled = crate::runner::refill::run(&mut self.state)?;
         self.state.finish();
         let written = self.state.rows.take_digest();
         self.state.core.chain = link(&self.state.core.chain, index, batch, written);
         self.find_next_due()?;
         let effects = std::mem::take(&mut self.state.effects).into_list();
         self.unfinished = false;
-        Ok(Told { parts, effects, now })
+        Ok(Told { parts, refilled, effects, now })
     }
 
     /// Moves the applied index over an entry that is not ours: a blank one, or a membership.

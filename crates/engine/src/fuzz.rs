@@ -21,8 +21,10 @@ use crate::tables::attempt::AttemptRow;
 use crate::tables::audit::{AuditRow, Link};
 use crate::tables::code::{CodeRow, RevisionRow};
 use crate::tables::deduplication::DeduplicationRow;
+use crate::tables::deployment::DeploymentRow;
 use crate::tables::egress::{ProjectEgress, Registry};
 use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
+use crate::tables::journal::{self, JournalRow};
 use crate::tables::lane::LaneRow;
 use crate::tables::log::LogRow;
 use crate::tables::login;
@@ -36,6 +38,7 @@ use crate::tables::project::{
 use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::push_retention::{StatusRange, StatusUsage};
 use crate::tables::queue::{QueueRow, StoreOwner};
+use crate::tables::reference::{ReferenceRow, ReferenceUsage};
 use crate::tables::retry::RetryRow;
 use crate::tables::route;
 use crate::tables::runner::RunnerRow;
@@ -53,7 +56,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 53;
+const ROW_KINDS: u8 = 57;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -182,9 +185,16 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         47 => same(bytes, MemberRow::decode, MemberRow::encode),
         48 => same(bytes, Occurrences::decode, Occurrences::encode),
         49 => same(bytes, GroupUsage::decode, GroupUsage::encode),
-        50 => same(bytes, ApplicationRow::decode, ApplicationRow::encode),
+        50 => {
+            same(bytes, ApplicationRow::decode, ApplicationRow::encode)
+                || same(bytes, DeploymentRow::decode, DeploymentRow::encode)
+        }
         51 => same(bytes, TokenTimes::decode, TokenTimes::encode),
         52 => same(bytes, ConsumersRow::decode, ConsumersRow::encode),
+        53 => same(bytes, ReferenceRow::decode, ReferenceRow::encode),
+        54 => same(bytes, ReferenceUsage::decode, ReferenceUsage::encode),
+        55 => same(bytes, JournalRow::decode, JournalRow::encode),
+        56 => same(bytes, journal::decode_step, journal::encode_step),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

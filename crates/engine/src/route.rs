@@ -9,7 +9,7 @@ use bessemer_model::message::shortened;
 use bessemer_model::rejection::{Named, Quotum, Timed};
 use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::CodeRef;
-use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
+use bessemer_model::{ClusterVersion, Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
@@ -26,16 +26,29 @@ pub(crate) fn put(state: &mut State, project: &ProjectId, new: &Route) -> Result
     Ok(Outcome::Done)
 }
 
+/// Older releases can propose a path with parameters, and reject it as `SettingInvalid`. Replicas
+/// must agree on that, so this gate is not in `Command::min_version`.
+fn check_key(state: &State, key: &RouteKey) -> Result<(), Rejection> {
+    key.check()?;
+    if key.has_parameters() && !state.is_at_least(ClusterVersion::V4) {
+        return Err(Rejection::setting(
+            "Path parameters need cluster version 4. Upgrade every node, then run `bessemer \
+             cluster upgrade`",
+        ));
+    }
+    Ok(())
+}
+
 /// Returns the key of its row.
 fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Refusal> {
     let project = state.project(project)?;
     let number = project.row.number;
-    new.key.check()?;
+    check_key(state, &new.key)?;
     match &new.target {
         RouteTarget::Queue(queue) => {
             check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX)?;
         }
-        RouteTarget::Code { code, pool, timeout, wait, reply } => {
+        RouteTarget::Code { code, pool, timeout, wait, reply, event_format: _ } => {
             reply.iter().try_for_each(FixedReply::check)?;
             check_trigger_pool(pool)?;
             check_trigger_timeout(*timeout, &state.quota(&project))?;
@@ -54,18 +67,27 @@ fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Ref
         let why = format!("{:?} is not a valid HTTP header name", shortened(name));
         return Err(Rejection::setting(why).into());
     }
-    let (key, mut others) = (route::key(number, &new.key), 0);
+    let (key, mut others) = (route::key(number, &new.key), Vec::new());
     each(
         &state.rows,
         Table::Row,
         &route::prefix(number),
         &Page::first(ROUTES_MAX),
-        &mut |known, _| {
-            others += usize::from(known != key);
+        &mut |known, value| {
+            others.extend((known != key).then(|| route::decode(value)));
         },
     )?;
-    if others >= ROUTES_MAX {
+    if others.len() >= ROUTES_MAX {
         return Err(Rejection::OverQuota { what: Quotum::Routes, limit: ROUTES_MAX as u64 }.into());
+    }
+    for other in others {
+        let other = other.map_err(Fault::from)?.key;
+        if other.conflicts_with(&new.key) {
+            let why = format!(
+                "Route {other} matches the same requests. Use its parameter names, or remove it"
+            );
+            return Err(Rejection::setting(why).into());
+        }
     }
     Ok(key)
 }
@@ -76,7 +98,7 @@ pub(crate) fn delete(
     which: &RouteKey,
 ) -> Result<Outcome, Refusal> {
     let project = state.project(project)?;
-    which.check()?;
+    check_key(state, which)?;
     let key = route::key(project.row.number, which);
     if !state.rows.show(Table::Row, &key, &mut |_| ()).map_err(Fault::from)? {
         return Err(Rejection::RouteUnknown { route: which.to_string().into() }.into());

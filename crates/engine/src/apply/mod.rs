@@ -16,7 +16,7 @@ use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{egress, group, project, push, queue, route, security, task_group};
+use crate::{egress, group, notify, project, push, queue, route, security, task_group};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub(crate) fn apply_request(
@@ -36,6 +36,7 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     // Proposers check this too; here it keeps newer rows out of an older cluster's state.
     request.check_version(state.core.cluster.version)?;
     let Request { project, retry, origin, command } = request;
+    notify::guard(state, &project, &command)?;
     let Origin { attempt, audit } = origin.map(|origin| *origin).unwrap_or_default();
     state.attempt = attempt;
     if let Some(attempt) = attempt {
@@ -97,6 +98,7 @@ fn apply_command(
             }
             RoutingCommand::PutRoute(route) => route::put(state, project, &route),
             RoutingCommand::DeleteRoute(key) => route::delete(state, project, &key),
+            RoutingCommand::Notify { name, action } => notify::apply(state, project, &name, action),
         },
         Command::Queue(command) => queue::verbs::apply(state, project, command),
         Command::Egress(command) => egress::apply(state, project, command),

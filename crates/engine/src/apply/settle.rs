@@ -21,7 +21,7 @@ use crate::tables::retry::{self, RetryRow};
 use crate::tables::timer::{ExpiryRun, Timer};
 use crate::tables::{number_at, read};
 use crate::task::{history, life};
-use crate::{package, pool, push, runner, schedule, task_group};
+use crate::{package, pool, push, reference, runner, schedule, step, task_group};
 
 /// Moves log time towards the stamp, settling what comes due on the way. Returns the log time: the
 /// stamp, or the deadline of the first timer there was no room for, and never less than before.
@@ -75,6 +75,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         }
         Timer::Forget { key, .. } => crate::queue::deduplication::forget(state, timer, key)?,
         Timer::Task { task, .. } => life::come_due(state, timer, *task)?,
+        Timer::TaskExpiry { task, .. } => crate::task::expiry::come_due(state, timer, *task)?,
         Timer::Ended { task, .. } => history::expire(state, *task)?,
         Timer::TaskGroup { group, .. } => return task_group::come_due(state, *group, budget),
         Timer::History { project, .. } => return history::come_due(state, *project, budget),
@@ -98,6 +99,15 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         }
         Timer::Statuses { store, .. } => return push::retention::come_due(state, *store, budget),
         Timer::AdoptStatuses { store, .. } => push::retention::adopt(state, timer, *store)?,
+        Timer::Reference { project, name, .. } => {
+            reference::retention::expire(state, *project, name)?
+        }
+        Timer::ReferenceParts { number, .. } => {
+            return reference::retention::delete_parts(state, timer, *number, budget);
+        }
+        Timer::Journal { number, .. } => {
+            return step::journal::delete_steps(state, timer, *number, budget);
+        }
         Timer::Rate { code, .. } => limits::end_throttle(state, *code)?,
         Timer::Key { code, key, .. } => limits::wake_key(state, *code, key)?,
         Timer::Keys { code, .. } => return limits::review_keys(state, timer, *code, budget),

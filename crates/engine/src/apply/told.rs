@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_model::work::Assignment;
 use bessemer_model::{
     BootCount, ClusterState, Effect, LaneSeq, LogIndex, Millis, NodeId, Outcome, ProjectId,
     QueueName, Rejection, StoreId,
@@ -25,6 +26,8 @@ pub struct Applied {
 pub struct Told {
     /// One per part, in the order of the entry.
     pub parts: Vec<PartTold>,
+    /// What the engine assigned after the last part, with the number of each attempt.
+    pub refilled: Vec<(Assignment, u32)>,
     /// Each at most once, in the order in which they first became true; counts come last.
     pub effects: Vec<Effect>,
     /// Log time at which the entry's commands were applied.
@@ -70,6 +73,15 @@ impl Effects {
         if self.seen.insert(effect.clone()) {
             self.list.push(effect);
         }
+    }
+
+    pub fn has(&self, effect: &Effect) -> bool {
+        self.seen.contains(effect)
+    }
+
+    pub fn remove(&mut self, effect: &Effect) {
+        self.seen.remove(effect);
+        self.list.retain(|other| other != effect);
     }
 
     /// Adds `MessagesReady`, at no cost for the further messages of a post.

@@ -4,9 +4,9 @@
 //! Invariant: a row read into an `OpenCode` is saved before another copy is read.
 
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
-use bessemer_model::limits::{POOL_NAME_BYTES_MAX, WORK_TEXT_BYTES_MAX};
+use bessemer_model::limits::POOL_NAME_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::CodeRef;
+use bessemer_model::work::{Bounds, CodeRef};
 use bessemer_model::{
     CodeId, CodeName, Effect, Millis, Outcome, PackageId, PoolName, ProjectId, Quota, Rejection,
     RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
@@ -48,6 +48,7 @@ pub(crate) fn apply(
         WorkCommand::SetCodeLimits { code, patch } => {
             return code::limits::apply(state, project, &code, &patch);
         }
+        WorkCommand::MoveWaitingTasks { code } => code::move_waiting::apply(state, project, &code)?,
         WorkCommand::DeleteCode { code } => return code::delete::apply(state, project, &code),
         WorkCommand::UpdateApplication(update) => {
             return application::update(state, project, *update);
@@ -72,10 +73,14 @@ pub(crate) fn apply(
         WorkCommand::SetProgress { task, percent, message } => {
             return task::progress::apply(state, project, task, percent, message);
         }
-        WorkCommand::RetryTask { task, delay, pool } => {
-            task::retry::apply(state, project, task, delay, pool)?
+        WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh } => {
+            task::retry::apply(state, project, task, delay, pool, keeps_due, fresh)?
         }
+        WorkCommand::Step(command) => crate::step::apply(state, project, *command)?,
         WorkCommand::TaskGroup(command) => crate::task_group::apply(state, project, *command)?,
+        WorkCommand::ChangeReference { name, change } => {
+            return crate::reference::apply(state, project, &name, change);
+        }
         WorkCommand::CreateSchedules { schedules } => {
             schedule::create::apply(state, project, schedules)?
         }
@@ -104,6 +109,9 @@ pub(crate) fn apply(
             return pool::put::apply(state, &pool, &settings);
         }
         WorkCommand::DeletePool { pool } => return pool::delete::apply(state, &pool),
+        WorkCommand::EnableRefill { unavailable } => {
+            return Ok(runner::refill::enable(state, &unavailable));
+        }
         WorkCommand::AssignTasks { assignments } => runner::assign::apply(state, &assignments)?,
         WorkCommand::AssignMessages { slots } => runner::assign_messages::apply(state, &slots)?,
         WorkCommand::ReportAttempts { reports } => runner::report::apply(state, reports)?,
@@ -298,8 +306,9 @@ pub(crate) fn check_bytes(what: Named, bytes: u64, bytes_max: u64) -> Result<(),
     Err(Rejection::LengthOutOfRange { what, bytes, bytes_max })
 }
 
-pub(crate) fn check_payload(payload: &[u8]) -> Result<(), Rejection> {
-    check_text(Named::Payload, payload.len(), WORK_TEXT_BYTES_MAX)
+/// The limits at the group's cluster version.
+pub(crate) fn bounds(state: &State) -> Bounds {
+    Bounds::at(state.core.cluster.version)
 }
 
 pub(crate) fn check_pool(pool: &PoolName) -> Result<(), Rejection> {

@@ -3,5 +3,6 @@
 pub(crate) mod defaults;
 pub(crate) mod delete;
 pub(crate) mod limits;
+pub(crate) mod move_waiting;
 pub(crate) mod pause;
 pub(crate) mod put;

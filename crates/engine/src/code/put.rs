@@ -1,7 +1,8 @@
 //! Put code: makes a code, or a new revision of it. Source: ironworker-v2.md 3.1.
 //!
 //! Not here: the package's bytes (`package/`).
-//! Invariant: a revision never changes; one that a task without an end is of stays.
+//! Invariant: a revision never changes, except by `replaces_newest`; one that a task without an end
+//! is of stays.
 
 use bessemer_model::limits::{
     CODE_NAME_BYTES_MAX, CODES_MAX, REVISIONS_KEPT, REVISIONS_MAX, STACK_NAME_BYTES_MAX,
@@ -18,12 +19,14 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::apply::work::{OpenCode, check_text};
 use crate::code::defaults;
 use crate::code::delete::forget_revision;
-use crate::code::limits;
+use crate::code::{limits, move_waiting};
+use crate::deployment::rollback_revision;
 use crate::fault::{Fault, Refusal};
 use crate::package;
 use crate::queue::check_length;
+use crate::read_backlog::{is_needed, pins};
 use crate::read_work::revisions_kept;
-use crate::security::{check_permissions, secrets};
+use crate::security::{check_no_work, check_permissions, secrets};
 use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, RevisionRow};
@@ -38,10 +41,15 @@ pub(crate) fn apply(
     keeps_package: bool,
 ) -> Result<WorkOutcome, Refusal> {
     let quota = state.quota(&state.project(project)?);
-    let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
+    let has_destination = settings.on_success.is_some()
+        || settings.on_failure.is_some()
+        || settings.on_abort.is_some();
     let id = (has_destination || settings.defaults.timeout.is_some()).then(|| project.clone());
     let (project, known) = check(state, project, &name, &settings)?;
-    if keeps_package && let Some(code) = &known {
+    if keeps_package
+        && !settings.on_workers
+        && let Some(code) = &known
+    {
         settings.package = settings.package.or(newest(state, code)?.settings.package);
     }
     let revision = RevisionRow { created_at: state.now(), settings, project: id };
@@ -65,6 +73,8 @@ fn check(
     settings.check_warm_limits().map_err(Rejection::setting)?;
     defaults::check(&settings.defaults, &state.quota(&project))?;
     check_permissions(&settings.allow)?;
+    check_no_work(&settings.allow)?;
+    settings.check_on_workers()?;
     secrets::check_used(state, number, &settings.secrets)?;
     chain::check(state, &project, name, settings)?;
     let known = state.named_code(number, name)?;
@@ -76,16 +86,45 @@ fn check(
     let (what, limit, is_full) = match &known {
         None => (Quotum::Codes, CODES_MAX, state.work_usage(number)?.codes >= CODES_MAX),
         Some(code) => {
-            let kept = revisions_kept(&state.rows, code.id)?;
-            let is_full = kept.len() >= REVISIONS_MAX as usize
-                && old(state, code, &kept, REVISIONS_KEPT)?.is_empty();
-            (Quotum::Revisions, u64::from(REVISIONS_MAX), is_full)
+            (Quotum::Revisions, u64::from(REVISIONS_MAX), is_full(state, code, settings)?)
         }
     };
     if is_full {
         return Err(Rejection::OverQuota { what, limit }.into());
     }
     Ok((number, known))
+}
+
+/// Whether the code has `REVISIONS_MAX` revisions, and the upload could delete none of them.
+fn is_full(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
+    let kept = revisions_kept(&state.rows, code.id)?;
+    if kept.len() < REVISIONS_MAX as usize || replaces_newest(state, code, settings)? {
+        return Ok(false);
+    }
+    if moves_waiting(state, code, settings)? {
+        let pins = pins(&state.rows, code.id, &code.row)?;
+        return Ok(pins.values().filter(|pins| pins.running > 0).count() == kept.len());
+    }
+    let spared = if state.is_at_least(ClusterVersion::V4) { 0 } else { REVISIONS_KEPT };
+    Ok(old(state, code, &kept, spared)?.is_empty())
+}
+
+/// An upload that ends `runs_latest` moves too, since it may be the rollback of a bad one.
+fn moves_waiting(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
+    Ok(settings.moves_waiting
+        || settings.runs_latest
+        || (code.row.moved.is_some() && newest(state, code)?.settings.runs_latest))
+}
+
+/// Whether a registration overwrites the newest revision, because unfinished tasks keep too many.
+/// They start with the newest settings in any case. One place stays free for a deploy.
+fn replaces_newest(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
+    if !(code.row.on_workers && settings.on_workers) {
+        return Ok(false);
+    }
+    let kept = revisions_kept(&state.rows, code.id)?;
+    Ok(kept.len() + 1 >= REVISIONS_MAX as usize
+        && old(state, code, &kept, REVISIONS_KEPT)?.is_empty())
 }
 
 /// Whether a kept revision of the code has `package`. From cluster version 2 on, a new revision
@@ -112,8 +151,7 @@ fn old(state: &State, code: &OpenCode, kept: &[u32], count: u32) -> Result<Vec<u
     let before = &kept[..kept.len().saturating_sub(count as usize)];
     let mut free = Vec::new();
     for revision in before {
-        let key = code::needed_key(code.id, *revision);
-        if !state.rows.show(Table::Row, &key, &mut |_| ())? {
+        if !is_needed(&state.rows, (code.id, &code.row), *revision)? {
             free.push(*revision);
         }
     }
@@ -128,6 +166,9 @@ fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
     check_text(Named::Command, texts.iter().sum(), WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Environment, env, WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Stack, settings.stack.len(), STACK_NAME_BYTES_MAX)?;
+    if let Some(name) = &settings.on_abort {
+        check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
+    }
     if !settings.git_commit.is_empty() {
         check_identifier("git commit", &settings.git_commit)?;
     }
@@ -158,19 +199,29 @@ fn change(
         Some(code) => code,
         None => make(state, project, name)?,
     };
-    code.row.revision += 1;
+    let is_replaced = replaces_newest(state, &code, settings)?;
+    let moves = moves_waiting(state, &code, settings)?;
+    code.row.revision += u32::from(!is_replaced);
+    code.row.on_workers = settings.on_workers;
     code.row.changed_at = now;
     if settings.concurrency_max.is_some() || !code.row.flow.keeps_concurrency {
         code.row.concurrency_max = settings.concurrency_max;
         code.row.flow.keeps_concurrency = false;
     }
     limits::change(state, &mut code, &settings.limits);
-    index_standby(state, code.id, settings.warm_min > 0)?;
+    index_standby(state, code.id, settings.warm_min > 0 && !settings.on_workers)?;
     if let Some(package) = settings.package {
         package::life::take(state, package)?;
     }
     let key = code::revision_key(code.id, code.row.revision);
-    state.rows.insert(Table::Row, key, revision.encode());
+    if is_replaced {
+        state.rows.put(Table::Row, key, revision.encode());
+    } else {
+        state.rows.insert(Table::Row, key, revision.encode());
+    }
+    if moves {
+        move_waiting::change(state, &mut code, quota)?;
+    }
     forget_old(state, &mut code, quota)?;
     state.save_code(&code)?;
     Ok(code)
@@ -213,6 +264,9 @@ fn make(state: &mut State, project: u64, name: CodeName) -> Result<OpenCode, Fau
         running: 0,
         closed: Closed::default(),
         flow: Default::default(),
+        recent: Default::default(),
+        on_workers: false,
+        moved: None,
     };
     Ok(OpenCode { id, row })
 }
@@ -222,9 +276,19 @@ fn forget_old(state: &mut State, code: &mut OpenCode, quota: &Quota) -> Result<(
     let is_crowded =
         state.work_usage(code.row.project)?.package_bytes > quota.packages_bytes_max() / 2;
     let kept = revisions_kept(&state.rows, code.id)?;
-    let old = old(state, code, &kept, if is_crowded { 1 } else { REVISIONS_KEPT })?;
-    let gone = &old[..old.len().min(2)];
-    for revision in gone {
+    let mut gone = old(state, code, &kept, if is_crowded { 1 } else { REVISIONS_KEPT })?;
+    if !gone.is_empty()
+        && let Some(wanted) = rollback_revision(state, code)?
+    {
+        gone.retain(|revision| *revision != wanted);
+    }
+    gone.truncate(2);
+    // Before cluster version 4, `check` refuses this case.
+    if gone.is_empty() && kept.len() > REVISIONS_MAX as usize {
+        let wanted = rollback_revision(state, code)?;
+        gone.extend(old(state, code, &kept, 1)?.into_iter().min_by_key(|it| Some(*it) == wanted));
+    }
+    for revision in &gone {
         forget_revision(state, code.id, *revision)?;
     }
     let oldest = kept.into_iter().find(|revision| !gone.contains(revision));

@@ -171,6 +171,10 @@ impl<'a> Reader<'a> {
     /// Refuses a number that is written longer than it needs: each has one form.
     #[inline]
     pub fn var(&mut self) -> Result<u64, DecodeError> {
+        if let [byte @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(*byte));
+        }
         self.take_var().ok_or_else(|| self.malformed())
     }
 

@@ -1,11 +1,10 @@
 //! Encoding of what a runner reports about an attempt.
 
-use bessemer_model::work::{End, Event, Ran, Report, RetryHint};
+use bessemer_model::work::{End, Event, Ran, Report, RetryHint, Took};
 use bessemer_model::{Millis, RunnerId, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::routing::{put_result, take_result};
-use crate::codec::work::{put_took, take_took};
 use crate::fault::DecodeError;
 
 /// Stands before the number of an end that has a result, and is no event's number.
@@ -96,4 +95,21 @@ pub(crate) fn put_retry_hint(writer: &mut Writer, hint: RetryHint) {
 
 pub(crate) fn take_retry_hint(reader: &mut Reader<'_>) -> Result<RetryHint, DecodeError> {
     Ok(reader.option_var()?.map(Millis).map_or(RetryHint::Never, RetryHint::After))
+}
+
+pub(crate) fn put_took(writer: &mut Writer, took: Took) {
+    for step in [took.code, took.create, took.release, took.run] {
+        writer.var(step.0);
+    }
+}
+
+pub(crate) fn take_took(reader: &mut Reader<'_>) -> Result<Took, DecodeError> {
+    Ok(Took {
+        code: Millis(reader.var()?),
+        create: Millis(reader.var()?),
+        release: Millis(reader.var()?),
+        run: Millis(reader.var()?),
+        // Reports and rows have a field for it.
+        is_cold_start: false,
+    })
 }

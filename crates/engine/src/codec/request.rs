@@ -3,6 +3,7 @@
 //! Not here: whether the request is allowed; bounds are checked where a command is applied.
 //! Numbers of the commands are part of the format: never reused, never renumbered.
 
+use bessemer_model::work::ReferenceChange;
 use bessemer_model::{
     ClusterCommand, ClusterVersion, Command, DeadLetterPatch, Handle, Held, MessageId, Millis,
     NewMessage, OrderingKey, ProjectId, QueueCommand, QueueName, QueuePatch, Request,
@@ -114,6 +115,10 @@ fn body_bytes(command: &Command) -> usize {
             tasks.iter().map(|task| task.payload.len() + 64).sum()
         }
         Command::Work(WorkCommand::SubmitWebhook { task, .. }) => task.payload.len() + 1024,
+        Command::Work(WorkCommand::ChangeReference {
+            name,
+            change: ReferenceChange::Put { value, .. } | ReferenceChange::AddPart { value, .. },
+        }) => name.len() + value.len() + 64,
         _ => 64,
     }
 }

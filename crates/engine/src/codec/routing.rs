@@ -3,7 +3,9 @@
 //! Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::push::{AttemptReport, AttemptResult, Dispatch};
-use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{
+    EventFormat, FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme,
+};
 use bessemer_model::work::TaskResult;
 use bessemer_model::{
     CodeName, MessageId, Millis, MoveId, PoolName, QueueName, Redriven, ReservationId,
@@ -11,6 +13,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::notify::{put_action, take_action};
 use crate::codec::queue_command::{put_move_mode, take_move_mode};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{index_of, put_list_field, take_list_field, take_listed};
@@ -24,6 +27,7 @@ const DELETE_ROUTE: u8 = 4;
 const START_MOVE: u8 = 5;
 const STEP_MOVE: u8 = 6;
 const CANCEL_MOVE: u8 = 7;
+const NOTIFY: u8 = 8;
 
 const RESULT_VERSION: u8 = 1;
 
@@ -33,6 +37,8 @@ const REPLY: u8 = 100;
 const RESULT_HEADERS: u8 = 101;
 const FAILED_MESSAGES: u8 = 102;
 const RETRY_HINTS: u8 = 103;
+/// Tag that format 4 added, under the same rule.
+const EVENT_FORMAT: u8 = 104;
 
 /// Each is encoded as its index. Only append.
 pub(crate) const REDRIVEN: [Redriven; 5] = {
@@ -77,6 +83,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &RoutingCommand) {
             writer.u8(PUT_ROUTE);
             put_route(writer, route);
         }
+        RoutingCommand::Notify { name, action } => {
+            writer.u8(NOTIFY);
+            writer.text(name);
+            put_action(writer, action);
+        }
         RoutingCommand::DeleteRoute(key) => {
             writer.u8(DELETE_ROUTE);
             put_key(writer, key);
@@ -112,6 +123,9 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<RoutingCommand, De
             id: MoveId(reader.var()?),
         },
         PUT_ROUTE => RoutingCommand::PutRoute(Box::new(take_route(reader)?)),
+        NOTIFY => {
+            RoutingCommand::Notify { name: reader.text()?.into(), action: take_action(reader)? }
+        }
         DELETE_ROUTE => RoutingCommand::DeleteRoute(take_key(reader)?),
         other => return Err(reader.unknown(other)),
     })
@@ -168,7 +182,7 @@ pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
             writer.u8(1);
             writer.text(queue.as_str());
         }
-        RouteTarget::Code { code, pool, timeout, wait, reply } => {
+        RouteTarget::Code { code, pool, timeout, wait, reply, event_format } => {
             writer.u8(2);
             writer.text(code.as_str());
             writer.text(pool.as_str());
@@ -177,6 +191,9 @@ pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
             writer.field(REPLY, reply.as_ref(), |writer, reply| {
                 writer.text(&reply.body);
                 writer.text(&reply.content_type);
+            });
+            writer.field(EVENT_FORMAT, event_format.as_ref(), |writer, format| {
+                writer.u8(index_of(&EventFormat::ALL, format));
             });
         }
     }
@@ -206,6 +223,8 @@ pub(crate) fn take_route(reader: &mut Reader<'_>) -> Result<Route, DecodeError> 
                     let body = reader.text()?.into();
                     Ok(FixedReply { body, content_type: reader.text()?.into() })
                 })?,
+                event_format: reader
+                    .field(EVENT_FORMAT, |reader| take_listed(reader, &EventFormat::ALL))?,
             },
             other => return Err(reader.unknown(other)),
         },

@@ -23,6 +23,7 @@ const REVOKE_OPERATOR: u8 = 7;
 const RECORD: u8 = 8;
 const CREATE_ACCESS_KEY: u8 = 9;
 const REENCRYPT_ACCESS_KEY: u8 = 10;
+const REENCRYPT_SUBSCRIPTION: u8 = 11;
 const SIGN_IN: u8 = 20;
 const SIGN_OUT: u8 = 21;
 const RECORD_ACTIVITY: u8 = 14;
@@ -31,10 +32,12 @@ const RECORD_ACTIVITY: u8 = 14;
 pub(crate) const TOKEN_ALLOW: u8 = 1;
 
 /// Each is encoded as its index. Only append.
-const ACTIONS: [ScopedAction; 6] = {
+const ACTIONS: [ScopedAction; 9] = {
     use ScopedAction::*;
-    [Post, Consume, Invoke, Read, Deploy, Manage]
+    [Post, Consume, Invoke, Read, Deploy, Manage, Work, Reference, Signal]
 };
+/// Precedes the action of a permission that names an application.
+const OF_APPLICATION: u8 = 128;
 pub(crate) const CLASSES: [AuditClass; 6] = {
     use AuditClass::*;
     [Cluster, Credentials, Resources, Failures, Bulk, SignIns]
@@ -76,13 +79,21 @@ pub(crate) fn put_permissions(writer: &mut Writer, tag: u8, allow: &[Permission]
     put_list_field(writer, tag, allow, put_permission);
 }
 
-fn put_permission(writer: &mut Writer, Permission { action, pattern }: &Permission) {
+fn put_permission(
+    writer: &mut Writer,
+    Permission { action, pattern, is_application }: &Permission,
+) {
+    writer.flag_field(OF_APPLICATION, *is_application);
     writer.u8(index_of(&ACTIONS, action));
     writer.text(pattern);
 }
 
 fn take_permission(reader: &mut Reader<'_>) -> Result<Permission, DecodeError> {
-    Ok(Permission { action: take_listed(reader, &ACTIONS)?, pattern: reader.text()?.into() })
+    Ok(Permission {
+        is_application: reader.flag_field(OF_APPLICATION)?,
+        action: take_listed(reader, &ACTIONS)?,
+        pattern: reader.text()?.into(),
+    })
 }
 
 pub(crate) fn take_permissions(
@@ -113,6 +124,7 @@ pub(crate) fn put_command(writer: &mut Writer, command: &SecurityCommand) {
             let (number, name) = match what {
                 Encrypted::Secret { name } => (REENCRYPT_SECRET, &**name),
                 Encrypted::Login { registry } => (REENCRYPT_LOGIN, &**registry),
+                Encrypted::Subscription { name } => (REENCRYPT_SUBSCRIPTION, &**name),
                 Encrypted::AccessKey { id } => (REENCRYPT_ACCESS_KEY, id.as_str()),
             };
             writer.u8(number);
@@ -164,11 +176,15 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<SecurityCommand, D
             key: KeyId(reader.array()?),
             from: reader.option_var()?.map(|from| KeyId(from.to_be_bytes())),
         },
-        number @ (REENCRYPT_SECRET | REENCRYPT_LOGIN | REENCRYPT_ACCESS_KEY) => {
+        number @ (REENCRYPT_SECRET
+        | REENCRYPT_LOGIN
+        | REENCRYPT_ACCESS_KEY
+        | REENCRYPT_SUBSCRIPTION) => {
             let name = reader.text()?;
             let what = match number {
                 REENCRYPT_SECRET => Encrypted::Secret { name: name.into() },
                 REENCRYPT_LOGIN => Encrypted::Login { registry: name.into() },
+                REENCRYPT_SUBSCRIPTION => Encrypted::Subscription { name: name.into() },
                 _ => Encrypted::AccessKey { id: TokenId::new(name) },
             };
             let (from, to) = (reader.slice()?.to_vec(), reader.slice()?.to_vec());

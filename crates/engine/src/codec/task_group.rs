@@ -15,11 +15,15 @@ const CREATE: u8 = 1;
 const ADD: u8 = 2;
 const CANCEL: u8 = 3;
 const DELETE: u8 = 4;
+/// `CREATE` with `callback_on_success`. Added by format 4.
+const CREATE_ON_SUCCESS: u8 = 5;
+/// Added by format 4.
+const RETRY: u8 = 90;
 
 pub(crate) fn put_command(writer: &mut Writer, command: &TaskGroupCommand) {
     match command {
         TaskGroupCommand::Create { group, members, seal } => {
-            writer.u8(CREATE);
+            writer.u8(if group.callback_on_success { CREATE_ON_SUCCESS } else { CREATE });
             writer.text(&group.name);
             writer.option(group.then.as_ref(), put_destination);
             writer.text(&group.payload);
@@ -38,6 +42,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &TaskGroupCommand) {
             writer.u8(CANCEL);
             put_ref(writer, group);
         }
+        TaskGroupCommand::Retry { group } => {
+            writer.u8(RETRY);
+            put_ref(writer, group);
+        }
         TaskGroupCommand::Delete { group } => {
             writer.u8(DELETE);
             put_ref(writer, group);
@@ -47,11 +55,12 @@ pub(crate) fn put_command(writer: &mut Writer, command: &TaskGroupCommand) {
 
 pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<TaskGroupCommand, DecodeError> {
     Ok(match reader.u8()? {
-        CREATE => TaskGroupCommand::Create {
+        kind @ (CREATE | CREATE_ON_SUCCESS) => TaskGroupCommand::Create {
             group: NewGroup {
                 name: reader.text()?.into(),
                 then: reader.option(take_destination)?,
                 payload: reader.text()?.into(),
+                callback_on_success: kind == CREATE_ON_SUCCESS,
                 seal_within: Millis(reader.var()?),
                 trace: reader.option(take_trace)?,
             },
@@ -64,6 +73,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<TaskGroupCommand, 
             seal: reader.flag()?,
         },
         CANCEL => TaskGroupCommand::Cancel { group: take_ref(reader)? },
+        RETRY => TaskGroupCommand::Retry { group: take_ref(reader)? },
         DELETE => TaskGroupCommand::Delete { group: take_ref(reader)? },
         other => return Err(reader.unknown(other)),
     })

@@ -2,8 +2,8 @@
 //!
 //! They are a prefix (`fields.rs`) of the task's priority, so default options write nothing.
 
-use bessemer_model::Millis;
 use bessemer_model::work::{TaskOptions, Unique};
+use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::fields::{put_prefix, take_prefix};
@@ -12,11 +12,19 @@ use crate::fault::DecodeError;
 
 const KEY: u8 = 1;
 const UNIQUE: u8 = 10;
+const EXPIRES: u8 = 20;
+const REFERENCE: u8 = 21;
+const ONCE: u8 = 22;
+const RETRY_OF: u8 = 23;
 
 pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
     put_prefix(writer, |writer| {
         put_text_field(writer, KEY, &options.key);
         writer.field(UNIQUE, options.unique.as_ref(), put_unique);
+        writer.field(EXPIRES, options.expires.map(|after| after.0), Writer::var);
+        put_text_field(writer, REFERENCE, &options.reference);
+        put_text_field(writer, ONCE, &options.once);
+        writer.field(RETRY_OF, options.retry_of.map(|task| task.0), Writer::var);
     });
 }
 
@@ -26,6 +34,10 @@ pub(crate) fn take_options(reader: &mut Reader<'_>) -> Result<TaskOptions, Decod
         // In the order of `put_options`.
         key: take_text_field(reader, KEY)?,
         unique: reader.field(UNIQUE, take_unique)?,
+        expires: reader.field(EXPIRES, Reader::var)?.map(Millis),
+        reference: take_text_field(reader, REFERENCE)?,
+        once: take_text_field(reader, ONCE)?,
+        retry_of: reader.field(RETRY_OF, Reader::var)?.map(TaskId),
     };
     reader.end()?;
     Ok(options)

@@ -3,22 +3,25 @@
 //! Not here: whether it is allowed. Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::work::{
-    Assignment, CatchUp, CodeRef, CodeSettings, MessageSlot, MessageTask, NewSchedule, NewTask,
-    Overlap, Plan, PoolSettings, Priority, Reserved, SealedLogin, Share, TaskLimits, Timetable,
-    Took,
+    Assignment, MessageSlot, MessageTask, Plan, PoolSettings, Reserved, TaskLimits,
 };
 use bessemer_model::{
-    CodeId, CodeName, Held, MessageId, Millis, PackageId, PoolName, ProjectId, QueueName,
-    ReservationId, RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
+    CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
+    TaskId, WorkCommand, WorkOutcome,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::code_limits::{put_patch, take_patch};
 use crate::codec::report::{put_report, take_report};
-use crate::codec::task_options::{put_options, take_options};
-use crate::codec::work_fields::{put_headers, put_text_field, take_headers, take_text_field};
-use crate::codec::{application, task_group};
+use crate::codec::work_fields::{put_headers, take_headers};
+pub(crate) use crate::codec::work_values::{
+    put_code_ref, put_login, put_priority, put_schedule, put_settings, put_share, put_slots,
+    put_task, take_code_ref, take_login, take_message_task, take_one, take_priority, take_schedule,
+    take_settings, take_share, take_slots, take_task,
+};
+use crate::codec::{application, reference, step, task_group};
 use crate::fault::DecodeError;
+use crate::tables::refill::{put_nodes, take_nodes};
 
 const PUT_CODE: u8 = 1;
 const PAUSE_CODE: u8 = 2;
@@ -52,6 +55,10 @@ const TASK_GROUP: u8 = 33;
 const SET_CODE_LIMITS: u8 = 29;
 const UPDATE_APPLICATION: u8 = 30;
 const DELETE_APPLICATION: u8 = 31;
+const CHANGE_REFERENCE: u8 = 34;
+const ENABLE_REFILL: u8 = 40;
+const MOVE_WAITING_TASKS: u8 = 80;
+const STEP: u8 = 110;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -65,10 +72,9 @@ const PLANNED: u8 = 9;
 const MESSAGES_ASSIGNED: u8 = 10;
 const DEDUPLICATED: u8 = 11;
 const GROUP_CHANGED: u8 = 12;
-
-/// By number, from 0.
-const OVERLAPS: [Overlap; 4] = [Overlap::Allow, Overlap::Skip, Overlap::Replace, Overlap::Queue];
-const CATCH_UPS: [CatchUp; 3] = [CatchUp::One, CatchUp::Never, CatchUp::All];
+const PART_ADDED: u8 = 13;
+const TASKS_MOVED: u8 = 80;
+const STEP_STORED: u8 = 110;
 
 /// Writes nothing where there are none.
 pub(crate) fn put_limits(writer: &mut Writer, limits: TaskLimits) {
@@ -114,6 +120,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             put_code_ref(writer, code);
             put_patch(writer, patch);
         }
+        WorkCommand::MoveWaitingTasks { code } => {
+            writer.u8(MOVE_WAITING_TASKS);
+            put_code_ref(writer, code);
+        }
         WorkCommand::DeleteCode { code } => {
             writer.u8(DELETE_CODE);
             put_code_ref(writer, code);
@@ -157,14 +167,23 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(*percent);
             writer.text(message);
         }
-        WorkCommand::RetryTask { task, delay, pool: _ } => {
+        WorkCommand::RetryTask { task, delay, pool: _, keeps_due: _, fresh: _ } => {
             writer.u8(RETRY_TASK);
             writer.fixed(task.0);
             writer.var(delay.0);
         }
+        WorkCommand::Step(command) => {
+            writer.u8(STEP);
+            step::put_command(writer, command);
+        }
         WorkCommand::TaskGroup(command) => {
             writer.u8(TASK_GROUP);
             task_group::put_command(writer, command);
+        }
+        WorkCommand::ChangeReference { name, change } => {
+            writer.u8(CHANGE_REFERENCE);
+            writer.text(name);
+            reference::put_change(writer, change);
         }
         WorkCommand::CreateSchedules { schedules } => {
             writer.u8(CREATE_SCHEDULES);
@@ -208,6 +227,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(LOSE_RUNNER);
             writer.text(runner.as_str());
             writer.var(*joins);
+        }
+        WorkCommand::EnableRefill { unavailable } => {
+            writer.u8(ENABLE_REFILL);
+            put_nodes(writer, unavailable);
         }
         WorkCommand::DrainRunner { runner, drained } => {
             writer.u8(DRAIN_RUNNER);
@@ -274,6 +297,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         SET_CODE_LIMITS => {
             WorkCommand::SetCodeLimits { code: take_code_ref(reader)?, patch: take_patch(reader)? }
         }
+        MOVE_WAITING_TASKS => WorkCommand::MoveWaitingTasks { code: take_code_ref(reader)? },
         DELETE_CODE => WorkCommand::DeleteCode { code: take_code_ref(reader)? },
         UPDATE_APPLICATION => {
             WorkCommand::UpdateApplication(application::take_update(reader)?.into())
@@ -295,9 +319,14 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         },
         RETRY_TASK => {
             let (task, delay) = (TaskId(reader.fixed()?), Millis(reader.var()?));
-            WorkCommand::RetryTask { task, delay, pool: None }
+            WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh: false }
         }
+        STEP => WorkCommand::Step(step::take_command(reader)?.into()),
         TASK_GROUP => WorkCommand::TaskGroup(task_group::take_command(reader)?.into()),
+        CHANGE_REFERENCE => WorkCommand::ChangeReference {
+            name: reader.text()?.into(),
+            change: reference::take_change(reader)?,
+        },
         CREATE_SCHEDULES => WorkCommand::CreateSchedules { schedules: reader.list(take_schedule)? },
         CANCEL_SCHEDULE => WorkCommand::CancelSchedule { schedule: ScheduleId(reader.fixed()?) },
         UPDATE_SCHEDULE => {
@@ -332,6 +361,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             let runner = RunnerId::new(reader.text()?);
             WorkCommand::DrainRunner { runner, drained: reader.flag()? }
         }
+        ENABLE_REFILL => WorkCommand::EnableRefill { unavailable: take_nodes(reader)? },
         tag @ (PUT_POOL | PUT_POOL_WITH_LIMITS) => {
             let pool = PoolName::new(reader.text()?);
             let reserved = reader.list(|reader| {
@@ -345,11 +375,8 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         DELETE_POOL => WorkCommand::DeletePool { pool: PoolName::new(reader.text()?) },
         ASSIGN_TASKS => {
             let take = |reader: &mut Reader<'_>| {
-                Ok(Assignment {
-                    task: TaskId(reader.fixed()?),
-                    runner: RunnerId::new(reader.text()?),
-                    incarnation: reader.var()?,
-                })
+                let (task, runner) = (TaskId(reader.fixed()?), RunnerId::new(reader.text()?));
+                Ok(Assignment { task, runner, incarnation: reader.var()?, slot: None })
             };
             WorkCommand::AssignTasks { assignments: reader.list(take)? }
         }
@@ -360,6 +387,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
                     queue: QueueName::new(reader.text()?),
                     runner: RunnerId::new(reader.text()?),
                     incarnation: reader.var()?,
+                    slot: None,
                 })
             };
             WorkCommand::AssignMessages { slots: reader.list(take)? }
@@ -380,6 +408,11 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &WorkOutcome) {
             writer.fixed(id.0);
             writer.var(u64::from(*revision));
         }
+        WorkOutcome::TasksMoved { revision, tasks } => {
+            writer.u8(TASKS_MOVED);
+            writer.var(u64::from(*revision));
+            writer.var(*tasks);
+        }
         WorkOutcome::CodePaused { changed } => {
             writer.u8(CODE_PAUSED);
             writer.u8(u8::from(*changed));
@@ -393,9 +426,20 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &WorkOutcome) {
             writer.list(ids, |writer, id| writer.fixed(id.0));
             writer.list(existed, |writer, one| writer.u8(u8::from(*one)));
         }
+        WorkOutcome::Step { step, existed } => {
+            writer.u8(STEP_STORED);
+            step::put_step(writer, step);
+            writer.u8(u8::from(*existed));
+        }
         WorkOutcome::TaskGroup(outcome) => {
             writer.u8(GROUP_CHANGED);
             task_group::put_outcome(writer, outcome);
+        }
+        WorkOutcome::PartAdded { parts, position, existed } => {
+            writer.u8(PART_ADDED);
+            writer.var(u64::from(*parts));
+            writer.var(u64::from(*position));
+            writer.u8(u8::from(*existed));
         }
         WorkOutcome::Scheduled { ids } => {
             writer.u8(SCHEDULED);
@@ -437,6 +481,7 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>) -> Result<WorkOutcome, Decod
     Ok(match reader.u8()? {
         PACKAGE_BEGUN => WorkOutcome::PackageBegun { id: PackageId(reader.fixed()?) },
         CODE_PUT => WorkOutcome::CodePut { id: CodeId(reader.fixed()?), revision: reader.var32()? },
+        TASKS_MOVED => WorkOutcome::TasksMoved { revision: reader.var32()?, tasks: reader.var()? },
         CODE_PAUSED => WorkOutcome::CodePaused { changed: reader.flag()? },
         SUBMITTED => {
             WorkOutcome::Submitted { ids: reader.list(|reader| reader.fixed().map(TaskId))? }
@@ -445,7 +490,14 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>) -> Result<WorkOutcome, Decod
             ids: reader.list(|reader| reader.fixed().map(TaskId))?,
             existed: reader.list(Reader::flag)?,
         },
+        STEP_STORED => {
+            WorkOutcome::Step { step: step::take_step(reader)?.into(), existed: reader.flag()? }
+        }
         GROUP_CHANGED => WorkOutcome::TaskGroup(task_group::take_outcome(reader)?),
+        PART_ADDED => {
+            let (parts, position) = (reader.var32()?, reader.var32()?);
+            WorkOutcome::PartAdded { parts, position, existed: reader.flag()? }
+        }
         SCHEDULED => {
             WorkOutcome::Scheduled { ids: reader.list(|reader| reader.fixed().map(ScheduleId))? }
         }
@@ -457,221 +509,5 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>) -> Result<WorkOutcome, Decod
         }
         REPORTED => WorkOutcome::Reported { accepted: reader.list(Reader::flag)? },
         other => return Err(reader.unknown(other)),
-    })
-}
-
-fn put_code_ref(writer: &mut Writer, code: &CodeRef) {
-    match code {
-        CodeRef::Id(id) => {
-            writer.u8(1);
-            writer.fixed(id.0);
-        }
-        CodeRef::Name(name) => {
-            writer.u8(2);
-            writer.text(name.as_str());
-        }
-    }
-}
-
-fn take_code_ref(reader: &mut Reader<'_>) -> Result<CodeRef, DecodeError> {
-    Ok(match reader.u8()? {
-        1 => CodeRef::Id(CodeId(reader.fixed()?)),
-        2 => CodeRef::Name(CodeName::new(reader.text()?)),
-        other => return Err(reader.unknown(other)),
-    })
-}
-
-pub(crate) fn put_share(writer: &mut Writer, share: &Share) {
-    writer.option_var(share.running_max.map(u64::from));
-    writer.var(u64::from(share.weight));
-}
-
-pub(crate) fn take_share(reader: &mut Reader<'_>) -> Result<Share, DecodeError> {
-    Ok(Share { running_max: reader.option_var32()?, weight: reader.var32()? })
-}
-
-pub(crate) fn put_login(writer: &mut Writer, login: &SealedLogin) {
-    let SealedLogin { registry, user, sealed } = login;
-    writer.text(registry);
-    writer.text(user);
-    writer.slice(sealed);
-}
-
-pub(crate) fn take_login(reader: &mut Reader<'_>) -> Result<SealedLogin, DecodeError> {
-    Ok(SealedLogin {
-        registry: reader.text()?.into(),
-        user: reader.text()?.into(),
-        sealed: reader.slice()?.to_vec(),
-    })
-}
-
-fn take_message_task(reader: &mut Reader<'_>) -> Result<MessageTask, DecodeError> {
-    Ok(match reader.u8()? {
-        1 => MessageTask::Refused,
-        2 => MessageTask::Empty,
-        3 => {
-            let (task, message) = (TaskId(reader.fixed()?), MessageId(reader.fixed()?));
-            let reservation = ReservationId(u128::from_be_bytes(reader.array()?));
-            MessageTask::Began { task, held: Held { message, reservation } }
-        }
-        other => return Err(reader.unknown(other)),
-    })
-}
-
-pub(crate) fn put_settings(writer: &mut Writer, settings: &CodeSettings) {
-    let CodeSettings { image, command, runtime, file_name, config, .. } = settings;
-    for text in [image, command, runtime, file_name, config] {
-        writer.text(text);
-    }
-    writer.u8(u8::from(settings.old_flags));
-    writer.option_var(settings.package.map(|package| package.0));
-    writer.list(&settings.env, |writer, (name, value)| {
-        writer.text(name);
-        writer.text(value);
-    });
-    writer.option_var(settings.concurrency_max.map(u64::from));
-    writer.var(u64::from(settings.retries));
-    writer.var(settings.retry_delay.0);
-    put_priority(writer, settings.priority);
-    writer.u8(u8::from(settings.reuse));
-}
-
-pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<CodeSettings, DecodeError> {
-    Ok(CodeSettings {
-        image: reader.text()?.into(),
-        command: reader.text()?.into(),
-        runtime: reader.text()?.into(),
-        file_name: reader.text()?.into(),
-        config: reader.text()?.into(),
-        old_flags: reader.flag()?,
-        package: reader.option_var()?.map(PackageId),
-        env: reader.list(|reader| Ok((reader.text()?.into(), reader.text()?.into())))?,
-        concurrency_max: reader.option_var32()?,
-        retries: reader.var32()?,
-        retry_delay: Millis(reader.var()?),
-        priority: take_priority(reader)?,
-        reuse: reader.flag()?,
-        ..CodeSettings::default()
-    })
-}
-
-pub(crate) fn put_priority(writer: &mut Writer, priority: Priority) {
-    writer.u8(priority as u8);
-}
-
-pub(crate) fn take_priority(reader: &mut Reader<'_>) -> Result<Priority, DecodeError> {
-    let number = reader.u8()?;
-    Priority::ALL.get(usize::from(number)).copied().ok_or_else(|| reader.unknown(number))
-}
-
-pub(crate) fn put_task(writer: &mut Writer, task: &NewTask) {
-    writer.text(task.code.as_str());
-    writer.slice(&task.payload);
-    put_options(writer, &task.options);
-    // 0 for the code's own.
-    writer.u8(task.priority.map_or(0, |priority| priority as u8 + 1));
-    writer.var(task.timeout.0);
-    writer.var(task.delay.0);
-    writer.text(task.pool.as_str());
-    writer.text(&task.label);
-}
-
-pub(crate) fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
-    Ok(NewTask {
-        code: CodeName::new(reader.text()?),
-        payload: reader.slice()?.to_vec(),
-        options: take_options(reader)?,
-        priority: match reader.u8()? {
-            0 => None,
-            number => match Priority::ALL.get(usize::from(number) - 1) {
-                Some(priority) => Some(*priority),
-                None => return Err(reader.unknown(number)),
-            },
-        },
-        timeout: Millis(reader.var()?),
-        delay: Millis(reader.var()?),
-        pool: PoolName::new(reader.text()?),
-        label: reader.text()?.into(),
-        trace: None,
-    })
-}
-
-/// These stand where the kind of timetable is expected, and are no such kind.
-const SCHEDULE_NAME: u8 = 254;
-const REQUESTED_START: u8 = 255;
-
-pub(crate) fn put_schedule(writer: &mut Writer, schedule: &NewSchedule) {
-    put_task(writer, &schedule.task);
-    writer.var(schedule.start.0);
-    put_text_field(writer, SCHEDULE_NAME, &schedule.name);
-    writer.field(REQUESTED_START, schedule.requested_start.map(|start| start.0), Writer::var);
-    match &schedule.timetable {
-        Timetable::Once => writer.u8(0),
-        Timetable::Every(every) => {
-            writer.u8(1);
-            writer.var(every.0);
-        }
-        Timetable::Cron { expression, time_zone } => {
-            writer.u8(2);
-            writer.text(expression);
-            writer.text(time_zone);
-        }
-    }
-    writer.option_var(schedule.end.map(|end| end.0));
-    writer.option_var(schedule.runs_max);
-    writer.u8(schedule.overlap as u8);
-    writer.u8(schedule.catch_up as u8);
-}
-
-pub(crate) fn take_schedule(reader: &mut Reader<'_>) -> Result<NewSchedule, DecodeError> {
-    Ok(NewSchedule {
-        task: take_task(reader)?,
-        start: Millis(reader.var()?),
-        name: take_text_field(reader, SCHEDULE_NAME)?,
-        requested_start: reader.field(REQUESTED_START, Reader::var)?.map(Millis),
-        timetable: match reader.u8()? {
-            0 => Timetable::Once,
-            1 => Timetable::Every(Millis(reader.var()?)),
-            2 => {
-                let expression = reader.text()?.into();
-                Timetable::Cron { expression, time_zone: reader.text()?.into() }
-            }
-            other => return Err(reader.unknown(other)),
-        },
-        end: reader.option_var()?.map(Millis),
-        runs_max: reader.option_var()?,
-        overlap: take_one(reader, &OVERLAPS)?,
-        catch_up: take_one(reader, &CATCH_UPS)?,
-    })
-}
-
-/// One of a list, by its number.
-pub(crate) fn take_one<T: Copy>(reader: &mut Reader<'_>, list: &[T]) -> Result<T, DecodeError> {
-    let number = reader.u8()?;
-    list.get(usize::from(number)).copied().ok_or_else(|| reader.unknown(number))
-}
-
-pub(crate) fn put_slots(writer: &mut Writer, slots: &[Millis]) {
-    writer.list(slots, |writer, slot| writer.var(slot.0));
-}
-
-pub(crate) fn take_slots(reader: &mut Reader<'_>) -> Result<Vec<Millis>, DecodeError> {
-    reader.list(|reader| reader.var().map(Millis))
-}
-
-pub(crate) fn put_took(writer: &mut Writer, took: Took) {
-    for step in [took.code, took.create, took.release, took.run] {
-        writer.var(step.0);
-    }
-}
-
-pub(crate) fn take_took(reader: &mut Reader<'_>) -> Result<Took, DecodeError> {
-    Ok(Took {
-        code: Millis(reader.var()?),
-        create: Millis(reader.var()?),
-        release: Millis(reader.var()?),
-        run: Millis(reader.var()?),
-        // Reports and rows have a field for it.
-        is_cold_start: false,
     })
 }

@@ -1,15 +1,16 @@
-//! Encoding of what formats 2 and 3 added to codes, tasks and runners, in commands and in rows.
+//! Encoding of what formats 2 to 4 added to codes, tasks and runners, in commands and in rows.
 //!
 //! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
 
+use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::{Capabilities, CodeSettings, Headers, RunnerMemory, TaskDefaults};
-use bessemer_model::{Millis, PoolName, ProjectId, WorkCommand};
+use bessemer_model::{CodeName, Millis, PoolName, ProjectId, WorkCommand};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
-use crate::codec::{code_limits, egress};
+use crate::codec::{application, code_limits, egress};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.
@@ -27,13 +28,25 @@ const TIMEOUT: u8 = 61;
 const MEMORY_MIB: u8 = 62;
 const RETRY_DELAY_MAX: u8 = 10;
 const GIT_COMMIT: u8 = 11;
+const LAMBDA_COMPAT: u8 = 12;
+const ON_WORKERS: u8 = 30;
+const AT_MOST_ONCE: u8 = 31;
+const ON_ABORT: u8 = 32;
+const INSTANCE_CONCURRENCY: u8 = 33;
+const RUNS_LATEST: u8 = 80;
 /// Only in a command.
 const LIMITS: u8 = 40;
+const MOVES_WAITING: u8 = 81;
 /// Tags of a webhook, and the second also of a submit.
 const ENV: u8 = 1;
 const TRACE: u8 = 2;
-/// Tag of a manual retry.
+/// Tags of a manual retry.
 const RETRY_POOL: u8 = 1;
+const KEEPS_DUE: u8 = 90;
+const FRESH: u8 = 110;
+/// Tags of an application's update.
+const REGISTRATION: u8 = 1;
+const DEPLOYMENT: u8 = 85;
 /// Tag of a pool's settings.
 const PROJECT_ONLY: u8 = 1;
 /// Tags of a runner. Its row continues them.
@@ -45,15 +58,24 @@ const HANDLERS: u8 = 6;
 const MEMORY: u8 = 7;
 const STOPPING: u8 = 12;
 const TRANSIENT: u8 = 13;
+const HAS_LAMBDA_COMPAT: u8 = 14;
+const WORKER: u8 = 30;
+const CONCURRENT_INSTANCES: u8 = 33;
+const THREADS: u8 = 34;
+/// Tag of assignments.
+const SLOTS: u8 = 33;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
         WorkCommand::PutCode { settings, .. } => {
             put_settings_fields(writer, settings);
             code_limits::put_patch_field(writer, LIMITS, &settings.limits);
+            writer.flag_field(MOVES_WAITING, settings.moves_waiting);
         }
-        WorkCommand::RetryTask { pool, .. } => {
+        WorkCommand::RetryTask { pool, keeps_due, fresh, .. } => {
             writer.field(RETRY_POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
+            writer.flag_field(KEEPS_DUE, *keeps_due);
+            writer.flag_field(FRESH, *fresh);
         }
         WorkCommand::PutPool { settings, .. } => {
             let project = settings.project_only.as_ref().map(ProjectId::as_str);
@@ -66,9 +88,17 @@ pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
             put_list_field(writer, ENV, env, put_pair);
             writer.field(TRACE, task.trace.as_ref(), put_trace);
         }
+        WorkCommand::UpdateApplication(update) => {
+            put_text_field(writer, REGISTRATION, &update.registration);
+            writer.field(DEPLOYMENT, update.deployment.as_ref(), application::put_report);
+        }
         WorkCommand::JoinRunner { capabilities, .. } => {
             put_capabilities(writer, capabilities.as_ref());
         }
+        WorkCommand::AssignTasks { assignments } => {
+            put_slots(writer, assignments.iter().map(|it| it.slot))
+        }
+        WorkCommand::AssignMessages { slots } => put_slots(writer, slots.iter().map(|it| it.slot)),
         _ => {}
     }
 }
@@ -81,9 +111,12 @@ pub(crate) fn take_command_fields(
         WorkCommand::PutCode { settings, .. } => {
             take_settings_fields(reader, settings)?;
             settings.limits = code_limits::take_patch_field(reader, LIMITS)?;
+            settings.moves_waiting = reader.flag_field(MOVES_WAITING)?;
         }
-        WorkCommand::RetryTask { pool, .. } => {
+        WorkCommand::RetryTask { pool, keeps_due, fresh, .. } => {
             *pool = reader.field(RETRY_POOL, Reader::text)?.map(PoolName::new);
+            *keeps_due = reader.flag_field(KEEPS_DUE)?;
+            *fresh = reader.flag_field(FRESH)?;
         }
         WorkCommand::PutPool { settings, .. } => {
             settings.project_only = reader.field(PROJECT_ONLY, Reader::text)?.map(ProjectId::new);
@@ -95,9 +128,42 @@ pub(crate) fn take_command_fields(
             *env = take_list_field(reader, ENV, take_pair)?;
             task.trace = reader.field(TRACE, take_trace)?;
         }
+        WorkCommand::UpdateApplication(update) => {
+            update.registration = take_text_field(reader, REGISTRATION)?;
+            update.deployment = reader.field(DEPLOYMENT, application::take_report)?;
+        }
         WorkCommand::JoinRunner { capabilities, .. } => *capabilities = take_capabilities(reader)?,
+        WorkCommand::AssignTasks { assignments } => {
+            take_slots(reader, assignments.iter_mut().map(|it| &mut it.slot))?;
+        }
+        WorkCommand::AssignMessages { slots } => {
+            take_slots(reader, slots.iter_mut().map(|it| &mut it.slot))?;
+        }
         _ => {}
     }
+    Ok(())
+}
+
+/// One optional number per assignment, if any of them has one.
+fn put_slots(writer: &mut Writer, slots: impl Iterator<Item = Option<u32>> + Clone) {
+    let has_any = slots.clone().any(|slot| slot.is_some());
+    writer.field(SLOTS, has_any.then_some(slots), |writer, slots| {
+        slots.for_each(|slot| writer.option_var(slot.map(u64::from)));
+    });
+}
+
+fn take_slots<'a>(
+    reader: &mut Reader<'_>,
+    slots: impl Iterator<Item = &'a mut Option<u32>>,
+) -> Result<(), DecodeError> {
+    reader.field(SLOTS, |reader| {
+        let mut has_any = false;
+        for slot in slots {
+            *slot = reader.option_var32()?;
+            has_any |= slot.is_some();
+        }
+        has_any.then_some(()).ok_or_else(|| reader.malformed())
+    })?;
     Ok(())
 }
 
@@ -113,6 +179,12 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.number_field(WARM_MIN, settings.warm_min.into(), 0);
     writer.number_field(RETRY_DELAY_MAX, settings.retry_delay_max.0, 0);
     put_text_field(writer, GIT_COMMIT, &settings.git_commit);
+    writer.flag_field(LAMBDA_COMPAT, settings.lambda_compat);
+    writer.flag_field(ON_WORKERS, settings.on_workers);
+    writer.flag_field(AT_MOST_ONCE, settings.at_most_once);
+    writer.field(ON_ABORT, settings.on_abort.as_ref().map(CodeName::as_str), Writer::text);
+    writer.field(INSTANCE_CONCURRENCY, settings.instance_concurrency.map(u64::from), Writer::var);
+    writer.flag_field(RUNS_LATEST, settings.runs_latest);
     let TaskDefaults { pool, timeout, memory_mib } = &settings.defaults;
     writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
     writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
@@ -135,6 +207,12 @@ pub(crate) fn take_settings_fields(
         u32::try_from(reader.number_field(WARM_MIN, 0)?).map_err(|_| reader.malformed())?;
     settings.retry_delay_max = Millis(reader.number_field(RETRY_DELAY_MAX, 0)?);
     settings.git_commit = take_text_field(reader, GIT_COMMIT)?;
+    settings.lambda_compat = reader.flag_field(LAMBDA_COMPAT)?;
+    settings.on_workers = reader.flag_field(ON_WORKERS)?;
+    settings.at_most_once = reader.flag_field(AT_MOST_ONCE)?;
+    settings.on_abort = reader.field(ON_ABORT, Reader::text)?.map(CodeName::new);
+    settings.instance_concurrency = reader.field(INSTANCE_CONCURRENCY, Reader::var32)?;
+    settings.runs_latest = reader.flag_field(RUNS_LATEST)?;
     settings.defaults = TaskDefaults {
         pool: reader.field(POOL, Reader::text)?.map(PoolName::new),
         timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),
@@ -171,6 +249,18 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
     });
     writer.flag_field(STOPPING, capabilities.is_some_and(|known| known.stopping));
     writer.flag_field(TRANSIENT, capabilities.is_some_and(|known| known.transient));
+    writer.flag_field(HAS_LAMBDA_COMPAT, capabilities.is_some_and(|known| known.lambda_compat));
+    writer.field(
+        WORKER,
+        capabilities.and_then(|known| known.worker.as_deref()),
+        |writer, worker| {
+            writer.fixed(worker.project);
+            writer.raw(&worker.digest);
+            writer.list(&worker.functions, |writer, function| writer.raw(function));
+        },
+    );
+    writer.flag_field(CONCURRENT_INSTANCES, capabilities.is_some_and(|it| it.concurrent_instances));
+    writer.number_field(THREADS, capabilities.map_or(0, |known| known.threads.into()), 0);
 }
 
 pub(crate) fn take_capabilities(
@@ -192,6 +282,18 @@ pub(crate) fn take_capabilities(
             })?,
             stopping: reader.flag_field(STOPPING)?,
             transient: reader.flag_field(TRANSIENT)?,
+            lambda_compat: reader.flag_field(HAS_LAMBDA_COMPAT)?,
+            worker: reader.field(WORKER, |reader| {
+                let (project, digest) = (reader.fixed()?, reader.array()?);
+                Ok(Box::new(WorkerOffer {
+                    project,
+                    digest,
+                    functions: reader.list(Reader::array)?,
+                }))
+            })?,
+            concurrent_instances: reader.flag_field(CONCURRENT_INSTANCES)?,
+            threads: u32::try_from(reader.number_field(THREADS, 0)?)
+                .map_err(|_| reader.malformed())?,
         })
     })
 }

@@ -15,14 +15,16 @@ use crate::code::put::index_standby;
 use crate::fault::Fault;
 use crate::group::sweep::sweep_prefix;
 use crate::read_work::revisions_kept;
+use crate::runner::slots;
 use crate::state::State;
+use crate::step::journal;
 use crate::tables::pool::PoolRow;
 use crate::tables::task::TaskRow;
 use crate::tables::{
     code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
 use crate::task::life::{delete_payload, take_out};
-use crate::task::{by_message, history, log, unique};
+use crate::task::{by_message, history, log, once, unique};
 
 /// Rows of a task beside those of its log: itself, payload, list, line or holder, runner, timer, code, who
 /// needs its revision. And with those of a log that neither begins nor ends with a row.
@@ -39,6 +41,7 @@ const SCHEDULE_ROWS: usize = 3;
 pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result<bool, Fault> {
     if !sweep_tasks(state, project, left)?
         || !crate::task_group::retention::sweep(state, project, left)?
+        || !crate::reference::retention::sweep(state, project, left)?
         || !sweep_codes(state, project, left)?
         || !sweep_schedules(state, project, left)?
         || !sweep_prefix(state, &stats::prefix(project), left)?
@@ -104,6 +107,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
         history::unlist(state, id, &row)?;
     } else {
         let mut code = state.code_of(&row)?;
+        let held = row.clone();
         take_out(state, &mut code, id, &mut row)?;
         // Newer tasks are swept first, so no successor is left to start.
         unique::release(state, &mut code, id, &mut row)?;
@@ -115,16 +119,20 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
             (row.holder(), row.state)
         {
             let mut runner = state.find_runner(&holder.runner)?.ok_or_else(missing)?;
-            runner.give_back(&row);
+            slots::release(state, &mut runner, &held)?;
             state.save_runner(&holder.runner, &runner);
-            state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone() });
+            state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task: id });
             // Its slot is free.
             state.effects.add(Effect::TasksWaiting);
         }
     }
+    journal::leave(state, id, &row)?;
+    rows += usize::from(row.flow.steps.has_journal) * journal::LEAVE_ROWS;
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
     by_message::remove(state, id, &row);
+    once::forget(state, &row);
+    rows += usize::from(!row.flow.once.is_empty());
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
         rows += 1;

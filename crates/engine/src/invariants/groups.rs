@@ -35,6 +35,9 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         }
         check_listing(checker, &row);
         let is_live = projects.is_live(checker, row.project, RULE, key);
+        if is_live {
+            check_retry(checker, &row)?;
+        }
         check_members(checker, &row, is_live)
     });
     checker.each(Table::Row, b"Ou", |checker, key, value| {
@@ -43,6 +46,24 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         checker.stored(key, &counters(usage.idle, true));
         Ok(())
     });
+}
+
+/// A source is kept exactly while its retry copies it, and an unfinished retry has a next step.
+fn check_retry(checker: &mut Checker<'_>, row: &GroupRow) -> Result<(), Fault> {
+    let is_copying =
+        |row: &GroupRow| row.retry.progress.is_some_and(|it| row.counts.total() < it.total);
+    let [source, retry] = [&row.retry.of, &row.retry.by].map(|link| {
+        link.as_ref().and_then(|it| checker.row(&keys::key(it.id))).map(GroupRow::decode)
+    });
+    let key = keys::key(row.id);
+    let is_needed = retry.transpose()?.is_some_and(|retry| is_copying(&retry));
+    let problem = "must be kept exactly while its retry copies it";
+    checker.ensure(row.retry.is_being_copied == is_needed, RULE, &key, problem);
+    let has_source = source.transpose()?.is_some_and(|source| !source.is_deleted);
+    checker.ensure(has_source || !is_copying(row), RULE, &key, "has lost its source");
+    let continues = row.retry.progress.is_none() || row.step.is_some();
+    checker.ensure(continues, RULE, &key, "is an unfinished retry without a next step");
+    Ok(())
 }
 
 fn counters(load: GroupLoad, is_idle: bool) -> [(&'static str, u64); 3] {
@@ -61,7 +82,7 @@ fn check_listing(checker: &mut Checker<'_>, row: &GroupRow) {
     if let Some(since) = row.idle_since {
         checker.require(RULE, Table::Index, &keys::idle_key(row.project, since, row.id));
     }
-    let is_idle = row.state.has_ended() && row.counts.pending == 0 && !row.is_callback_pending;
+    let is_idle = row.is_idle();
     let load = GroupLoad { groups: 1, members: row.counts.total().into(), bytes: row.bytes };
     checker.count(&keys::usage_key(row.project), &counters(load, is_idle));
 }
@@ -86,7 +107,7 @@ fn check_members(checker: &mut Checker<'_>, row: &GroupRow, is_live: bool) -> Re
         }
     }
     checker.ensure(counts == row.counts, RULE, &key, "miscounts its members");
-    let is_stuck = is_live && row.state == GroupState::Sealed && counts.pending == 0;
+    let is_stuck = is_live && row.is_due();
     checker.ensure(!is_stuck, RULE, &key, "has not ended with its last member");
     Ok(())
 }

@@ -4,11 +4,15 @@
 //! it. A derived row that nothing has claimed is an orphan.
 //! Not checked: schedules, packages, credentials, egress, statistics and receive attempts.
 
+mod applications;
 mod checker;
 mod groups;
 mod messages;
 mod projects;
 mod push;
+mod references;
+mod steps;
+mod subscriptions;
 mod task_keys;
 mod tasks;
 
@@ -40,6 +44,9 @@ pub enum Rule {
     UniqueTasks,
     TaskGroups,
     TasksByMessage,
+    References,
+    Steps,
+    Deployments,
     Counters,
 }
 
@@ -76,9 +83,13 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
     let projects = projects::check(&mut checker);
     messages::check(&mut checker, &projects, group.log_time.after(group.cluster.rewound));
     push::check_statuses(&mut checker);
+    subscriptions::check(&mut checker);
     tasks::check(&mut checker, &projects);
     task_keys::check(&mut checker);
     groups::check(&mut checker, &projects);
+    references::check(&mut checker, &projects);
+    steps::check(&mut checker, &projects);
+    applications::check(&mut checker);
     Ok(checker.finish(|table, key| rule_of_derived(&rows, table, key)))
 }
 
@@ -89,10 +100,13 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         (Table::Row, [b'I', ..]) | (Table::Index, [b'R' | b'l', ..]) => Rule::MessageIndexes,
         (Table::Row, [b'H', ..]) | (Table::Index, [b'K', ..]) => Rule::OrderingKeys,
         (Table::Row, [b'd' | b'h', ..]) | (Table::Index, [b'y', ..]) => Rule::Push,
-        (Table::Row, [b'C', ..])
+        (Table::Row, [b'C' | b'^', ..])
         | (Table::Index, [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G', ..]) => Rule::Tasks,
         (Table::Row, [b'R', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
-        (Table::Row, [b'=', ..]) => Rule::UniqueTasks,
+        (Table::Row, [b'=' | b'+', ..]) => Rule::UniqueTasks,
+        (Table::Row, [b'A', ..]) if key.get(9) == Some(&b'h') => Rule::Deployments,
+        (Table::Index, [b'%', ..]) => Rule::References,
+        (Table::Row, [b'*', b'n', ..]) => Rule::Steps,
         (Table::Row, [b'O', b'n' | b'm' | b'i' | b'c', ..]) | (Table::Index, [b'g', ..]) => {
             Rule::TaskGroups
         }

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 
 use bessemer_model::limits::HISTORY_AGE;
 use bessemer_model::work::TaskState;
-use bessemer_model::{CodeId, TaskId};
+use bessemer_model::{CodeId, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
 use super::checker::Checker;
 use super::projects::Projects;
-use super::{Rule, task_keys};
+use super::{Rule, steps, task_keys};
+use crate::stats::failures;
 use crate::tables::code::{self, CodeRow};
 use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
-use crate::tables::number_at;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::usage::{self, WorkUsage};
-use crate::task::by_message;
+use crate::tables::{number_at, outcomes};
+use crate::task::{by_message, children, expiry, once, retry_of};
 
 /// What a task adds to its project's usage.
 type Amounts = Vec<(&'static str, u64)>;
@@ -25,16 +26,40 @@ type Amounts = Vec<(&'static str, u64)>;
 pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
     let mut unique = BTreeMap::<_, Vec<_>>::new();
     checker.each(Table::Row, b"J", |checker, key, value| {
-        let (id, row) = (TaskId(number_at(key, 1)?), TaskRow::decode(value)?);
+        let (id, mut row) = (TaskId(number_at(key, 1)?), TaskRow::decode(value)?);
+        if row.ended_at.is_none()
+            && !row.flow.is_unpinned
+            && let Some(owner) =
+                checker.row(&code::key(row.code)).map(CodeRow::decode).transpose()?
+        {
+            owner.apply_move(&mut row);
+            let of_retry = code::revision_key(row.code, owner.revision_for(row.revision));
+            checker.require(Rule::Tasks, Table::Row, &of_retry);
+        }
         checker.require(Rule::Tasks, Table::Index, &task::listed_key(row.project, id));
         checker.require(Rule::Bodies, Table::Body, &task::payload_key(id));
+        let is_held =
+            matches!(row.state, TaskState::Assigned | TaskState::Preparing | TaskState::Running);
+        checker.ensure(is_held || row.flow.slot.is_none(), Rule::Tasks, key, "keeps a shared slot");
         if row.result_bytes.is_some() {
             checker.require(Rule::Bodies, Table::Body, &task::result_key(id));
         }
+        if let Some(entry) = once::key_of(&row) {
+            checker.require_value(Rule::UniqueTasks, Table::Row, &entry, &id.0.to_be_bytes());
+        }
+        if let Some(parent) = retry_of::awaited(&row) {
+            let parent = checker.row(&task::key(parent)).map(TaskRow::decode).transpose()?;
+            let holds = parent.is_some_and(|it| it.again == Some(id) && it.ended_at.is_none());
+            checker.ensure(holds, Rule::Tasks, key, "waits for a task that will not release it");
+        }
+        let is_bounded = row.flow.children.as_deref().is_none_or(children::is_valid)
+            && row.flow.provenance.len() <= by_message::PROVENANCE_RUNS_MAX;
+        checker.ensure(is_bounded, Rule::Tasks, key, "has too many links for its lineage");
         for message in &row.messages {
             let entry = by_message::key(row.project, *message, id);
             checker.require(Rule::TasksByMessage, Table::Index, &entry);
         }
+        steps::count_task(checker, id, &row);
         let amounts = if matches!(row.state, TaskState::Ended(_)) {
             check_finished(checker, id, &row)
         } else {
@@ -53,8 +78,26 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
     for (key, tasks) in unique {
         check_unique(checker, &key, &tasks);
     }
+    check_unresolved(checker, projects);
     check_codes(checker, projects);
     check_totals(checker, projects);
+}
+
+fn check_unresolved(checker: &mut Checker<'_>, projects: &Projects) {
+    checker.each(Table::Row, b"b", |checker, key, _| {
+        // The sweep deletes tasks before their entries.
+        if key.get(9) == Some(&outcomes::UNRESOLVED)
+            && projects.is_live(checker, number_at(key, 1)?, Rule::Tasks, key)
+        {
+            let id = outcomes::unresolved_task(key)?;
+            let row = checker.row(&task::key(id)).map(TaskRow::decode).transpose()?;
+            let entry =
+                row.filter(|it| it.again.is_none()).and_then(|it| failures::key_of(id, &it));
+            let holds = entry.as_deref() == Some(key);
+            checker.ensure(holds, Rule::Tasks, key, "is not an unresolved failure");
+        }
+        Ok(())
+    });
 }
 
 /// `tasks` are the unfinished tasks of one value, oldest first, each after its predecessor's id.
@@ -91,13 +134,19 @@ fn check_finished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amoun
 
 fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amounts {
     let mut amounts = vec![("tasks", 1), ("payload_bytes", u64::from(row.payload_bytes))];
-    checker.require(Rule::Tasks, Table::Row, &code::revision_key(row.code, row.revision));
-    checker.count(&code::needed_key(row.code, row.revision), &[("tasks", 1)]);
+    if let Some(timer) = expiry::timer(id, row) {
+        checker.require_timer(&timer);
+    }
+    if !(row.flow.is_unpinned && matches!(row.state, TaskState::Delayed { .. })) {
+        checker.require(Rule::Tasks, Table::Row, &code::revision_key(row.code, row.revision));
+        checker.count(&code::needed_key(row.code, row.revision), &[("tasks", 1)]);
+    }
     task_keys::count_task(checker, id, row);
     let of_code = code::key(row.code);
     match (row.state, row.holder()) {
         (TaskState::Delayed { until }, _) => {
             checker.count(&of_code, &[("delayed", 1)]);
+            amounts.push(("suspended", row.is_suspended().into()));
             if row.flow.after.is_none() {
                 checker.require_timer(&Timer::Task { due: until, task: id });
             }
@@ -111,8 +160,12 @@ fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amo
             checker.count(&of_code, &[("running", 1)]);
             checker.require(Rule::Tasks, Table::Index, &task::held_key(&holder.runner, id));
             let of_runner = runner::key(&holder.runner);
-            checker.count(&of_runner, &[("memory_used_mib", u64::from(row.memory_mib))]);
-            checker.count(&slots_key(&of_runner, row.project), &[("tasks", 1)]);
+            if let Some(number) = row.flow.slot {
+                amounts.push(("shared_tasks", 1));
+                checker.count(&shared_key(&of_runner, row.project, number), &[("tasks", 1)]);
+            } else {
+                count_slot(checker, &of_runner, row.project, row.memory_mib);
+            }
         }
         (_, None) => checker.report(Rule::Tasks, Table::Row, &task::key(id), "has no runner"),
     }
@@ -122,6 +175,16 @@ fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amo
 /// Names one project's entry in a runner's row.
 fn slots_key(runner_key: &[u8], project: u64) -> Vec<u8> {
     [runner_key, project.to_be_bytes().as_slice()].concat()
+}
+
+/// Names a shared slot in a runner's row.
+fn shared_key(runner_key: &[u8], project: u64, number: u32) -> Vec<u8> {
+    [slots_key(runner_key, project).as_slice(), &number.to_be_bytes()].concat()
+}
+
+fn count_slot(checker: &mut Checker<'_>, runner_key: &[u8], project: u64, memory_mib: u32) {
+    checker.count(runner_key, &[("memory_used_mib", memory_mib.into())]);
+    checker.count(&slots_key(runner_key, project), &[("tasks", 1)]);
 }
 
 fn check_codes(checker: &mut Checker<'_>, projects: &Projects) {
@@ -154,7 +217,22 @@ fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
     });
     checker.each(Table::Row, b"N", |checker, key, value| {
         let row = RunnerRow::decode(value)?;
+        if let Some(worker) = row.worker() {
+            let id = RunnerId::new(String::from_utf8_lossy(&key[1..]));
+            checker.require(Rule::Tasks, Table::Row, &runner::functions_key(&id));
+            if row.tasks.keys().any(|project| *project != worker.project) {
+                checker.report(Rule::Tasks, Table::Row, key, "has a task of another project");
+            }
+        }
         checker.stored(key, &[("memory_used_mib", u64::from(row.memory_used_mib))]);
+        for slot in &row.shared.0 {
+            let project = slot.process.project;
+            checker.stored(&shared_key(key, project, slot.number), &[("tasks", slot.tasks.into())]);
+            count_slot(checker, key, project, slot.memory_mib);
+            if projects.is_live(checker, project, Rule::Tasks, key) {
+                checker.count(&usage::key(project), &[("shared_slots", 1)]);
+            }
+        }
         for (project, tasks) in row.tasks {
             checker.stored(&slots_key(key, project), &[("tasks", u64::from(tasks))]);
         }
@@ -168,8 +246,12 @@ fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
         if projects.is_live(checker, project, Rule::Tasks, key) {
             let values = [
                 ("codes", row.codes),
+                ("suspended", row.suspended),
+                ("step_bytes", row.step_bytes),
                 ("tasks", row.tasks),
                 ("running", row.running),
+                ("shared_tasks", row.shared_tasks),
+                ("shared_slots", row.shared_slots),
                 ("payload_bytes", row.payload_bytes),
                 ("ended", row.ended),
                 ("ended_bytes", row.ended_bytes),

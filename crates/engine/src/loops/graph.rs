@@ -71,7 +71,8 @@ impl Outputs {
     pub fn of_code(settings: &CodeSettings) -> Outputs {
         let success = settings.on_success.iter().map(|to| (Via::Choice, Step::of(to)));
         let failure = settings.on_failure.iter().map(|to| (Via::OnFailure, Step::of(to)));
-        Outputs(success.chain(failure).collect())
+        let abort = settings.on_abort.iter().map(|code| (Via::Copy, Step::Code(code.clone())));
+        Outputs(success.chain(failure).chain(abort).collect())
     }
 
     /// All but the dead-letter queue.

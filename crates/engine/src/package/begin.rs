@@ -9,7 +9,7 @@ use bessemer_model::{PackageId, ProjectId, Rejection, WorkOutcome};
 
 use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
-use crate::package::share;
+use crate::package::{reclaim, share};
 use crate::state::State;
 use crate::tables::package::PackageRow;
 use crate::tables::timer::Timer;
@@ -27,7 +27,7 @@ pub(crate) fn apply(
 
 enum Target {
     Equal(PackageId, PackageRow),
-    New { project: u64 },
+    New { project: u64, unused: Vec<reclaim::Unused> },
 }
 
 fn check(
@@ -42,11 +42,14 @@ fn check(
     if let Some((id, row)) = share::find(state, project, digest, bytes)? {
         return Ok(Target::Equal(id, row));
     }
-    if state.work_usage(project)?.package_bytes + bytes > quota.packages_bytes_max() {
-        let (what, limit) = (Quotum::PackageBytes, quota.packages_bytes_max());
-        return Err(Rejection::OverQuota { what, limit }.into());
-    }
-    Ok(Target::New { project })
+    let (what, limit) = (Quotum::PackageBytes, quota.packages_bytes_max());
+    let unused = match (state.work_usage(project)?.package_bytes + bytes).saturating_sub(limit) {
+        0 => Vec::new(),
+        excess => {
+            reclaim::choose(state, project, excess)?.ok_or(Rejection::OverQuota { what, limit })?
+        }
+    };
+    Ok(Target::New { project, unused })
 }
 
 fn change(
@@ -57,7 +60,8 @@ fn change(
 ) -> Result<PackageId, Fault> {
     let (id, mut row) = match target {
         Target::Equal(id, row) => (id, row),
-        Target::New { project } => {
+        Target::New { project, unused } => {
+            reclaim::delete(state, unused)?;
             let id = PackageId(state.next_number()?);
             let mut usage = state.work_usage(project)?;
             usage.package_bytes += bytes;

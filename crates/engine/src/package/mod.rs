@@ -3,4 +3,5 @@
 pub(crate) mod append;
 pub(crate) mod begin;
 pub(crate) mod life;
+mod reclaim;
 pub(crate) mod share;

@@ -62,13 +62,27 @@ impl Pools {
         runner: &RunnerRow,
         project: u64,
     ) -> Result<bool, Fault> {
-        let Some(pool) = runner.only_pool() else { return Ok(true) };
+        let admits = self.of(state, runner)?.is_none_or(|standing| standing.admits(project));
+        Ok(admits || mutants::on(Mutant::ReservedSlotTaken))
+    }
+
+    /// The same for one more task in a shared slot that the project has there.
+    pub fn may_share(
+        &mut self,
+        state: &State,
+        runner: &RunnerRow,
+        project: u64,
+    ) -> Result<bool, Fault> {
+        Ok(self.of(state, runner)?.is_none_or(|standing| standing.may_keep(project)))
+    }
+
+    fn of(&mut self, state: &State, runner: &RunnerRow) -> Result<Option<&Standing>, Fault> {
+        let Some(pool) = runner.only_pool() else { return Ok(None) };
         if !self.0.contains_key(pool) {
             let row = state.find_pool(pool)?.unwrap_or_default();
             self.0.insert(pool.clone(), standing(&state.rows, pool, &row)?);
         }
-        let admits = self.0[pool].as_ref().is_none_or(|standing| standing.admits(project));
-        Ok(admits || mutants::on(Mutant::ReservedSlotTaken))
+        Ok(self.0[pool].as_ref())
     }
 
     /// One of its slots was given to the project.

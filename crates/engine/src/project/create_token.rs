@@ -10,7 +10,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
-use crate::security::check_permissions;
+use crate::security::{check_no_work, check_permissions};
 use crate::state::{OpenProject, State};
 use crate::stats::activity;
 use crate::tables::project::{self, TokenOwner};
@@ -37,6 +37,13 @@ pub(crate) fn check(
         check_length(Named::TokenName, &token.name, TOKEN_NAME_BYTES_MAX)?;
     }
     check_permissions(&token.allow)?;
+    if token.id.is_access_key() {
+        check_no_work(&token.allow)?;
+    }
+    if let Some(one) = token.allow.iter().find(|one| one.is_application) {
+        let why = format!("Only a code package can have the permission {one}. Use ACTION:PATTERN");
+        return Err(Rejection::setting(why).into());
+    }
     if is_taken(state, &token.id)? {
         return Err(Rejection::TokenExists { token: token.id.clone() }.into());
     }

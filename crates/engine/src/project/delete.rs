@@ -8,6 +8,7 @@ use bessemer_seam::kv::Table;
 
 use crate::egress::settings::block_deleted;
 use crate::fault::Refusal;
+use crate::notify;
 use crate::state::{OpenProject, State};
 use crate::tables::garbage::{self, ProjectGarbage};
 use crate::tables::{number_key, queue, retry};
@@ -15,6 +16,7 @@ use crate::tables::{number_key, queue, retry};
 pub(crate) fn apply(state: &mut State, project: &ProjectId) -> Result<Outcome, Refusal> {
     let project = check(state, project)?;
     block_deleted(state, project.row.number)?;
+    notify::delete_all(state, &project.id)?;
     change(state, project);
     Ok(tell())
 }

@@ -5,8 +5,11 @@
 //! Callers save the place.
 
 use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
+use bessemer_model::notify::is_outbox;
 use bessemer_model::push::{AttemptResult, PushKind, PushSettings};
-use bessemer_model::{MessageId, Millis, Position, ReservationId, StoreId, SubscriberId};
+use bessemer_model::{
+    ClusterVersion, MessageId, Millis, Position, ReservationId, StoreId, SubscriberId,
+};
 
 use crate::fault::Fault;
 use crate::push::channels::{self, SHARED};
@@ -119,6 +122,9 @@ pub(crate) fn succeed(
     let id = delivery.row.channel;
     let mut channel = channels::open(state, place.queue.row.store, id)?;
     (channel.delivered, channel.failures_in_a_row) = (channel.delivered + 1, 0);
+    if is_outbox(&place.project.id) && state.is_at_least(ClusterVersion::V4) {
+        channel.delivered_at = Some(state.now());
+    }
     channels::save(state, &place.queue, id, channel);
     finish::delivery(state, place, delivery, DeliveryState::Delivered)
 }

@@ -298,7 +298,7 @@ fn deliver(
     let for_task = ForTask { label: queue.into(), env, ..ForTask::default() };
     let handed = forward(state, &mut place.project, to, message, for_task)?;
     if let Ok(HandedTo::Task(task)) = handed {
-        by_message::add_pushed(state, task, row.id)?;
+        by_message::add_pushed(state, task, row)?;
     }
     Ok(match handed {
         Ok(_) => AttemptResult::Response { status: 200, retry_after: None, detail: "".into() },

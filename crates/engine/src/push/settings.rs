@@ -15,6 +15,7 @@ use bessemer_model::push::{
     check_header,
 };
 use bessemer_model::rejection::{Named, Timed};
+use bessemer_model::units::ByteSize;
 use bessemer_model::{
     ClusterVersion, DeadLetterPatch, Millis, ProjectId, QueueName, QueuePatch, QueueSettings,
     Rejection, SubscriberId, WorkerPatch,
@@ -151,8 +152,8 @@ fn patch_subscribers(
         0 => Err(Rejection::setting("Push queues must have at least one subscriber")),
         count if count > SUBSCRIBERS_MAX => Err(too_many()),
         _ if bytes > SUBSCRIBERS_BYTES_MAX => Err(Rejection::setting(format!(
-            "The names, URLs and headers of the subscribers have {bytes} bytes; the limit is \
-             {SUBSCRIBERS_BYTES_MAX}"
+            "The names, URLs and headers of the subscribers have {bytes} bytes; the limit is {}",
+            ByteSize(SUBSCRIBERS_BYTES_MAX as u64)
         ))),
         _ => Ok(()),
     }

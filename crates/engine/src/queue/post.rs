@@ -24,7 +24,9 @@ use crate::queue::screen::{Screened, Target, screen};
 use crate::queue::{check_length, deduplication, store};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::stats::messages::{Event, count_in};
+use crate::tables::lineage::{Child, Provenance};
 use crate::tables::message::{self, Details};
+use crate::task::children;
 
 /// `Command::PostMessages`.
 pub(crate) fn apply(
@@ -125,10 +127,14 @@ fn change(state: &mut State, post: Post) -> Result<Vec<Posted>, Fault> {
         state.effects.count_rate_limit_used(&project.id, node, screened.results.len() as u64);
     }
     let stored = screened.results.iter().filter(|result| matches!(result, Posted::Stored(_)));
-    for (new, expected) in messages.into_iter().zip(stored) {
-        let id = add(state, &mut project, &mut queue, new, Details::default())?;
+    for (new, expected) in messages.into_iter().zip(stored.clone()) {
+        let provenance = Provenance { started_by: children::parent(state), redrive: None };
+        let details = Details { provenance, ..Details::default() };
+        let id = add(state, &mut project, &mut queue, new, details)?;
         assert!(*expected == Posted::Stored(id), "stored messages get consecutive ids");
     }
+    let ids = stored.filter_map(|posted| posted.id());
+    children::created(state, ids.map(|id| Child::Message(queue.name.clone(), id)))?;
     let duplicates = screened.results.iter().filter(|it| matches!(it, Posted::Duplicate(_)));
     queue.row.flow.deduplicated += duplicates.count() as u64;
     for (key, id) in screened.new_ids {

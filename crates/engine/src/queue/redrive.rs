@@ -7,8 +7,8 @@
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_model::push::PushKind;
 use bessemer_model::{
-    DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Outcome, Position, ProjectId,
-    QueueName, Redriven, Rejection,
+    ClusterVersion, DeadLetterOrigin, DeadLetterReason, MessageId, NewMessage, Outcome, Position,
+    ProjectId, QueueName, Redriven, Rejection,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -18,6 +18,7 @@ use crate::queue::depart::{depart, remove};
 use crate::queue::{content, ordering, post};
 use crate::state::{OpenProject, Place, State};
 use crate::stats::age;
+use crate::tables::lineage::{Provenance, Redrive};
 use crate::tables::message::{self, Details, MessageRow, MessageState};
 use crate::tables::queue::QueueRow;
 
@@ -115,6 +116,7 @@ pub(crate) fn move_one(
     }
     let only =
         target.map(|target| recipients(&row, name, &target.row).to_vec()).unwrap_or_default();
+    let failed_in = row.origin().cloned();
     let (position, row) = match row.details.dead_letter.as_deref() {
         Some(DeadLetterOrigin {
             queue,
@@ -126,7 +128,8 @@ pub(crate) fn move_one(
             remove(state, place, position, &row)?;
             let Some(kept) = kept else {
                 let mut target = open_target(state, &mut place.project, name)?;
-                let details = Details { only, ..Details::default() };
+                let provenance = redriven(state, place, &row, failed_in);
+                let details = Details { only, provenance, ..Details::default() };
                 post::add(
                     state,
                     &mut place.project,
@@ -154,6 +157,7 @@ pub(crate) fn move_one(
         never_expires: row.details.never_expires,
         labels: row.details.labels.clone(),
         push_nonce: row.details.push_nonce,
+        provenance: redriven(state, place, &row, failed_in),
         only,
         ..Details::default()
     };
@@ -163,6 +167,20 @@ pub(crate) fn move_one(
     rejoin(state, &place.project.id, &mut target, position, row)?;
     state.save_queue(&place.project, &mut target);
     Ok(Redriven::Moved)
+}
+
+/// The provenance of a message that leaves `place` now.
+fn redriven(
+    state: &State,
+    place: &Place,
+    row: &MessageRow,
+    failed_in: Option<QueueName>,
+) -> Provenance {
+    let Provenance { started_by, redrive } = &row.details.provenance;
+    let number = redrive.as_ref().map_or(1, |last| last.number.saturating_add(1));
+    let redrive = Redrive { number, at: state.now(), from: place.queue.name.clone(), failed_in };
+    let redrive = state.is_at_least(ClusterVersion::V4).then(|| Box::new(redrive));
+    Provenance { started_by: *started_by, redrive }
 }
 
 /// Takes a failed message out of its push queue, all but its content, if it is still kept there.

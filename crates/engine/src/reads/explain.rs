@@ -41,6 +41,8 @@ pub enum Part {
     Report,
     /// Attempts that were lost with their runners.
     Lost,
+    /// It was suspended: for a sleep, a signal or other tasks.
+    Wait,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,16 +128,21 @@ fn spent(row: &TaskRow, closed: Millis, now: Millis) -> Vec<Spent> {
     let end = row.ended_at.unwrap_or(now.max(row.created_at));
     let mut life = Life { at: row.created_at, end, spent: BTreeMap::new() };
     // A successor is delayed until the task before it has ended.
-    life.until(row.flow.after.map_or(row.in_line_since, |_| end), Part::Delay);
+    life.until(row.flow.after.map_or(row.first_in_line(), |_| end), Part::Delay);
     for attempt in &row.attempts {
         life.until(attempt.assigned_at, Part::Slot);
         life.attempt(attempt);
     }
     life.until(end, Part::Slot);
-    // Of the time in line.
-    let waited = life.spent.remove(&Part::Slot).unwrap_or_default();
-    life.spent.insert(Part::Limit, closed.min(waited));
-    life.spent.insert(Part::Slot, Millis(waited.0 - closed.min(waited).0));
+    // Divides the time outside the listed attempts.
+    let mut rest = life.spent.remove(&Part::Slot).unwrap_or_default();
+    let (waited, dropped) = (row.waited(end), row.suspensions().dropped_run);
+    for (part, ms) in [(Part::Wait, waited), (Part::Run, dropped), (Part::Limit, closed)] {
+        let (spent, ms) = (life.spent.entry(part).or_default(), ms.min(rest));
+        *spent = spent.after(ms);
+        rest.0 -= ms.0;
+    }
+    life.spent.insert(Part::Slot, rest);
     let parts = life.spent.into_iter().map(|(part, ms)| Spent { part, ms });
     parts.filter(|spent| spent.ms > Millis::ZERO).collect()
 }

@@ -5,6 +5,7 @@
 //! Time is the log time the view was committed at.
 
 use bessemer_model::limits::RESERVE_BYTES_MAX;
+use bessemer_model::notify::OUTBOX;
 use bessemer_model::{
     MessageId, Metadata, Millis, Position, ProjectId, QueueName, QueueSettings, Quota, Rejection,
     TokenId, TokenRecord, Usage,
@@ -222,14 +223,16 @@ pub fn project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectInfo>,
     Ok(find_project(view, id)?.map(|row| info(id.clone(), row)))
 }
 
-/// Up to `per_page` projects by ascending id, strictly greater than `previous`.
+/// Up to `per_page` projects by ascending id, strictly greater than `previous`. Omits the outbox.
 pub fn list_projects(
     view: &dyn KvRead,
     previous: &str,
     per_page: u32,
 ) -> Result<Vec<ProjectInfo>, Fault> {
-    let rows = page(view, b"P", previous, "", per_page)?;
+    let rows = page(view, b"P", previous, "", per_page.saturating_add(1))?;
     rows.iter()
+        .filter(|(key, _)| key[1..] != *OUTBOX.as_bytes())
+        .take(per_page as usize)
         .map(|(key, value)| {
             let id = ProjectId::new(text_after(key, 1)?);
             Ok(info(id, ProjectRow::decode(value)?))

@@ -1,8 +1,8 @@
 //! Reads the application records of a project.
 
-use bessemer_model::ProjectId;
 use bessemer_model::limits::{APPLICATION_RESOURCES_MAX, APPLICATIONS_MAX};
-use bessemer_model::work::application::OwnedResource;
+use bessemer_model::work::application::{OwnedResource, ResourceKind};
+use bessemer_model::{Permission, Permissions, ProjectId, ScopedAction};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -41,4 +41,38 @@ pub(crate) fn rows(view: &dyn KvRead, project: u64) -> Result<Vec<ApplicationRow
         rows.push(ApplicationRow::decode(value));
     })?;
     Ok(rows.into_iter().collect::<Result<_, _>>()?)
+}
+
+/// `allow`, and a permission for each code package and queue of the applications that it names.
+pub(crate) fn expand(
+    view: &dyn KvRead,
+    project: u64,
+    allow: Permissions,
+) -> Result<Permissions, Fault> {
+    if !allow.iter().any(|one| one.is_application) {
+        return Ok(allow);
+    }
+    let (prefix, mut owned) = (application::owners_prefix(project), Vec::new());
+    each(view, Table::Row, &prefix, &Page::first(APPLICATION_RESOURCES_MAX), &mut |key, owner| {
+        for one in allow.iter().filter(|one| one.is_application && one.pattern.as_bytes() == owner)
+        {
+            owned.push((one.action, application::resource_of(&key[prefix.len()..])));
+        }
+    })?;
+    let mut all = allow.to_vec();
+    for (action, resource) in owned {
+        let OwnedResource { kind, name } = resource?;
+        let applies = match action {
+            ScopedAction::Post | ScopedAction::Consume => kind == ResourceKind::Queue,
+            ScopedAction::Invoke | ScopedAction::Deploy | ScopedAction::Signal => {
+                kind == ResourceKind::Code
+            }
+            ScopedAction::Read | ScopedAction::Manage => {
+                matches!(kind, ResourceKind::Code | ResourceKind::Queue)
+            }
+            ScopedAction::Work | ScopedAction::Reference => false,
+        };
+        all.extend(applies.then(|| Permission::exactly(action, &name)));
+    }
+    Ok(all.into())
 }

@@ -2,13 +2,17 @@
 //!
 //! A limit that spans pools counts in full for each, so that a pool without runners cannot hide
 //! another pool's demand.
+//! Tasks that share instances count as the fewest slots that would hold them. Waiting ones are
+//! taken to be of the newest revision.
+//! The functions of workers count only in `of_workers`.
 //! Invariant: the rows read are bounded whatever the backlog; past a bound, counts are too low.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use bessemer_model::limits::{POOL_NAME_BYTES_MAX, TASKS_MAX};
-use bessemer_model::work::Priority;
+use bessemer_model::limits::{CODES_MAX, POOL_NAME_BYTES_MAX, TASKS_MAX};
+use bessemer_model::work::shared::{OpenSlot, Process};
+use bessemer_model::work::{Priority, Sharing};
 use bessemer_model::{CodeId, Millis, PoolName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -18,12 +22,14 @@ use crate::read_monitoring::{WAITING_LINES_MAX, first_waiting};
 use crate::read_pools::admits;
 use crate::read_queues::worker_queue;
 use crate::read_smoke::is_smoke;
+use crate::read_waiting::settings_of;
 use crate::read_work::{Page, each, runners};
+use crate::read_workers;
 use crate::state::core::{self, Core};
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
-use crate::tables::{end_of, garbage, number_at, read, task_key};
+use crate::tables::{end_of, garbage, number_at, number_key, read, task_key};
 
 /// Code packages with waiting tasks that are read, and queues with a worker.
 const SOURCES_MAX: usize = 10_000;
@@ -42,8 +48,10 @@ pub struct Demand {
     pub waiting: u64,
     /// Those of `waiting` that the pool's restriction and all concurrency and rate limits allow now.
     pub startable: u64,
-    /// The greatest `running + startable` of any Raft group.
+    /// The most slots that `running` and `startable` need in any Raft group.
     busiest: u64,
+    /// The same for `running` alone.
+    busy: u64,
 }
 
 impl Demand {
@@ -53,11 +61,12 @@ impl Demand {
         self.waiting += other.waiting;
         self.startable += other.startable;
         self.busiest = self.busiest.max(other.busiest);
+        self.busy = self.busy.max(other.busy);
     }
 
     /// One group's demand, given the cluster's pause. The rows show that only after a commit.
     pub fn unless_paused(self, tasks_paused: bool) -> Demand {
-        let paused = Demand { waiting: 0, startable: 0, busiest: self.running, ..self };
+        let paused = Demand { waiting: 0, startable: 0, busiest: self.busy, ..self };
         if tasks_paused { paused } else { self }
     }
 
@@ -85,13 +94,52 @@ pub(crate) fn of_all(
     Census::new(view, now).take(known)
 }
 
+/// Of the functions that run on a project's workers, in all pools or at least in `only`.
+pub fn of_workers(
+    view: &dyn KvRead,
+    project: u64,
+    only: Option<&PoolName>,
+    now: Millis,
+) -> Result<BTreeMap<PoolName, Demand>, Fault> {
+    if only.is_some_and(|pool| pool.as_str().len() > POOL_NAME_BYTES_MAX) {
+        return Ok(BTreeMap::new());
+    }
+    Census { only, workers_of: Some(project), ..Census::new(view, now) }
+        .take(only.cloned().as_slice())
+}
+
 #[derive(Default)]
 struct Tally {
     demand: Demand,
     entries: usize,
-    /// Starts counted so far, by the limits that they use up.
+    /// Starts of each code and slots of each project that were counted so far.
     of_codes: BTreeMap<CodeId, u64>,
     of_projects: BTreeMap<u64, u64>,
+    /// Running and startable tasks that share instances, by process and concurrency.
+    shared: BTreeMap<(Process, u32), u64>,
+    /// The least `RunnerView::threads` of the pool's runners.
+    threads: Option<u32>,
+}
+
+impl Tally {
+    /// Counts up to `tasks`, as far as `slots_max` more slots hold them. Returns tasks and slots.
+    fn fill(&mut self, kind: Option<(Process, u32)>, tasks: u64, slots_max: u64) -> (u64, u64) {
+        let (size, mut alone) = (kind.as_ref().map_or(1, |(_, size)| u64::from(*size)), 0);
+        let counted = kind.map_or(&mut alone, |kind| self.shared.entry(kind).or_default());
+        let before = counted.div_ceil(size);
+        let tasks = tasks.min(before.saturating_add(slots_max).saturating_mul(size) - *counted);
+        *counted += tasks;
+        let slots = counted.div_ceil(size) - before;
+        self.demand.busiest += slots;
+        (tasks, slots)
+    }
+
+    fn add_running(&mut self, slot: Option<&OpenSlot>, tasks: u32) {
+        let kind = slot.map(|slot| (slot.process.clone(), slot.concurrency));
+        let (tasks, slots) = self.fill(kind, tasks.into(), u64::MAX);
+        self.demand.running += tasks;
+        self.demand.busy += slots;
+    }
 }
 
 /// A code package that is not paused, with the starts that its limits and its project's allow.
@@ -106,24 +154,29 @@ struct Census<'a> {
     view: &'a dyn KvRead,
     now: Millis,
     only: Option<&'a PoolName>,
+    /// The project whose workers are counted instead of the cluster's runners.
+    workers_of: Option<u64>,
     entries: usize,
     pools: BTreeMap<PoolName, Tally>,
 }
 
 impl<'a> Census<'a> {
     fn new(view: &'a dyn KvRead, now: Millis) -> Census<'a> {
-        Census { view, now, only: None, entries: 0, pools: BTreeMap::new() }
+        Census { view, now, only: None, workers_of: None, entries: 0, pools: BTreeMap::new() }
     }
 
     fn take(mut self, known: &[PoolName]) -> Result<BTreeMap<PoolName, Demand>, Fault> {
         let core = read(self.view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
         self.now = self.now.max(core.unwrap_or_default().log_time);
         self.add_running()?;
-        self.add_codes(known)?;
-        self.add_queues()?;
-        let all = self.pools.into_iter().map(|(pool, Tally { demand, .. })| {
-            (pool, Demand { busiest: demand.running + demand.startable, ..demand })
-        });
+        match self.workers_of {
+            Some(project) => self.add_functions(project, known)?,
+            None => {
+                self.add_codes(known)?;
+                self.add_queues(b"q")?;
+            }
+        }
+        let all = self.pools.into_iter().map(|(pool, tally)| (pool, tally.demand));
         Ok(all.filter(|(_, demand)| *demand != Demand::default()).collect())
     }
 
@@ -133,29 +186,46 @@ impl<'a> Census<'a> {
 
     /// The runners' slots bound the work.
     fn add_running(&mut self) -> Result<(), Fault> {
-        for runner in runners(self.view)?.into_iter().filter(|runner| runner.used > 0) {
+        let all = match self.workers_of {
+            Some(project) => read_workers::of_project(self.view, project)?,
+            None => runners(self.view)?,
+        };
+        for runner in all.iter().filter(|runner| !runner.lost && runner.offered() > 0) {
+            for pool in &runner.pools {
+                let least = self.tally(pool).threads.get_or_insert(u32::MAX);
+                *least = runner.threads().min(*least);
+            }
+        }
+        for runner in all.into_iter().filter(|runner| runner.used > 0) {
             if let [pool] = &runner.pools[..] {
-                self.tally(pool).demand.running += u64::from(runner.used);
+                let tally = self.tally(pool);
+                tally.add_running(None, runner.tasks() - runner.shared.tasks());
+                runner.shared.0.iter().for_each(|slot| tally.add_running(Some(slot), slot.tasks));
                 continue;
             }
             let (prefix, mut ids) = (task::held(&runner.id), Vec::new());
-            let page = Page::first(runner.used as usize);
+            let page = Page::first(runner.tasks() as usize);
             each(self.view, Table::Index, &prefix, &page, &mut |key, _| {
                 ids.push(number_at(key, prefix.len()).map(TaskId));
             })?;
             for id in ids {
                 if let Some(row) = read(self.view, Table::Row, &task::key(id?), TaskRow::decode)? {
-                    self.tally(&row.pool).demand.running += 1;
+                    let slot = row.flow.slot.and_then(|number| runner.shared.get(number));
+                    self.tally(&row.pool).add_running(slot, 1);
                 }
             }
         }
         Ok(())
     }
 
-    /// `None` if it is paused, or its project is deleted, or a smoke test of the present runners.
+    /// `None` if it is paused or runs elsewhere, or its project is deleted or a smoke test.
     fn code(&self, id: CodeId) -> Result<Option<Code>, Fault> {
         let row = read(self.view, Table::Row, &code::key(id), CodeRow::decode)?;
-        let Some(row) = row.filter(|row| !row.paused) else { return Ok(None) };
+        let Some(row) = row
+            .filter(|row| !row.paused && row.on_workers.then_some(row.project) == self.workers_of)
+        else {
+            return Ok(None);
+        };
         if self.view.show(Table::Row, &garbage::project_key(row.project), &mut |_| ())?
             || is_smoke(self.view, row.project)?
         {
@@ -173,14 +243,20 @@ impl<'a> Census<'a> {
 
     /// `ready` of the `waiting` tasks could start but for the limits of their code and project.
     fn add(&mut self, code: &Code, pool: &PoolName, waiting: u64, ready: u64) -> Result<(), Fault> {
-        let ready = if admits(self.view, pool, code.row.project)? { ready } else { 0 };
+        let (project, revision) = (code.row.project, code.row.revision);
+        let may_start = code.usage.may_start() && admits(self.view, pool, project)?;
+        let settings = settings_of(self.view, code.id, revision)?;
         let tally = self.tally(pool);
-        let of_code = tally.of_codes.entry(code.id).or_default();
-        let of_project = tally.of_projects.entry(code.row.project).or_default();
-        let project_starts = code.usage.room().unwrap_or(u64::MAX).saturating_sub(*of_project);
-        let starts = ready.min(code.starts.saturating_sub(*of_code)).min(project_starts);
-        *of_code += starts;
-        *of_project += starts;
+        let kind = Sharing::of(project, (code.id, revision), &settings, pool).and_then(|it| {
+            it.concurrency_on(tally.threads.unwrap_or(1)).map(|size| (it.process, size))
+        });
+        let of_code = tally.of_codes.get(&code.id).copied().unwrap_or(0);
+        let of_project = tally.of_projects.get(&project).copied().unwrap_or(0);
+        let ready = if may_start { ready.min(code.starts.saturating_sub(of_code)) } else { 0 };
+        let slots_max = code.usage.room().unwrap_or(u64::MAX).saturating_sub(of_project);
+        let (starts, slots) = tally.fill(kind, ready, slots_max);
+        tally.of_codes.insert(code.id, of_code + starts);
+        tally.of_projects.insert(project, of_project + slots);
         tally.demand.waiting += waiting;
         tally.demand.startable += starts;
         Ok(())
@@ -201,6 +277,22 @@ impl<'a> Census<'a> {
             }
         }
         Ok(())
+    }
+
+    fn add_functions(&mut self, project: u64, known: &[PoolName]) -> Result<(), Fault> {
+        let (mut ids, mut has_functions) = (Vec::new(), false);
+        let all = Page::first(CODES_MAX as usize);
+        each(self.view, Table::Row, &code::names(project), &all, &mut |_, id| {
+            ids.push(number_at(id, 0).map(CodeId));
+        })?;
+        for id in ids {
+            let Some(code) = self.code(id?)? else { continue };
+            has_functions = true;
+            if code.row.waiting > 0 {
+                self.add_tasks(&code, known)?;
+            }
+        }
+        if has_functions { self.add_queues(&number_key(b'q', project)) } else { Ok(()) }
     }
 
     fn add_tasks(&mut self, code: &Code, known: &[PoolName]) -> Result<(), Fault> {
@@ -293,9 +385,9 @@ impl<'a> Census<'a> {
         self.entries += entries.max(1);
     }
 
-    fn add_queues(&mut self) -> Result<(), Fault> {
+    fn add_queues(&mut self, prefix: &[u8]) -> Result<(), Fault> {
         let mut keys = Vec::new();
-        each(self.view, Table::Index, b"q", &Page::first(SOURCES_MAX), &mut |key, _| {
+        each(self.view, Table::Index, prefix, &Page::first(SOURCES_MAX), &mut |key, _| {
             keys.push(key.to_vec());
         })?;
         keys.iter().try_for_each(|key| self.add_queue(key))

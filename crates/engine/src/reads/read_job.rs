@@ -1,7 +1,7 @@
 //! Reads of what a task was given, and of all that its runner needs.
 
 use bessemer_model::TaskId;
-use bessemer_model::work::Job;
+use bessemer_model::work::{Job, SharedSlot};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -10,6 +10,7 @@ use crate::read_queues::environment;
 use crate::read_warm::warm_job;
 use crate::read_work::{RevisionView, pinned_image, revision};
 use crate::tables::read;
+use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{self, TaskRow};
 use crate::task::input::{self, Input};
 use crate::task_group::identity::original_id;
@@ -20,6 +21,13 @@ pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> 
         return Ok(None);
     };
     Ok(input::read(view, id, &row)?.map(|input| input.payload))
+}
+
+fn shared_slot(view: &dyn KvRead, row: &TaskRow) -> Result<Option<SharedSlot>, Fault> {
+    let Some((number, holder)) = row.flow.slot.zip(row.holder()) else { return Ok(None) };
+    let runner = read(view, Table::Row, &runner::key(&holder.runner), RunnerRow::decode)?;
+    let slot = runner.as_ref().and_then(|runner| runner.shared.get(number));
+    Ok(slot.map(|slot| SharedSlot { number, concurrency: slot.concurrency }))
 }
 
 /// What a runner needs to run a task, without a login; `None` when it is missing.
@@ -37,7 +45,13 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     // Only a task with permissions can create anything. A variable of the code package wins.
     let original = (!settings.allow.is_empty()).then(|| original_id(id, &row).into());
     let group = row.flow.group.as_ref().map(|link| link.name.clone());
-    for (name, value) in [("TASK_ORIGINAL_ID", original), ("TASK_GROUP", group)] {
+    for (name, value) in [
+        ("TASK_ORIGINAL_ID", original),
+        ("TASK_GROUP", group),
+        ("TASK_REFERENCE", Some(row.flow.reference.clone()).filter(|name| !name.is_empty())),
+        ("TASK_RETRY", Some(row.retry.to_string().into())),
+        ("TASK_RETRIES_LEFT", Some(row.retries_left.to_string().into())),
+    ] {
         let value = value.filter(|_| settings.env.iter().all(|(own, _)| **own != *name));
         env.extend(value.map(|value| (name.into(), value)));
     }
@@ -50,6 +64,9 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         settings.image = image;
     }
     let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.defaults.memory_mib);
+    let limits = if settings.on_workers { Default::default() } else { limits };
+    let shared = shared_slot(view, &row)?;
+    let planned_stops = row.suspensions().attempt + task::planned_stops(row.recent_attempts());
     let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
     Ok(Some(Job {
         project,
@@ -60,8 +77,9 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         settings,
         payload,
         timeout,
-        planned_stops: task::planned_stops(&row.attempts),
-        may_defer_start: row.start_by.is_none() && row.attempts.len() == 1,
+        planned_stops,
+        shared,
+        may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && row.attempts.len() == 1,
         limits,
         login: None,
         schedule,

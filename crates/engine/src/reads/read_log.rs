@@ -79,14 +79,15 @@ fn piece(
     bytes.truncate(bytes_max);
     let next = from + bytes.len() as u64;
     let ended = matches!(row.state, TaskState::Ended(_)) && next >= row.log.next;
-    Ok(LogPiece { attempt: began as u32, from, bytes, next, ended })
+    Ok(LogPiece { attempt: row.suspensions().dropped + began as u32, from, bytes, next, ended })
 }
 
-/// What is kept of the newest attempt's log: its end, up to `LOG_BYTES_MAX` bytes. Empty while there is none.
+/// What is kept of the newest attempt's log, or of the whole log if the task was suspended: its end,
+/// up to `LOG_BYTES_MAX` bytes. Empty while there is none.
 pub fn log(view: &dyn KvRead, id: TaskId) -> Result<Vec<u8>, Fault> {
     let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
     let Some(row) = row else { return Ok(Vec::new()) };
-    let begin = row.newest().map_or(0, |attempt| attempt.log_from);
+    let begin = row.log_from();
     let mut at = begin.max(row.log.next.saturating_sub(LOG_BYTES_MAX as u64));
     let mut log = Vec::new();
     while at < row.log.next {

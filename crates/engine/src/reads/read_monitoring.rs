@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use bessemer_model::limits::{
     CODES_MAX, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX, TASKS_MAX,
 };
+use bessemer_model::work::{reference, step};
 use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -146,11 +147,15 @@ pub struct ProjectLoad {
     pub codes: u64,
     /// Unfinished ones.
     pub tasks: u64,
-    pub quotas: [QuotaUse; 12],
+    pub quotas: [QuotaUse; 15],
 }
 
 pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectLoad, Fault> {
-    let work = match number_of(view, &project.id)? {
+    let number = number_of(view, &project.id)?;
+    let references =
+        number.map(|number| crate::read_references::usage(view, number)).transpose()?;
+    let references = references.unwrap_or_default().active;
+    let work = match number {
         Some(number) => read(view, Table::Row, &usage::key(number), WorkUsage::decode)?,
         None => None,
     };
@@ -169,6 +174,9 @@ pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectL
         ("task_groups", groups.groups, TASK_GROUPS_MAX),
         ("task_group_members", groups.members, TASK_GROUPS_MEMBERS_MAX),
         ("task_group_bytes", groups.bytes, TASK_GROUPS_BYTES_MAX),
+        ("references", references.rows, reference::ROWS_MAX),
+        ("reference_bytes", references.bytes, reference::BYTES_MAX),
+        ("step_bytes", work.step_bytes, step::JOURNALS_BYTES_MAX),
     ];
     Ok(ProjectLoad {
         messages: usage.messages,

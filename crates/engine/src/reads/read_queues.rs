@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use bessemer_model::limits::TASKS_MAX;
-use bessemer_model::work::{Priority, Requirements};
+use bessemer_model::work::{Priority, Requirements, Sharing};
 use bessemer_model::{CodeId, Millis, PoolName, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -41,6 +41,7 @@ pub struct ReadyQueue {
     pub priority: Priority,
     /// Of the code's newest revision.
     pub requirements: Requirements,
+    pub sharing: Option<Sharing>,
     /// Messages that can be reserved, as far as they were counted; at least one.
     pub ready: usize,
     /// How many of them may start before a key of the code has its turn; `None` for all.
@@ -118,7 +119,7 @@ fn ready_queue(
     let key = code::revision_key(id, of.revision);
     let revision = read(view, Table::Row, &key, RevisionRow::decode)?.ok_or_else(missing)?;
     let usage = read(view, Table::Row, &usage::key(number), WorkUsage::decode)?.unwrap_or_default();
-    if usage.tasks >= TASKS_MAX || !usage.has_room() {
+    if usage.tasks >= TASKS_MAX || !usage.may_start() {
         return Ok(None);
     }
     let mut requirements = Requirements::of(&revision.settings);
@@ -135,6 +136,7 @@ fn ready_queue(
         code: id,
         competitor: Competitor::new(number, &usage),
         room: of.room(),
+        sharing: Sharing::of(number, (id, of.revision), &revision.settings, &pool),
         pool,
         memory_mib: revision.settings.defaults.memory_mib.unwrap_or(0),
         priority: revision.settings.priority,

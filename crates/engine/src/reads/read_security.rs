@@ -14,6 +14,7 @@ use bessemer_model::{
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::{DecodeError, Fault};
+use crate::read_applications::expand;
 use crate::read_work::{Page, each, number_of, revision, task_of};
 use crate::security::fence::is_current;
 use crate::tables::audit::{self, AuditRow};
@@ -21,6 +22,7 @@ use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, StoreOwner};
 pub use crate::tables::secret::SecretRow;
 use crate::tables::sign_in as sign_in_table;
+use crate::tables::subscription::{self, SubscriptionRow};
 use crate::tables::{end_of, login, operator as operator_table, read, secret as secret_table};
 
 /// The key that new ciphertexts must have; `None` until the group has stored one.
@@ -28,11 +30,13 @@ pub fn active_key(view: &dyn KvRead) -> Result<Option<KeyId>, Fault> {
     read(view, Table::Row, secret_table::ACTIVE_KEY, secret_table::decode_key)
 }
 
-/// The active key, and every key that a secret, a registry password or an access key is encrypted
-/// with. Scans them all.
+/// The active key, and every key that a stored value is encrypted with. Scans them all.
 pub fn keys_in_use(view: &dyn KvRead) -> Result<Vec<KeyId>, Fault> {
     type Ciphertext = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
-    let kinds: [(&[u8], Ciphertext); 3] = [
+    let kinds: [(&[u8], Ciphertext); 6] = [
+        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.url)),
+        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.heartbeat_url)),
+        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.signing_secret)),
         (secret_table::ALL, |row| Ok(SecretRow::decode(row)?.ciphertext)),
         (login::ALL, |row| Ok(login::decode(row)?.sealed)),
         (project::ALL_TOKENS, |row| {
@@ -156,7 +160,7 @@ pub fn project_of(view: &dyn KvRead, attempt: AttemptId) -> Result<Option<u64>, 
 pub struct RunningAttempt {
     pub id: AttemptId,
     pub code: CodeName,
-    /// Of the task's revision.
+    /// Of the task's revision, with those that its application permissions stand for.
     pub allow: Permissions,
     /// The messages that the task was created from.
     pub messages: Option<(QueueName, Vec<MessageId>)>,
@@ -178,7 +182,7 @@ pub fn running_attempt(
         let ids = row.sources().iter().map(|source| source.message);
         messages = owner.map(|owner| (owner.queue, ids.collect()));
     }
-    let (allow, group) = (revision.settings.allow, row.flow.group);
+    let (allow, group) = (expand(view, row.project, revision.settings.allow)?, row.flow.group);
     Ok(Some(RunningAttempt { id, code: row.code_name, allow, messages, group }))
 }
 

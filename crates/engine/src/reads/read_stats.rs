@@ -18,10 +18,12 @@ use crate::fault::Fault;
 use crate::push::channels::read_channels;
 use crate::read::{find_project, find_queue, list, page, text_after};
 use crate::read_messages::oldest_by_priority;
+use crate::read_outcomes::unresolved_count;
 use crate::read_work::number_of;
 use crate::stats::{history, messages, tasks};
 use crate::tables::code::{self, CodeRow};
 use crate::tables::message::{self, MessageRow};
+use crate::tables::outcomes::{HourWindow, TaskSums};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::schedule::{self, ScheduleRow};
 pub use crate::tables::stats::MissedRuns;
@@ -169,7 +171,8 @@ pub struct ProjectStats {
     /// Finished tasks that are kept, and the size of their payloads, logs and results.
     pub history_tasks: u64,
     pub history_bytes: u64,
-    /// The limit of `tasks_running`.
+    /// Slots that `tasks_running` use, and their limit.
+    pub slots_used: u64,
     pub running_max: Option<u32>,
 }
 
@@ -194,6 +197,7 @@ pub fn project(view: &dyn KvRead, id: &ProjectId) -> Result<Option<ProjectStats>
         package_bytes: work.package_bytes,
         history_tasks: work.ended,
         history_bytes: work.ended_bytes,
+        slots_used: work.slots(),
         running_max: work.share.running_max,
     }))
 }
@@ -211,6 +215,8 @@ pub struct Point {
     pub tasks_complete: u64,
     /// Errors and timeouts.
     pub tasks_failed: u64,
+    /// As `TaskTotals::final_failures`.
+    pub tasks_final_failures: u64,
     pub messages: u64,
     pub tasks_waiting: u64,
 }
@@ -233,6 +239,7 @@ pub fn points(
         activity: stats::activity_of(messages.totals),
         tasks_complete: tasks.totals[0],
         tasks_failed: tasks.totals[1],
+        tasks_final_failures: tasks.totals[1].saturating_sub(tasks.totals[2]),
         messages: messages.level,
         tasks_waiting: tasks.level,
     });
@@ -244,6 +251,8 @@ pub fn points(
 pub struct CodeStats {
     pub id: CodeId,
     pub name: CodeName,
+    pub revision: u32,
+    pub changed_at: Millis,
     pub paused: bool,
     pub delayed: u64,
     pub waiting: u64,
@@ -262,6 +271,10 @@ pub struct CodeStats {
     pub failures_in_a_row: u64,
     /// The last task that ended with an error or timed out, and when.
     pub last_failure: Option<(Millis, TaskId)>,
+    /// Of the last 60 to 70 minutes, from cluster version 4.
+    pub last_hour: TaskSums,
+    /// Failures of the last 24 hours that have no retry, from cluster version 4.
+    pub unresolved_failures: u64,
 }
 
 /// Up to `count` code packages by ascending name, after `previous`, which is empty for the first.
@@ -299,6 +312,8 @@ fn code_stats(view: &dyn KvRead, number: u64, id: &[u8], now: Millis) -> Result<
     Ok(CodeStats {
         id,
         name: row.name,
+        revision: row.revision,
+        changed_at: row.changed_at,
         paused: row.paused,
         delayed: row.delayed,
         waiting: row.waiting,
@@ -311,6 +326,8 @@ fn code_stats(view: &dyn KvRead, number: u64, id: &[u8], now: Millis) -> Result<
         failed_last_hour: ended.failed.estimate(now),
         failures_in_a_row: ended.failures_in_a_row,
         last_failure: ended.last_failure,
+        last_hour: TaskSums::from_values(ended.last_hour.sum(HourWindow::start(now), now)),
+        unresolved_failures: unresolved_count(view, (number, id), &ended.unresolved, now)?,
     })
 }
 

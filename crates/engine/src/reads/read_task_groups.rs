@@ -1,14 +1,18 @@
 //! Reads of task groups and their members. Each costs in proportion to what it returns.
 
-use bessemer_model::ProjectId;
-use bessemer_model::limits::TASK_GROUP_PAGE_BYTES;
+use std::collections::BTreeSet;
+
+use bessemer_model::limits::{TASK_GROUP_PAGE_BYTES, TASK_RETRIES_MAX};
 use bessemer_model::work::task_group::{GroupRef, GroupState, MemberState, TaskGroupId};
+use bessemer_model::{CodeName, PoolName, ProjectId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::read_work::{Page, each, number_of};
+use crate::tables::task::{self, TaskRow};
 use crate::tables::task_group as keys;
 pub use crate::tables::task_group::{GroupLoad, GroupRow, GroupUsage, MemberRow};
+pub use crate::tables::task_group_retry::{GroupRetry, LinkedGroup, RetryProgress};
 use crate::tables::{number_at, read};
 
 /// Selects up to `count` members, starting at the index `from`.
@@ -147,6 +151,56 @@ pub(crate) fn member(
     let key = keys::member_key(group, index);
     let row = read(view, Table::Row, &key, MemberRow::decode)?;
     row.ok_or_else(|| Fault::corrupt("a member of a task group is missing", key))
+}
+
+/// The indexes of up to `count` failed or cancelled members, ascending from `from`.
+pub(crate) fn unsuccessful(
+    view: &dyn KvRead,
+    group: TaskGroupId,
+    from: u32,
+    count: usize,
+) -> Result<Vec<u32>, Fault> {
+    let (after, mut found) = (from.checked_sub(1).map(u64::from), Vec::new());
+    for state in [MemberState::Failed, MemberState::Cancelled] {
+        found.extend(numbers(view, &keys::members_in(group, state), after, count)?);
+    }
+    found.sort_unstable();
+    Ok(found.into_iter().take(count).map(|index| index as u32).collect())
+}
+
+/// A member's newest try in the task history, including manual retries that its group did not count.
+pub(crate) fn latest_try(
+    view: &dyn KvRead,
+    member: &MemberRow,
+) -> Result<Option<(TaskId, TaskRow)>, Fault> {
+    let find = |id: Option<TaskId>| -> Result<_, Fault> {
+        let Some(id) = id else { return Ok(None) };
+        Ok(read(view, Table::Row, &task::key(id), TaskRow::decode)?.map(|row| (id, row)))
+    };
+    let mut latest = match find(member.manual_retry)? {
+        None => find(Some(member.task))?,
+        found => found,
+    };
+    for _ in 0..=TASK_RETRIES_MAX {
+        let Some(next) = find(latest.as_ref().and_then(|(_, row)| row.again))? else { break };
+        latest = Some(next);
+    }
+    Ok(latest)
+}
+
+/// The pools that a retry of the group would name, with their code packages. Reads the tasks of all
+/// its failed and cancelled members.
+pub fn retry_pools(
+    view: &dyn KvRead,
+    group: &GroupRow,
+) -> Result<BTreeSet<(CodeName, PoolName)>, Fault> {
+    let (count, mut pools) = (group.counts.failed + group.counts.cancelled, BTreeSet::new());
+    for index in unsuccessful(view, group.id, 0, count as usize)? {
+        let found = latest_try(view, &member(view, group.id, index)?)?;
+        let named = found.filter(|(_, row)| !row.flow.inherits_pool);
+        pools.extend(named.map(|(_, row)| (row.code_name, row.pool)));
+    }
+    Ok(pools)
 }
 
 /// All zero if the project is missing.

@@ -29,7 +29,7 @@ pub fn traced_task(view: &dyn KvRead, id: TaskId) -> Result<Option<TracedTask>, 
         return Ok(None);
     };
     let found = project_id(view, row.project)?.zip(row.trace.clone());
-    let waiting_since = row.queued_at.unwrap_or(row.in_line_since);
+    let waiting_since = row.queued_at.unwrap_or(row.first_in_line());
     let task = task_view(id, row);
     Ok(found.map(|(project, trace)| TracedTask { project, trace, waiting_since, task }))
 }

@@ -1,6 +1,6 @@
 //! Reads of what created a task: for the event that its worker gets, and the meaning of its result.
 
-use bessemer_model::route::METHOD_VARIABLE;
+use bessemer_model::route::{EventFormat, METHOD_VARIABLE};
 use bessemer_model::work::{TaskState, Variables};
 use bessemer_model::{MessageId, Millis, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
@@ -36,7 +36,7 @@ pub enum ResultKind {
     /// It may list some of these messages as failed.
     Batch(Vec<MessageId>),
     /// It may describe the response to a route's request.
-    Http,
+    Http(Option<EventFormat>),
 }
 
 fn find(view: &dyn KvRead, id: TaskId) -> Result<Option<TaskRow>, Fault> {
@@ -73,7 +73,10 @@ pub fn result_kind(view: &dyn KvRead, id: TaskId) -> Result<Option<ResultKind>, 
     if let Some(batch) = &row.batch {
         return Ok(Some(ResultKind::Batch(batch.held.iter().map(|one| one.message).collect())));
     }
-    let is_http = revision(view, row.code, row.revision)?.is_some_and(|it| it.settings.warm)
-        && matches!(of_context(view, id, &row)?, Some(Trigger::Route { .. }));
-    Ok(Some(if is_http { ResultKind::Http } else { ResultKind::Plain }))
+    if revision(view, row.code, row.revision)?.is_some_and(|it| it.settings.warm)
+        && let Some(Trigger::Route { variables, .. }) = of_context(view, id, &row)?
+    {
+        return Ok(Some(ResultKind::Http(EventFormat::of_task(&variables))));
+    }
+    Ok(Some(ResultKind::Plain))
 }

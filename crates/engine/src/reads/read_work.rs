@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 
+use bessemer_model::work::step::Wait;
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{
-    Capabilities, CodeLimits, CodeRef, CodeSettings, End, HeldTask, LostReason, NewSchedule,
-    Priority, Requirements, RetryHint, TaskState, Timetable, Took,
+    Capabilities, CodeLimits, CodeRef, CodeSettings, HeldTask, NewSchedule, Priority, Requirements,
+    RetryHint, SharedSlots, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -18,11 +19,12 @@ use bessemer_model::{
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
-use crate::read_egress;
+use crate::read_backlog::current_task;
 pub use crate::reads::read_job::{job, payload};
 pub use crate::reads::read_packages::{
     PackageView, RevisionView, package, package_part, pinned_image, revision,
 };
+pub(super) use crate::reads::task_view::task_view;
 pub use crate::schedule::name::named_schedule;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::project::{self, ProjectRow};
@@ -30,9 +32,10 @@ use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
 pub use crate::tables::source::BatchCounts;
 pub use crate::tables::task::HandedTo;
-use crate::tables::task::{self, AttemptRow, TaskRow};
+use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{end_of, number_at, number_key, read};
+use crate::{read_egress, read_workers};
 
 /// Tasks that a listing reads at once.
 const TASKS_AT_ONCE: usize = 100;
@@ -98,7 +101,7 @@ pub struct TaskView {
     /// When the newest attempt began to run.
     pub started_at: Option<Millis>,
     pub ended_at: Option<Millis>,
-    /// The oldest first; who has the newest, or had it.
+    /// The oldest first; a suspension drops old ones. Then who has the newest, or had it.
     pub attempts: Vec<AttemptView>,
     pub runner: Option<RunnerId>,
     pub percent: u8,
@@ -121,13 +124,25 @@ pub struct TaskView {
     pub result_bytes: Option<u32>,
     /// The task whose `on_success` or `on_failure` created it, and what its own created.
     pub parent: Option<TaskId>,
+    pub started_by: Option<TaskId>,
     pub handed_to: Option<HandedTo>,
     pub group: Option<Box<GroupLink>>,
-    /// Its unique value or nothing, and the task of that value whose end it waits for.
+    /// Its unique value or nothing, and the task whose end it waits for: one of that value, or
+    /// the one that submitted it as its retry.
     pub unique: Box<str>,
     pub after: Option<TaskId>,
     pub retry_hint: Option<RetryHint>,
+    pub expires_at: Option<Millis>,
+    pub has_expired: bool,
+    /// Its handler's exception is stored in place of a result.
+    pub has_error: bool,
+    /// Empty for none.
+    pub reference: Box<str>,
     pub trace: Option<TraceContext>,
+    /// Set while it is suspended.
+    pub wait: Option<Wait>,
+    /// Its run has a journal.
+    pub has_steps: bool,
 }
 
 /// What became of a task on one runner. In log time.
@@ -144,6 +159,8 @@ pub struct AttemptView {
     pub ended_at: Option<Millis>,
     /// It ended with its runner, or was given back; else it ended as the task did.
     pub lost: bool,
+    /// It ended in a wait instead.
+    pub suspended: bool,
     /// Why it was lost, in a sentence, if that is recorded.
     pub lost_reason: Option<&'static str>,
     /// By the runner's own clock.
@@ -176,6 +193,9 @@ pub struct ScheduleView {
     /// Why the newest slot made no task; empty when it did.
     pub message: Box<str>,
     pub paused: bool,
+    /// The unfinished task that the next run must not overlap.
+    pub running: Option<TaskId>,
+    pub recent: crate::read_outcomes::RecentRuns,
 }
 
 /// A runner as it is.
@@ -188,6 +208,8 @@ pub struct RunnerView {
     pub joins: u64,
     pub slots: u32,
     pub used: u32,
+    /// Each counts once in `used`.
+    pub shared: SharedSlots,
     /// The memory that its tasks declare.
     pub memory_used_mib: u32,
     pub pools: Vec<PoolName>,
@@ -274,8 +296,7 @@ pub(crate) fn task_of(
     id: TaskId,
 ) -> Result<Option<TaskRow>, Fault> {
     let Some(project) = number_of(view, project)? else { return Ok(None) };
-    let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
-    Ok(row.filter(|row| row.project == project))
+    Ok(current_task(view, id)?.filter(|row| row.project == project))
 }
 
 /// What is kept of a project's ended tasks.
@@ -325,7 +346,7 @@ pub fn list_tasks(
         let is_last = ids.len() < count;
         for id in ids {
             let id = id?;
-            let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
+            let row = current_task(view, id)?;
             let row =
                 row.ok_or_else(|| Fault::corrupt("a listed task is missing", task::key(id)))?;
             after = Some(id);
@@ -430,43 +451,11 @@ pub(crate) fn revisions_kept(view: &dyn KvRead, id: CodeId) -> Result<Vec<u32>, 
     numbers.into_iter().collect()
 }
 
-/// All runners that ever joined, by ascending id.
+/// The cluster's runners, lost ones too, by ascending id. Workers are in `read_workers`.
 pub fn runners(view: &dyn KvRead) -> Result<Vec<RunnerView>, Fault> {
-    let mut rows = Vec::new();
-    each(view, Table::Row, b"N", &Page::first(usize::MAX), &mut |key, value| {
-        rows.push((key[1..].to_vec(), RunnerRow::decode(value)));
-    })?;
-    let views = rows.into_iter().map(|(id, row)| {
-        let row = row?;
-        let used = row.used();
-        let RunnerRow {
-            incarnation,
-            lost,
-            joins,
-            slots,
-            pools,
-            capabilities,
-            drained,
-            joined_at,
-            ..
-        } = row;
-        let id =
-            String::from_utf8(id).map_err(|_| Fault::corrupt("a runner's id is no text", b"N"))?;
-        Ok(RunnerView {
-            id: RunnerId::new(id),
-            incarnation,
-            lost,
-            joins,
-            slots,
-            used,
-            memory_used_mib: row.memory_used_mib,
-            pools,
-            capabilities,
-            drained,
-            joined_at,
-        })
-    });
-    views.collect()
+    let mut all = read_workers::with_runners(view)?;
+    all.retain(|runner| runner.worker().is_none());
+    Ok(all)
 }
 
 /// Whether the runner is here since its start `boot`, and was not lost.
@@ -521,9 +510,30 @@ pub fn held(view: &dyn KvRead, runner: &RunnerId) -> Result<Vec<HeldTask>, Fault
     each(view, Table::Index, &prefix, &Page::first(usize::MAX), &mut |key, _| {
         ids.push(number_at(key, prefix.len()).map(TaskId));
     })?;
+    held_tasks(view, runner, &ids.into_iter().collect::<Result<Vec<_>, _>>()?)
+}
+
+/// These tasks as `held` lists them; `None` unless the runner holds them all.
+pub fn held_among(
+    view: &dyn KvRead,
+    runner: &RunnerId,
+    ids: &[TaskId],
+) -> Result<Option<Vec<HeldTask>>, Fault> {
+    for id in ids {
+        if !view.show(Table::Index, &task::held_key(runner, *id), &mut |_| ())? {
+            return Ok(None);
+        }
+    }
+    held_tasks(view, runner, ids).map(Some)
+}
+
+fn held_tasks(
+    view: &dyn KvRead,
+    runner: &RunnerId,
+    ids: &[TaskId],
+) -> Result<Vec<HeldTask>, Fault> {
     let mut evictions = BTreeMap::new();
-    let tasks = ids.into_iter().map(|id| {
-        let task = id?;
+    let tasks = ids.iter().map(|&task| {
         let row = read(view, Table::Row, &task::key(task), TaskRow::decode)?;
         let row = row.ok_or_else(|| Fault::corrupt("a held task is missing", task::key(task)))?;
         let holder = row
@@ -570,74 +580,6 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
     })
 }
 
-pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
-    let newest = row.newest().cloned();
-    let log_from = newest.as_ref().map_or(0, |attempt| attempt.log_from);
-    let message = match (row.schedule, row.state) {
-        (Some(schedule), TaskState::Ended(End::Cancelled)) if row.replaced => {
-            let replaced =
-                format!("Replaced by the next run of schedule {schedule} (overlap: replace)");
-            if row.message.is_empty() { replaced } else { format!("{replaced}; {}", row.message) }
-                .into()
-        }
-        _ => row.message,
-    };
-    TaskView {
-        id,
-        code: row.code,
-        code_name: row.code_name,
-        revision: row.revision,
-        state: row.state,
-        priority: row.priority,
-        timeout: row.timeout,
-        pool: row.pool,
-        memory_mib: row.memory_mib,
-        label: row.label,
-        key: row.flow.key,
-        created_at: row.created_at,
-        delay: Millis(row.in_line_since.0.saturating_sub(row.created_at.0)),
-        started_at: newest.as_ref().and_then(|attempt| attempt.started_at),
-        ended_at: row.ended_at,
-        attempts: (1..).zip(row.attempts).map(attempt_view).collect(),
-        runner: newest.map(|attempt| attempt.holder.runner),
-        percent: row.percent,
-        message,
-        log_bytes: row.log.next - log_from,
-        retry: row.retry,
-        original: row.original,
-        again: row.again,
-        schedule: row.schedule,
-        slot: row.slot,
-        message_id: row.source.map(|source| source.message),
-        batch: row.batch.map(|batch| batch.counts),
-        without_image: row.without_image,
-        result_bytes: row.result_bytes,
-        parent: row.parent,
-        handed_to: row.handed_to,
-        group: row.flow.group,
-        unique: row.flow.unique,
-        after: row.flow.after,
-        retry_hint: row.flow.retry_hint,
-        trace: row.trace,
-    }
-}
-
-fn attempt_view((number, row): (u32, AttemptRow)) -> AttemptView {
-    AttemptView {
-        number,
-        runner: row.holder.runner,
-        assigned_at: row.assigned_at,
-        preparing_at: row.preparing_at,
-        started_at: row.started_at,
-        ended_at: row.ended_at,
-        lost: row.lost.is_some(),
-        lost_reason: row.lost.and_then(LostReason::explanation),
-        took: row.took,
-        log_from: row.log_from,
-        egress_address: row.egress_address,
-    }
-}
-
 fn schedule_view(id: ScheduleId, row: ScheduleRow) -> ScheduleView {
     ScheduleView {
         id,
@@ -648,6 +590,8 @@ fn schedule_view(id: ScheduleId, row: ScheduleRow) -> ScheduleView {
         runs: row.runs,
         errors: row.errors,
         skipped: row.skipped,
+        running: row.running,
+        recent: row.recent,
         queued: row.queued.len() as u64,
         over: row.over,
         cancelled: row.cancelled,

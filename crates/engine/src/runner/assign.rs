@@ -8,14 +8,17 @@ use core::net::Ipv4Addr;
 
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{Assignment, ImageFit, TaskState};
+use bessemer_model::work::{Assignment, ImageFit, Sharing, TaskState};
 use bessemer_model::{Rejection, WorkOutcome};
 
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::read_pools::admits;
-use crate::runner::{egress, image, memory};
+use crate::read_waiting::settings_of;
+use crate::read_workers::revision_to_run;
+use crate::runner::slots::{self, Slot, Wanted};
+use crate::runner::{egress, image, worker};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
@@ -37,28 +40,31 @@ fn check(assignments: &[Assignment]) -> Result<(), Rejection> {
 }
 
 fn change(state: &mut State, assignments: &[Assignment]) -> Result<Vec<Option<u32>>, Fault> {
-    let (mut attempts, mut pools) = (Vec::with_capacity(assignments.len()), Pools::default());
-    for one in assignments {
-        attempts.push(match possible(state, &mut pools, one)? {
-            Some(Open { mut code, mut row, mut runner, address }) => {
-                let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
-                hand_out(state, &mut code, one.task, &mut row, holder, address)?;
-                pools.take(&runner, row.project);
-                runner.take(&row);
-                state.save_runner(&one.runner, &runner);
-                state.save_code(&code)?;
-                Some(row.attempt())
-            }
-            None => None,
-        });
-    }
-    Ok(attempts)
+    let mut pools = Pools::default();
+    assignments.iter().map(|assignment| one(state, &mut pools, assignment)).collect()
+}
+
+/// Makes the assignment if it is possible, and returns the number of the attempt.
+pub(crate) fn one(
+    state: &mut State,
+    pools: &mut Pools,
+    one: &Assignment,
+) -> Result<Option<u32>, Fault> {
+    let Some(open) = possible(state, pools, one)? else { return Ok(None) };
+    let Open { mut code, mut row, mut runner, slot, address } = open;
+    let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
+    slots::take(state, pools, &mut runner, &mut row, slot)?;
+    hand_out(state, &mut code, one.task, &mut row, holder, address)?;
+    state.save_runner(&one.runner, &runner);
+    state.save_code(&code)?;
+    Ok(Some(row.attempt()))
 }
 
 struct Open {
     code: OpenCode,
     row: TaskRow,
     runner: RunnerRow,
+    slot: Slot,
     /// The attempt's egress address.
     address: Option<Ipv4Addr>,
 }
@@ -71,24 +77,35 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
         return Ok(None);
     };
     let fits = runner.incarnation == one.incarnation
-        && runner.has_room()
-        && memory::admit(state, &runner, &row.pool, row.memory_mib)?
+        && runner.has_vacancy()
         && runner.pools.contains(&row.pool)
         && admits(&state.rows, &row.pool, row.project)?;
-    let is_open = state.work_usage(row.project)?.has_room() && !state.has_ended(row.project)?;
+    let usage = state.work_usage(row.project)?;
+    let is_open = usage.may_start() && !state.has_ended(row.project)?;
     if row.state != TaskState::Waiting || !fits || !is_open || state.core.cluster.tasks_paused {
         return Ok(None);
     }
-    let Some(fit) = image::admit(state, &runner, row.code, row.revision)? else { return Ok(None) };
+    let code = state.code_of(&row)?;
+    code.row.apply_move(&mut row);
+    if !worker::admit(state, &one.runner, &runner, &code.row)? {
+        return Ok(None);
+    }
+    let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
+    let settings = settings_of(&state.rows, code.id, revision)?;
+    let Some(fit) = image::admit(state, &runner, &settings) else { return Ok(None) };
     let Ok(address) = egress::admit(state, &one.runner, &runner, row.project)? else {
         return Ok(None);
     };
     row.without_image = fit == ImageFit::OnHost;
-    let code = state.code_of(&row)?;
-    let may_begin = code.row.may_begin()
-        && keys::may_start(state, &code, &row)?
-        && pools.admit(state, &runner, row.project)?;
-    Ok(may_begin.then_some(Open { code, row, runner, address }))
+    if !code.row.may_begin() || !keys::may_start(state, &code, &row)? {
+        return Ok(None);
+    }
+    let (project, pool, memory_mib) = (row.project, &row.pool, row.memory_mib);
+    let sharing =
+        Sharing::of(project, (code.id, revision), &settings, pool).filter(|_| row.may_share());
+    let wanted = Wanted { project, usage: &usage, pool, memory_mib, sharing, only: one.slot };
+    let slot = slots::choose(state, pools, &runner, wanted)?;
+    Ok(slot.map(|slot| Open { code, row, runner, slot, address }))
 }
 
 fn tell(attempts: Vec<Option<u32>>) -> WorkOutcome {

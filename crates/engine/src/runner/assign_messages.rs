@@ -11,7 +11,7 @@ use bessemer_model::limits::{
     BATCHED_BYTES_MAX, BATCHED_MESSAGES_MAX, PLACES_COUNT_MAX, TASKS_MAX,
 };
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CodeSettings, ImageFit, MessageSlot, MessageTask, NewTask};
+use bessemer_model::work::{CodeSettings, ImageFit, MessageSlot, MessageTask, NewTask, Sharing};
 use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, TraceContext, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -22,7 +22,8 @@ use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
 use crate::read_pools::admits;
-use crate::runner::{egress, image, memory};
+use crate::runner::slots::{self, Slot, Wanted};
+use crate::runner::{egress, image, worker};
 use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::{BatchCounts, BatchRow, Source};
@@ -63,6 +64,7 @@ struct Open {
     worker: QueueWorker,
     code: OpenCode,
     runner: RunnerRow,
+    chosen: Slot,
     fit: ImageFit,
     /// The attempt's egress address.
     address: Option<Ipv4Addr>,
@@ -82,26 +84,35 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     else {
         return Ok(None);
     };
-    let Some(fit) = image::admit(state, &runner, code.id, code.row.revision)? else {
+    let settings = newest(state, &code)?.settings;
+    let Some(fit) = image::admit(state, &runner, &settings) else {
         return Ok(None);
     };
     let Ok(address) = egress::admit(state, &slot.runner, &runner, number)? else { return Ok(None) };
-    let CodeSettings { defaults, warm, .. } = newest(state, &code)?.settings;
+    let CodeSettings { defaults, warm, .. } = &settings;
     // A handler always gets an SQS event. Neither setting exists before cluster version 3.
     let batch = worker.batch.or(warm.then_some(1));
     let worker = QueueWorker { pool: defaults.pool_for(worker.pool), batch, ..worker };
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation
-        && runner.has_room()
-        && memory::admit(state, &runner, &worker.pool, defaults.memory_mib.unwrap_or(0))?
+        && worker::admit(state, &slot.runner, &runner, &code.row)?
         && runner.pools.contains(&worker.pool)
         && admits(&state.rows, &worker.pool, number)?
         && code.row.has_room()
-        && usage.has_room()
-        && usage.tasks < TASKS_MAX
-        && pools.admit(state, &runner, number)?;
-    let place = Place { project, queue };
-    Ok(fits.then_some(Open { place, worker, code, runner, fit, address }))
+        && usage.tasks < TASKS_MAX;
+    if !fits {
+        return Ok(None);
+    }
+    let wanted = Wanted {
+        project: number,
+        usage: &usage,
+        pool: &worker.pool,
+        memory_mib: defaults.memory_mib.unwrap_or(0),
+        sharing: Sharing::of(number, (code.id, code.row.revision), &settings, &worker.pool),
+        only: slot.slot,
+    };
+    let (chosen, place) = (slots::choose(state, pools, &runner, wanted)?, Place { project, queue });
+    Ok(chosen.map(|chosen| Open { place, worker, code, runner, chosen, fit, address }))
 }
 
 /// What the batches of one command hold so far.
@@ -173,7 +184,7 @@ fn take(
     slot: &MessageSlot,
     open: Open,
 ) -> Result<MessageTask, Fault> {
-    let Open { place, worker, mut code, mut runner, fit, address } = open;
+    let Open { place, worker, mut code, mut runner, chosen, fit, address } = open;
     let store = place.queue.row.store;
     let taken = match worker.batch {
         Some(_) if batched.is_full() => return Ok(MessageTask::Refused),
@@ -204,6 +215,7 @@ fn take(
     row.batch = batch;
     let messages = row.sources().iter().map(|source| source.message).collect();
     by_message::add(state, task, &mut row, messages);
+    by_message::copy_provenance(state, &mut row)?;
     if mutants::on(Mutant::AckedWhenItBegins) {
         source::settle(state, &row, source::Failed::Only(&[]), None)?;
     }
@@ -212,9 +224,8 @@ fn take(
         row.queued_at = spans::queued_at(state, store, held.message)?;
     }
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
+    slots::take(state, pools, &mut runner, &mut row, chosen)?;
     hand_out(state, &mut code, task, &mut row, holder, address)?;
-    pools.take(&runner, row.project);
-    runner.take(&row);
     state.save_runner(&slot.runner, &runner);
     state.save_code(&code)?;
     Ok(MessageTask::Began { task, held })

@@ -51,7 +51,7 @@ fn change(
     };
     let row = RunnerRow { drained, ..known };
     state.save_runner(runner, &row);
-    if row.has_room() {
+    if row.has_vacancy() {
         state.effects.add(Effect::TasksWaiting);
     }
     Ok(())

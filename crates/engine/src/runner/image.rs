@@ -1,35 +1,27 @@
-//! Whether a runner may take a task whose code names an image or is warm.
+//! Whether a runner may take a task whose code names an image, is warm, or has `lambda_compat`.
 //!
 //! Not here: the preference for container runners, which is a matter of placement.
 //! Invariant: while `image_fallback` is off, no such task is assigned to a runner that is not known
 //! to provide the image.
 
-use bessemer_model::work::ImageFit;
-use bessemer_model::{ClusterVersion, CodeId};
+use bessemer_model::work::{CodeSettings, ImageFit};
 
-use crate::fault::Fault;
-use crate::read_work::requirements;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
-/// How `runner` would run the revision; `None` if it may not.
+/// How `runner` would run a revision; `None` if it may not. No revision is warm below cluster
+/// version 3, or has `lambda_compat` below version 4.
 pub(crate) fn admit(
     state: &State,
     runner: &RunnerRow,
-    code: CodeId,
-    revision: u32,
-) -> Result<Option<ImageFit>, Fault> {
-    if state.is_at_least(ClusterVersion::V3)
-        && !runner.capabilities.as_ref().is_some_and(|known| known.handlers)
-        && requirements(&state.rows, code, revision)?.handlers
+    settings: &CodeSettings,
+) -> Option<ImageFit> {
+    let known = runner.capabilities.as_ref();
+    if (settings.warm && !known.is_some_and(|it| it.handlers))
+        || (settings.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
     {
-        return Ok(None);
+        return None;
     }
-    let fallback = state.core.cluster.image_fallback;
-    let fit = match &runner.capabilities {
-        Some(capabilities) if capabilities.containers => ImageFit::Fits,
-        None if fallback => ImageFit::Unknown,
-        known => ImageFit::of(known.as_ref(), &requirements(&state.rows, code, revision)?.image),
-    };
-    Ok(fit.is_eligible(fallback, false).then_some(fit))
+    let fit = ImageFit::of(known, &settings.image);
+    fit.is_eligible(state.core.cluster.image_fallback, false).then_some(fit)
 }

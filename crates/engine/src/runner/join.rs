@@ -5,10 +5,11 @@
 //!   last, whatever comes late of those before.
 
 use bessemer_model::limits::{
-    RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX, RUNNER_STACKS_MAX,
-    STACK_NAME_BYTES_MAX,
+    INSTANCE_CONCURRENCY_MAX, RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX,
+    RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
+use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::{Capabilities, LostReason};
 use bessemer_model::{ClusterVersion, Effect, PoolName, Rejection, RunnerId, WorkOutcome};
 
@@ -18,7 +19,7 @@ use crate::apply::work::check_pool;
 use crate::egress::holders;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
-use crate::runner::lose;
+use crate::runner::{lose, worker};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
@@ -30,6 +31,12 @@ pub(crate) struct Offer {
     pub capabilities: Option<Capabilities>,
 }
 
+impl Offer {
+    pub fn worker(&self) -> Option<&WorkerOffer> {
+        self.capabilities.as_ref()?.worker.as_deref()
+    }
+}
+
 pub(crate) fn apply(
     state: &mut State,
     runner: &RunnerId,
@@ -37,7 +44,9 @@ pub(crate) fn apply(
     offer: Offer,
 ) -> Result<WorkOutcome, Refusal> {
     let known = check(state, runner, &offer)?;
-    if known.as_ref().is_some_and(|known| is_late(known, seen, &offer)) {
+    if known.as_ref().is_some_and(|known| is_late(known, seen, &offer))
+        || worker::lacks_functions(known.as_ref(), &offer)
+    {
         return Ok(WorkOutcome::RunnerJoined { incarnation: None });
     }
     let row = change(state, runner, known, offer)?;
@@ -52,7 +61,8 @@ fn is_late(known: &RunnerRow, seen: u64, offer: &Offer) -> bool {
 fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<RunnerRow>, Refusal> {
     let Offer { slots, pools, capabilities, .. } = offer;
     let stacks = capabilities.as_ref().map_or(&[][..], |capabilities| &capabilities.stacks);
-    check_length(Named::RunnerId, runner.as_str(), RUNNER_ID_BYTES_MAX)?;
+    let name = offer.worker().and(runner.as_worker()).map_or(runner.as_str(), |(_, name)| name);
+    check_length(Named::RunnerId, name, RUNNER_ID_BYTES_MAX)?;
     for (what, count, count_min, count_max) in [
         (Counted::Slots, u64::from(*slots), 0, u64::from(RUNNER_SLOTS_MAX)),
         (Counted::Pools, pools.len() as u64, 1, RUNNER_POOLS_MAX as u64),
@@ -73,15 +83,22 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
     if capabilities.as_ref().is_some_and(|capabilities| !capabilities.has_valid_version()) {
         return Err(Rejection::setting("The runner's version is invalid".to_owned()).into());
     }
-    Ok(state.find_runner(runner)?)
+    if capabilities.as_ref().is_some_and(|known| known.threads > INSTANCE_CONCURRENCY_MAX) {
+        let why = format!("A worker's process has at most {INSTANCE_CONCURRENCY_MAX} threads");
+        return Err(Rejection::setting(why).into());
+    }
+    let known = state.find_runner(runner)?;
+    worker::check(state, runner, known.as_ref(), offer)?;
+    Ok(known)
 }
 
 fn change(
     state: &mut State,
     runner: &RunnerId,
     known: Option<RunnerRow>,
-    offer: Offer,
+    mut offer: Offer,
 ) -> Result<RunnerRow, Fault> {
+    worker::store_functions(state, runner, &mut offer);
     let restarted = |row: &RunnerRow| {
         row.boot != offer.boot && !row.lost && !mutants::on(Mutant::BootNotCompared)
     };
@@ -118,7 +135,7 @@ fn change(
     if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
         holders::elect(state, runner, report, row.drained || row.is_stopping())?;
     }
-    if is_news && row.has_room() {
+    if is_news && row.has_vacancy() {
         state.effects.add(Effect::TasksWaiting);
     }
     Ok(row)

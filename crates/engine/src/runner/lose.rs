@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::limits::{RUNNER_AGE, RUNNER_SLOTS_MAX};
+use bessemer_model::limits::{RUNNER_AGE, RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX};
+use bessemer_model::work::worker::WORKER_AGE;
 use bessemer_model::work::{Capabilities, LostReason};
 use bessemer_model::{ClusterVersion, CodeId, Outcome, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
@@ -12,18 +13,20 @@ use bessemer_seam::kv::Table;
 use crate::apply::work::OpenCode;
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
+use crate::runner::slots;
 use crate::state::State;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at, read, task};
 use crate::task::life;
+use crate::task::lost::Loss;
 
 pub(crate) fn apply(state: &mut State, runner: &RunnerId, joins: u64) -> Result<Outcome, Refusal> {
     if let Some(row) = check(state, runner, joins)? {
         let row = change(state, runner, row, LostReason::LeaseExpired)?;
         let is_departing = row.capabilities.as_ref().is_some_and(Capabilities::is_departing);
         // An operator's drain must apply to the next start.
-        if is_departing && !row.drained {
+        if (is_departing && !row.drained) || row.worker().is_some() {
             depart(state, runner, &row);
         }
     }
@@ -40,23 +43,26 @@ fn check(state: &State, runner: &RunnerId, joins: u64) -> Result<Option<RunnerRo
 pub(crate) fn change(
     state: &mut State,
     runner: &RunnerId,
-    row: RunnerRow,
+    mut row: RunnerRow,
     reason: LostReason,
 ) -> Result<RunnerRow, Fault> {
     let reason = if row.is_stopping() { LostReason::PlannedStop } else { reason };
+    let loss = Loss { reason, may_have_started: true };
     let held = task::held(runner);
-    let limit = RUNNER_SLOTS_MAX as usize;
+    let limit = (RUNNER_SLOTS_MAX + RUNNER_SHARED_TASKS_MAX) as usize;
     let tasks = state.rows.list(Table::Index, &held, &end_of(&held), limit)?;
-    assert_eq!(tasks.len(), row.used() as usize, "each slot that is used has a task");
+    let counted = row.used() + row.shared.extra_tasks();
+    assert_eq!(tasks.len(), counted as usize, "each slot that is used has a task");
     let mut codes: BTreeMap<CodeId, OpenCode> = BTreeMap::new();
     for (key, _) in &tasks {
         let id = TaskId(number_at(key, held.len())?);
         let missing = || Fault::corrupt("a runner has a task that is missing", key);
         let task = state.find_task(id)?.ok_or_else(missing)?;
+        slots::release(state, &mut row, &task)?;
         if state.is_at_least(ClusterVersion::V2) {
             // A task that ends may hand over to another code, whose row must not be on loan then.
             let mut code = state.code_of(&task)?;
-            life::lose(state, &mut code, id, task, reason)?;
+            life::lose(state, &mut code, id, task, loss)?;
             state.save_code(&code)?;
             forget(state, &code)?;
             continue;
@@ -66,15 +72,16 @@ pub(crate) fn change(
             None => state.code_of(&task)?,
         };
         let code = codes.entry(task.code).or_insert(code);
-        life::lose(state, code, id, task, reason)?;
+        life::lose(state, code, id, task, loss)?;
     }
     for code in codes.values() {
         state.save_code(code)?;
         forget(state, code)?;
     }
-    let row = RunnerRow { lost: true, tasks: BTreeMap::new(), memory_used_mib: 0, ..row };
+    let row = RunnerRow { lost: true, ..row };
     state.save_runner(runner, &row);
-    let (due, joins) = (state.now().after(RUNNER_AGE), row.joins);
+    let age = if row.worker().is_some() { WORKER_AGE } else { RUNNER_AGE };
+    let (due, joins) = (state.now().after(age), row.joins);
     state.insert_timer(&Timer::Runner { due, joins, runner: runner.clone() }, Vec::new());
     Ok(row)
 }
@@ -83,8 +90,15 @@ pub(crate) fn change(
 /// delayed command about it cannot match a new runner of the same name.
 fn depart(state: &mut State, runner: &RunnerId, row: &RunnerRow) {
     let kept = RunnerRow { incarnation: row.incarnation, joins: row.joins, ..RunnerRow::default() };
-    state.rows.delete(Table::Row, runner::key(runner));
+    delete(state, runner, row);
     state.rows.put(Table::Row, runner::departed_key(runner), kept.encode());
+}
+
+fn delete(state: &mut State, runner: &RunnerId, row: &RunnerRow) {
+    state.rows.delete(Table::Row, runner::key(runner));
+    if row.worker().is_some() {
+        state.rows.delete(Table::Row, runner::functions_key(runner));
+    }
 }
 
 fn find_departed(state: &State, runner: &RunnerId) -> Result<Option<RunnerRow>, Fault> {
@@ -105,8 +119,8 @@ pub(super) fn take_departed(
 
 /// Its time is over, unless it was heard since.
 pub(crate) fn forget_runner(state: &mut State, runner: &RunnerId, joins: u64) -> Result<(), Fault> {
-    if state.find_runner(runner)?.is_some_and(|row| row.lost && row.joins == joins) {
-        state.rows.delete(Table::Row, runner::key(runner));
+    if let Some(row) = state.find_runner(runner)?.filter(|row| row.lost && row.joins == joins) {
+        delete(state, runner, &row);
     } else if find_departed(state, runner)?.is_some_and(|row| row.joins == joins) {
         state.rows.delete(Table::Row, runner::departed_key(runner));
     }

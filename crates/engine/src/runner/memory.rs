@@ -12,14 +12,14 @@ use crate::read_pools;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
-/// `mib` is 0 for a task that declares none.
+/// `mib` is 0 for a task that declares none. Workers ignore it.
 pub(crate) fn admit(
     state: &State,
     runner: &RunnerRow,
     pool: &PoolName,
     mib: u32,
 ) -> Result<bool, Fault> {
-    if mib == 0 {
+    if mib == 0 || runner.worker().is_some() {
         return Ok(true);
     }
     let memory = RunnerMemory::of(runner.capabilities.as_ref());

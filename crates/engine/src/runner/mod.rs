@@ -8,4 +8,7 @@ pub(crate) mod image;
 pub(crate) mod join;
 pub(crate) mod lose;
 mod memory;
+pub(crate) mod refill;
 pub(crate) mod report;
+pub(crate) mod slots;
+mod worker;

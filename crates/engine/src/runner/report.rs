@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::{
     CONTENT_TYPE_BYTES_MAX, LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, RESPONSE_HEADERS_BYTES_MAX,
-    RESULT_BYTES_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
+    TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::{End, Event, LostReason, Report, TaskState};
@@ -13,26 +13,29 @@ use bessemer_model::{ClusterVersion, Effect, Millis, Rejection, RunnerId, TaskId
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::apply::work::{OpenCode, check_bytes, check_text};
+use crate::apply::work::{OpenCode, bounds, check_bytes, check_text};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
 use crate::queue::check_count;
 use crate::read_egress::excludes;
+use crate::runner::slots;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
 use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::log;
+use crate::task::lost::Loss;
+use crate::task::suspension::suspend;
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
-    check(&reports)?;
+    check(state, &reports)?;
     let accepted = change(state, reports)?;
     Ok(tell(accepted))
 }
 
-fn check(reports: &[Report]) -> Result<(), Rejection> {
+fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
     let (count, count_max) = (reports.len() as u64, PLACES_COUNT_MAX as u64);
     if !(1..=count_max).contains(&count) {
         return Err(Rejection::CountOutOfRange { what: Counted::Places, count, count_max });
@@ -52,7 +55,7 @@ fn check(reports: &[Report]) -> Result<(), Rejection> {
             Event::Ended(ran) => {
                 check_text(Named::TaskMessage, ran.message.len(), TASK_MESSAGE_BYTES_MAX)?;
                 if let Some(result) = &ran.result {
-                    check_text(Named::Result, result.body.len(), RESULT_BYTES_MAX)?;
+                    check_text(Named::Result, result.body.len(), bounds(state).result_bytes_max)?;
                     check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
                     let count = result.failed_messages.len().max(result.retry_hints.len()) as u64;
                     if count > 0 {
@@ -143,6 +146,11 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 return Ok(());
             }
         }
+        Event::Ended(ran) if row.flow.steps.wait.is_some() => {
+            return give_up(state, &report.runner, id, row, |state, code, row| {
+                suspend(state, code, id, row, Some(ran.took))
+            });
+        }
         Event::Ended(mut ran) => {
             if row.cancelled && ran.end == End::Error {
                 // It was stopped.
@@ -157,12 +165,14 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             let reason = match row.state {
                 _ if is_stopping => LostReason::PlannedStop,
                 _ if excludes(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
+                TaskState::Running if row.flow.slot.is_some() => LostReason::InstanceLost,
                 // Otherwise a runner gives up a running worker only when its lease has ended.
                 TaskState::Running => LostReason::LeaseExpired,
                 _ => LostReason::Returned,
             };
+            let loss = Loss { reason, may_have_started: row.state == TaskState::Running };
             return give_up(state, &report.runner, id, row, |state, code, row| {
-                lose(state, code, id, row, reason)
+                lose(state, code, id, row, loss)
             });
         }
     }
@@ -188,7 +198,7 @@ fn give_up(
 ) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task's runner is missing", id.0.to_be_bytes());
     let mut holder = state.find_runner(runner)?.ok_or_else(missing)?;
-    holder.give_back(&row);
+    slots::release(state, &mut holder, &row)?;
     state.save_runner(runner, &holder);
     let mut code = state.code_of(&row)?;
     becomes(state, &mut code, row)?;

@@ -1,17 +1,16 @@
 //! Create schedules, all or none. Source: ironworker-v2.md section 5.
 
-use bessemer_model::limits::{
-    CRON_BYTES_MAX, SCHEDULE_EVERY_MIN, SCHEDULES_COUNT_MAX, TIME_ZONE_BYTES_MAX,
-};
-use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
-use bessemer_model::work::{NewSchedule, Timetable};
+use bessemer_model::limits::{CRON_BYTES_MAX, SCHEDULES_COUNT_MAX, TIME_ZONE_BYTES_MAX};
+use bessemer_model::rejection::{Counted, Named, Quotum};
+use bessemer_model::work::{Bounds, NewSchedule, Timetable};
 use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId, WorkOutcome};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::apply::work::bounds;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
-use crate::queue::{check_length, check_time};
+use crate::queue::check_length;
 use crate::schedule::name;
 use crate::state::{OpenProject, State};
 use crate::tables::schedule::{self, ScheduleRow};
@@ -51,9 +50,11 @@ pub(crate) fn check_asked(
     project: &OpenProject,
     asked: &NewSchedule,
 ) -> Result<(), Refusal> {
-    check_task(&asked.task, &state.quota(project))?;
+    // The payload is part of the schedule's row, which every run rewrites and every list reads.
+    Bounds::V3.check_payload(&asked.task.payload)?;
+    check_task(state, &asked.task, &state.quota(project))?;
     unique::check_absent(&asked.task)?;
-    check_timetable(&asked.timetable)?;
+    check_timetable(state, &asked.timetable)?;
     restriction::check_tasks(state, project.row.number, [&asked.task])?;
     let code = &asked.task.code;
     match state.named_code(project.row.number, code)? {
@@ -62,12 +63,10 @@ pub(crate) fn check_asked(
     }
 }
 
-fn check_timetable(timetable: &Timetable) -> Result<(), Rejection> {
+fn check_timetable(state: &State, timetable: &Timetable) -> Result<(), Rejection> {
     match timetable {
         Timetable::Once => Ok(()),
-        Timetable::Every(every) => {
-            check_time(Timed::ScheduleEvery, *every, SCHEDULE_EVERY_MIN, Millis(u64::MAX))
-        }
+        Timetable::Every(_) => bounds(state).check_interval(timetable),
         // Whoever proposes it has read it.
         Timetable::Cron { expression, time_zone } => {
             check_length(Named::Cron, expression, CRON_BYTES_MAX)?;
@@ -104,6 +103,7 @@ fn change(
             message: "".into(),
             paused: false,
             missed: Default::default(),
+            recent: Default::default(),
         };
         state.rows.insert(Table::Row, schedule::listed_key(project, id), Vec::new());
         name::take(state, id, &row);

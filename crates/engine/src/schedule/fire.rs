@@ -64,12 +64,16 @@ struct Caught {
 }
 
 fn catch_up(row: &mut ScheduleRow, slot: Millis, until: Millis) -> Caught {
-    if until.0.saturating_sub(slot.0) <= SCHEDULE_GRACE.0 {
+    let grace = match row.asked.timetable {
+        Timetable::Every(every) => SCHEDULE_GRACE.0.min(every.0 / 2),
+        Timetable::Once | Timetable::Cron { .. } => SCHEDULE_GRACE.0,
+    };
+    if until.0.saturating_sub(slot.0) <= grace {
         row.caught_up = 0;
         return Caught { runs: true, from: slot };
     }
     // Whatever comes after this is in time.
-    let missed_to = Millis(until.0 - SCHEDULE_GRACE.0 - 1);
+    let missed_to = Millis(until.0 - grace - 1);
     match row.asked.catch_up {
         CatchUp::One => Caught { runs: true, from: until },
         CatchUp::All if row.caught_up < SCHEDULE_CAUGHT_UP_MAX => {

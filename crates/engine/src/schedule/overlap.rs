@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::SCHEDULE_QUEUED_MAX;
 use bessemer_model::rejection::Quotum;
-use bessemer_model::work::{Overlap, TaskState};
+use bessemer_model::work::{End, Overlap, TaskState};
 use bessemer_model::{ClusterVersion, Millis, Rejection, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -24,6 +24,7 @@ pub(crate) struct EndedRun {
     task: TaskId,
     /// What runs in its place.
     again: Option<TaskId>,
+    is_complete: bool,
 }
 
 /// A slot that is not left out comes. The caller saves the row.
@@ -38,7 +39,8 @@ pub(crate) fn begin(
     match row.asked.overlap {
         Overlap::Queue if row.queued.len() < SCHEDULE_QUEUED_MAX => row.queued.push(slot),
         Overlap::Replace => {
-            row.skipped += row.queued.len() as u64;
+            let replaced = row.queued.len() as u64;
+            skip(state, row, replaced);
             row.queued = vec![slot];
             match state.find_task(before)? {
                 // It ended in this entry, or the schedule would know.
@@ -50,11 +52,19 @@ pub(crate) fn begin(
             }
         }
         Overlap::Allow | Overlap::Skip | Overlap::Queue => {
-            row.skipped += 1;
+            skip(state, row, 1);
             row.message = "The task before has not ended".into();
         }
     }
     Ok(())
+}
+
+fn skip(state: &State, row: &mut ScheduleRow, count: u64) {
+    row.skipped += count;
+    if count > 0 && state.is_at_least(ClusterVersion::V4) {
+        row.recent.skipped.count += count;
+        row.recent.skipped.last_at = state.now();
+    }
 }
 
 fn make(
@@ -66,6 +76,9 @@ fn make(
     let task = row.asked.task.clone();
     let refused = match submit::check_room(state, row.project, 1, task.payload.len() as u64) {
         Ok(()) => None,
+        Err(Refusal::Rejected(why)) if state.is_at_least(ClusterVersion::V4) => {
+            Some(stored_text_v4(&why))
+        }
         Err(Refusal::Rejected(why)) => Some(stored_text(&why)),
         Err(Refusal::Fault(fault)) => return Err(fault),
     };
@@ -98,19 +111,45 @@ fn stored_text(why: &Rejection) -> String {
     format!("The limit of {limit} {what} is reached; remove some or ask the operator to raise it")
 }
 
+/// As `stored_text`, from cluster version 4.
+fn stored_text_v4(why: &Rejection) -> String {
+    let limit = match why {
+        Rejection::OverQuota { what: Quotum::Tasks, limit } => limit.to_string(),
+        Rejection::OverQuota { what: Quotum::PayloadBytes, limit } => {
+            format!("{} GiB for the payloads of", limit >> 30)
+        }
+        other => return other.code().to_owned(),
+    };
+    format!("The fixed limit of {limit} unfinished tasks is reached. Wait, or cancel some tasks")
+}
+
 /// Notes that a task has ended, for `follow`.
 pub(crate) fn note(state: &mut State, task: TaskId, row: &TaskRow) {
     if let Some(schedule) = row.schedule {
-        state.ended_runs.push(EndedRun { schedule, task, again: row.again });
+        let is_complete = row.state == TaskState::Ended(End::Complete);
+        state.ended_runs.push(EndedRun { schedule, task, again: row.again, is_complete });
     }
 }
 
 /// At the end of each entry: what waited for tasks that ended in it begins.
 pub(crate) fn follow(state: &mut State) -> Result<(), Fault> {
-    for EndedRun { schedule: id, task, again } in std::mem::take(&mut state.ended_runs) {
+    for EndedRun { schedule: id, task, again, is_complete } in std::mem::take(&mut state.ended_runs)
+    {
         let Some(mut row) = state.find_schedule(id)? else { continue };
-        if row.running != Some(task) || state.has_ended(row.project)? {
+        let is_awaited = row.running == Some(task);
+        let is_success = is_complete && again.is_none() && state.is_at_least(ClusterVersion::V4);
+        if !(is_awaited || is_success) || state.has_ended(row.project)? {
             continue;
+        }
+        if is_success {
+            row.recent.last_success = Some((state.now(), task));
+        }
+        if !is_awaited {
+            state.save_schedule(id, &row)?;
+            continue;
+        }
+        if again.is_none() {
+            row.recent.skipped = Default::default();
         }
         let waited = !row.queued.is_empty();
         row.running = again;
@@ -133,6 +172,11 @@ mod tests {
     #[test]
     fn stored_rejections_keep_their_released_wording() {
         let text = |what| stored_text(&Rejection::OverQuota { what, limit: 7 });
+        assert_eq!(
+            stored_text_v4(&Rejection::OverQuota { what: Quotum::PayloadBytes, limit: 4 << 30 }),
+            "The fixed limit of 4 GiB for the payloads of unfinished tasks is reached. Wait, or \
+             cancel some tasks"
+        );
         let end = "is reached; remove some or ask the operator to raise it";
         assert_eq!(text(Quotum::Tasks), format!("The limit of 7 tasks without an end {end}"));
         assert_eq!(

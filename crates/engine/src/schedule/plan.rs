@@ -3,7 +3,7 @@
 //! Invariant: a plan counts once, and only where the last one ends: whoever plans twice, or late, changes
 //! nothing.
 
-use bessemer_model::limits::{PLAN_SLOTS_MAX, SCHEDULE_EVERY_MIN, SCHEDULES_COUNT_MAX};
+use bessemer_model::limits::{PLAN_SLOTS_MAX, SCHEDULE_EVERY_V3_MIN, SCHEDULES_COUNT_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::Plan;
 use bessemer_model::{Millis, Rejection, WorkOutcome};
@@ -54,7 +54,7 @@ fn is_next(row: &ScheduleRow, plan: &Plan) -> bool {
         return !row.over;
     }
     let slots = &plan.slots;
-    let apart = |pair: &[Millis]| pair[1] >= pair[0].after(SCHEDULE_EVERY_MIN);
+    let apart = |pair: &[Millis]| pair[1] >= pair[0].after(SCHEDULE_EVERY_V3_MIN);
     row.lacks_plan()
         && row.planned_to == plan.after
         && (1..=PLAN_SLOTS_MAX).contains(&slots.len())

@@ -59,7 +59,7 @@ fn change(
     row.asked = NewSchedule { name: name_after(&row, &asked).into(), ..asked };
     name::take(state, schedule, &row);
     if row.asked.overlap == Overlap::Allow {
-        row.running = None;
+        (row.running, row.recent.skipped) = Default::default();
     }
     // One that has begun keeps its time, unless it is given another one.
     let begun = matches!(row.asked.timetable, Timetable::Every(_)) && row.last.is_some();

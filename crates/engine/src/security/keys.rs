@@ -7,6 +7,7 @@ use bessemer_model::{AccessKeyRecord, Encrypted, KeyId, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
+use crate::notify;
 use crate::read_security::active_key;
 use crate::state::State;
 use crate::tables::secret::{self, SecretRow};
@@ -42,15 +43,19 @@ pub(super) fn reencrypt(
     to: Vec<u8>,
 ) -> Result<(), Refusal> {
     let first = check(state, &to)?;
-    let Some(project) = state.find_project(project)? else { return Ok(()) };
-    let (key, row) = match what {
-        Encrypted::Secret { name } => {
+    let (key, row) = match (what, state.find_project(project)?) {
+        // The cluster's subscriptions have no project.
+        (Encrypted::Subscription { name }, _) => {
+            return Ok(notify::reencrypt(state, project, name, from, &to)?);
+        }
+        (_, None) => return Ok(()),
+        (Encrypted::Secret { name }, Some(project)) => {
             let key = secret::key(project.row.number, name);
             let row = read(&state.rows, Table::Row, &key, SecretRow::decode)?;
             let row = row.filter(|row| row.ciphertext == from);
             (key, row.map(|row| SecretRow { ciphertext: to, ..row }.encode()))
         }
-        Encrypted::Login { registry } => {
+        (Encrypted::Login { registry }, Some(project)) => {
             let key = login::key(project.row.number, registry);
             let row = read(&state.rows, Table::Row, &key, login::decode)?;
             let row = row.filter(|row| row.sealed == from).map(|mut row| {
@@ -59,7 +64,7 @@ pub(super) fn reencrypt(
             });
             (key, row)
         }
-        Encrypted::AccessKey { id } => {
+        (Encrypted::AccessKey { id }, Some(project)) => {
             let key = project_table::token_key(project.row.number, id);
             let row = read(&state.rows, Table::Row, &key, project_table::decode_access_key)?;
             let row = row.flatten().filter(|row| row.ciphertext == from).map(|row| {

@@ -12,7 +12,7 @@ mod sign_ins;
 
 use bessemer_model::limits::{PATTERN_BYTES_MAX, PERMISSIONS_MAX};
 use bessemer_model::rejection::{Counted, Named};
-use bessemer_model::{Outcome, Permission, ProjectId, Rejection, SecurityCommand};
+use bessemer_model::{Outcome, Permission, ProjectId, Rejection, ScopedAction, SecurityCommand};
 
 use crate::fault::Refusal;
 use crate::queue::check_length;
@@ -55,6 +55,16 @@ pub(crate) fn apply(
 pub(crate) fn check_permissions(allow: &[Permission]) -> Result<(), Rejection> {
     check_count(Counted::Permissions, allow.len(), PERMISSIONS_MAX)?;
     allow.iter().try_for_each(|one| check_length(Named::Pattern, &one.pattern, PATTERN_BYTES_MAX))
+}
+
+/// For the permissions of tasks and access keys.
+pub(crate) fn check_no_work(allow: &[Permission]) -> Result<(), Rejection> {
+    match allow.iter().find(|one| one.action == ScopedAction::Work) {
+        Some(one) => Err(Rejection::setting(format!(
+            "Only a token can have the permission {one}. Use `bessemer token create --worker`"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn check_count(what: Counted, count: usize, count_max: usize) -> Result<(), Rejection> {

@@ -6,6 +6,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod age;
+pub(crate) mod failures;
 pub(crate) mod history;
 pub(crate) mod messages;
 pub(crate) mod tasks;

@@ -2,18 +2,20 @@
 
 use bessemer_model::limits::{USAGE_CODES_PER_DAY_MAX, USAGE_DAYS_KEPT};
 use bessemer_model::stats::{TaskTotals, day_of};
-use bessemer_model::work::End;
+use bessemer_model::work::{End, Ran};
 use bessemer_model::{ClusterVersion, Millis, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
 use crate::state::State;
-use crate::stats::history;
+use crate::stats::{failures, history};
+use crate::tables::outcomes::TaskSums;
 use crate::tables::read;
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::stats::{self, CodeStatsRow, Reading, Series, TaskCounters};
 use crate::tables::task::{AttemptRow, TaskRow};
 use crate::tables::usage::WorkUsage;
+use crate::task::source;
 
 /// Expired usage rows that are deleted for each new one.
 const PRUNE_ROWS_MAX: usize = 4;
@@ -34,7 +36,8 @@ pub(crate) fn before_change(state: &mut State, project: u64) -> Result<(), Fault
 
 pub(crate) fn reading(usage: &WorkUsage) -> Reading {
     let ended = usage.counters.ended;
-    Reading { totals: [ended.complete, ended.failed(), 0, 0, 0, 0, 0], level: usage.waiting() }
+    let totals = [ended.complete, ended.failed(), usage.retried_failures, 0, 0, 0, 0];
+    Reading { totals, level: usage.waiting() }
 }
 
 fn update(
@@ -54,7 +57,7 @@ fn update(
 pub(crate) fn delay_began(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
     update(state, project, |counters| {
         counters.delayed += 1;
-        // Only a replaced task can be older, and none of those is from cluster version 1.
+        // Only a replaced or a suspended task can be older.
         if counters.delayed_from == 0 || counters.delayed_from > task.0 {
             counters.delayed_from = task.0;
         }
@@ -64,8 +67,9 @@ pub(crate) fn delay_began(state: &mut State, project: u64, task: TaskId) -> Resu
 /// A task is no longer delayed.
 pub(crate) fn delay_ended(state: &mut State, project: u64, task: TaskId) -> Result<(), Fault> {
     update(state, project, |counters| {
-        counters.delayed -=
-            u64::from(counters.delayed_from != 0 && counters.delayed_from <= task.0);
+        let was_counted = counters.delayed_from != 0 && counters.delayed_from <= task.0;
+        // A suspended task of cluster version 1 can move `delayed_from` past uncounted ones.
+        counters.delayed = counters.delayed.saturating_sub(was_counted.into());
     })
 }
 
@@ -92,20 +96,39 @@ pub(crate) fn runs_missed(
     update(state, row.project, |counters| counters.missed_runs += count)
 }
 
-/// Counts a task whose row has just been given its end.
-pub(crate) fn ended(state: &mut State, id: TaskId, row: &TaskRow, end: End) -> Result<(), Fault> {
+/// Counts a task whose row has just been given its end, before its messages are settled.
+/// `runs_again` is true if it is about to get an automatic retry.
+pub(crate) fn ended(
+    state: &mut State,
+    id: TaskId,
+    row: &TaskRow,
+    ran: &Ran,
+    runs_again: bool,
+) -> Result<(), Fault> {
     if !state.is_at_least(ClusterVersion::V2) {
         return Ok(());
     }
-    let (now, one) = (state.now(), totals_of(row, end));
+    let (now, end, mut one) = (state.now(), ran.end, totals_of(row, ran.end));
     let key = stats::code_key(row.project, row.code);
     let mut code = read(&state.rows, Table::Row, &key, CodeStatsRow::decode)?.unwrap_or_default();
+    if state.is_at_least(ClusterVersion::V4) {
+        let has_retry = runs_again || row.again.is_some();
+        if one.ended.failed() > 0 && (has_retry || is_redelivered(state, row, ran)?) {
+            one.retried = 1;
+        } else if let Some(entry) = failures::key_of(id, row) {
+            state.rows.put(Table::Row, entry, Vec::new());
+            code.unresolved.add(now, [1]);
+        }
+        code.last_hour.add(now, TaskSums::values_of(&one));
+    }
     code.totals.merge(&one);
     match end {
         End::Complete => {
             code.completed.count(now);
             code.failures_in_a_row = 0;
         }
+        // It has submitted its own retry. An automatic one does not exist yet.
+        End::Error | End::TimedOut if row.again.is_some() => {}
         End::Error | End::TimedOut => {
             code.failed.count(now);
             code.failures_in_a_row += 1;
@@ -117,17 +140,33 @@ pub(crate) fn ended(state: &mut State, id: TaskId, row: &TaskRow, end: End) -> R
 
     let mut usage = state.work_usage(row.project)?;
     usage.counters.ended.count(end);
+    usage.retried_failures += one.retried;
     add_usage(state, row, &one, &mut usage.counters)?;
     state.save_work_usage(row.project, usage);
     Ok(())
 }
 
+/// Whether a queue delivers a message of this failed task again, and dead-letters none.
+fn is_redelivered(state: &State, row: &TaskRow, ran: &Ran) -> Result<bool, Fault> {
+    let mut returns = false;
+    for message in row.sources() {
+        match source::fate(state, row, ran.result.as_deref(), message)? {
+            Some(fate) if fate.comes_back || fate.is_given_up => returns = true,
+            Some(_) => return Ok(false),
+            None => {}
+        }
+    }
+    Ok(returns)
+}
+
 fn totals_of(row: &TaskRow, end: End) -> TaskTotals {
     let mut totals = TaskTotals::default();
     totals.ended.count(end);
-    if let Some(started_at) = row.attempts.iter().find_map(started_at) {
-        totals.wait.observe(Millis(started_at.0.saturating_sub(row.in_line_since.0)));
-        totals.run.observe(row.attempts.iter().map(run_time).fold(Millis::ZERO, Millis::after));
+    let first = row.flow.steps.suspensions.as_ref().map(|it| it.first_started);
+    if let Some(started_at) = first.or_else(|| row.attempts.iter().find_map(started_at)) {
+        let dropped = row.suspensions().dropped_run;
+        totals.wait.observe(Millis(started_at.0.saturating_sub(row.first_in_line().0)));
+        totals.run.observe(row.attempts.iter().map(run_time).fold(dropped, Millis::after));
     }
     totals
 }
@@ -138,7 +177,7 @@ fn started_at(attempt: &AttemptRow) -> Option<Millis> {
 }
 
 /// As the runner measured it, or by the log if the attempt was lost.
-fn run_time(attempt: &AttemptRow) -> Millis {
+pub(crate) fn run_time(attempt: &AttemptRow) -> Millis {
     match (attempt.took.run, attempt.started_at, attempt.ended_at) {
         (Millis::ZERO, Some(start), Some(end)) => Millis(end.0.saturating_sub(start.0)),
         (measured, ..) => measured,

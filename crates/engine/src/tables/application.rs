@@ -9,10 +9,14 @@ use bessemer_model::work::application::OwnedResource;
 
 use crate::codec::application::{put_resource, take_resource};
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
+/// Tags of the fields that format 4 added.
+const REGISTRATIONS: u8 = 1;
+const ROLLBACK_TO: u8 = 85;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ApplicationRow {
@@ -25,6 +29,10 @@ pub struct ApplicationRow {
     /// In log time. The lock is free from then on.
     pub locked_until: Millis,
     pub resources: u32,
+    /// Distinct, oldest first, at most `APPLICATION_REGISTRATIONS_MAX`.
+    pub registrations: Vec<Box<str>>,
+    /// The deployment that a rollback restores by default; 0 for none.
+    pub rollback_to: u64,
 }
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
@@ -62,6 +70,10 @@ impl ApplicationRow {
         writer.var(self.locked_at.0);
         writer.var(self.locked_until.0);
         writer.var(self.resources.into());
+        put_list_field(&mut writer, REGISTRATIONS, &self.registrations, |writer, it| {
+            writer.text(it)
+        });
+        writer.number_field(ROLLBACK_TO, self.rollback_to, 0);
         writer.finish()
     }
 
@@ -76,6 +88,10 @@ impl ApplicationRow {
             locked_at: Millis(reader.var()?),
             locked_until: Millis(reader.var()?),
             resources: reader.var32()?,
+            registrations: take_list_field(&mut reader, REGISTRATIONS, |reader| {
+                reader.text().map(Into::into)
+            })?,
+            rollback_to: reader.number_field(ROLLBACK_TO, 0)?,
         };
         reader.end()?;
         Ok(row)

@@ -16,13 +16,19 @@ use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::closed::Closed;
 use crate::tables::code_flow::CodeFlow;
+use crate::tables::code_move::Move;
+use crate::tables::refill::Recent;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
-/// Tag of a field that format 2 added. Those of the settings come first, and are below 64.
+/// Tag of a field that format 2 added. Those of the settings come first, and differ from it.
 const PROJECT: u8 = 64;
 /// Tag of the field that format 3 added to a code's row.
 const FLOW: u8 = 1;
+/// Added by format 4.
+const ON_WORKERS: u8 = 30;
+const RECENT: u8 = 40;
+const MOVED: u8 = 80;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CodeRow {
@@ -45,6 +51,12 @@ pub(crate) struct CodeRow {
     /// While it is paused, or at its limit.
     pub closed: Closed,
     pub flow: CodeFlow,
+    /// As in the newest revision. It decides for the waiting tasks of all revisions.
+    pub on_workers: bool,
+    /// Empty below cluster version 4.
+    pub recent: Recent,
+    /// The last move of its waiting tasks.
+    pub moved: Option<Move>,
 }
 
 /// What a revision says, and since when.
@@ -81,6 +93,11 @@ pub(crate) fn revision_at(key: &[u8]) -> Result<u32, Fault> {
     let number = key.last_chunk().filter(|_| key.len() == 13);
     let number = number.ok_or_else(|| Fault::corrupt("the key of a revision is malformed", key))?;
     Ok(u32::from_be_bytes(*number))
+}
+
+/// The prefix of every `needed_key` of the code.
+pub(crate) fn needed(code: CodeId) -> Vec<u8> {
+    number_key(b'v', code.0)
 }
 
 pub(crate) fn needed_key(code: CodeId, revision: u32) -> Vec<u8> {
@@ -143,7 +160,10 @@ impl CodeRow {
             writer.var(count);
         }
         self.closed.put(&mut writer);
+        writer.flag_field(ON_WORKERS, self.on_workers);
         self.flow.put_field(&mut writer, FLOW);
+        self.recent.put_field(&mut writer, RECENT);
+        writer.field(MOVED, self.moved, Move::put);
         writer.finish()
     }
 
@@ -164,7 +184,10 @@ impl CodeRow {
             waiting: reader.var()?,
             running: reader.var()?,
             closed: Closed::take(&mut reader)?,
+            on_workers: reader.flag_field(ON_WORKERS)?,
             flow: CodeFlow::take_field(&mut reader, FLOW)?,
+            recent: Recent::take_field(&mut reader, RECENT)?,
+            moved: reader.field(MOVED, Move::take)?,
         };
         reader.end()?;
         Ok(row)

@@ -11,7 +11,7 @@
 
 use bessemer_model::{
     DeadLetterOrigin, Labels, MessageCounts, MessageId, Millis, OrderingKey, Position, Priority,
-    QueueName, StoreId, SubscriberId,
+    QueueName, StoreId, SubscriberId, TaskId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -19,6 +19,7 @@ use crate::codec::message::{put_origin, take_origin};
 use crate::codec::options::{put_labels, take_labels};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
+use crate::tables::lineage::{Provenance, Redrive};
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
@@ -47,6 +48,9 @@ const LABELS: u8 = 29;
 /// Added by format 3.
 const TURN: u8 = 30;
 const PUSH_NONCE: u8 = 40;
+/// Added by format 4.
+const STARTED_BY: u8 = 105;
+const REDRIVE: u8 = 106;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
@@ -102,6 +106,7 @@ pub(crate) struct Details {
     pub turn: Option<Turn>,
     /// An input of its `webhook-id`; see `push/unique_id.rs`.
     pub push_nonce: u32,
+    pub provenance: Provenance,
 }
 
 /// Locates the index entries of a rotated message.
@@ -276,6 +281,8 @@ impl MessageRow {
             writer.var(turn.waits_since.0);
         });
         writer.number_field(PUSH_NONCE, details.push_nonce.into(), 0);
+        writer.field(STARTED_BY, details.provenance.started_by.map(|task| task.0), Writer::var);
+        writer.field(REDRIVE, details.provenance.redrive.as_deref(), Redrive::put);
         writer.finish()
     }
 
@@ -334,6 +341,10 @@ fn take_details(reader: &mut Reader<'_>) -> Result<Details, DecodeError> {
             Ok(Turn { number: reader.var()?, waits_since: Millis(reader.var()?) })
         })?,
         push_nonce: take_small(reader, PUSH_NONCE, 0)?,
+        provenance: Provenance {
+            started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
+            redrive: reader.field(REDRIVE, Redrive::take)?,
+        },
     })
 }
 

@@ -12,8 +12,8 @@
 //! `d` push delivery · `h` subscriber's channel · `y` status of a finished push · `t` route ·
 //! `r` egress addresses · `m` project's egress settings · `b` statistics · `l` queue's annotations ·
 //! `i` deduplication id · `j` move tasks · `K` task key · `R` its place by size · `=` unique value of a task ·
-//! `A` application, or a resource that it owns · `F` schedule's name · `>` departed runner · `@` sign-in ·
-//! `~` a queue's history · `&` times of an operator token ·
+//! `A` application, its resources and history · `F` schedule's name · `>` departed runner · `@` sign-in ·
+//! `^` a worker's functions · `~` a queue's history · `&` times of an operator token ·
 //! `q` a store's range of push statuses · `Y` size of a project's push statuses.
 //! Table `Index`: `R` ready · `K` waiting behind the head of an ordering key · `T` timers · `A` code that
 //! may begin · `E` schedule without a plan · `W` waiting task · `O` runner's task · `Y` project's task ·
@@ -25,6 +25,10 @@
 //! the same, 1 for its result · task id, row of its log · package id, part.
 //! `task/by_message.rs` has `@` in `Index`, and `n@` in `Row`.
 //! `task_group.rs` has `O` in `Row`, `g` in `Index`, and the ids of groups in `Body`.
+//! `reference.rs` has `%` and `#` in `Row`, `%` in `Index`, and its own numbers in `Body`.
+//! `journal.rs` has `*` in `Row`, and its own numbers in `Body`.
+//! `subscription.rs` has `$` in `Row`.
+//! `task/once.rs` has `+` in `Row`. `refill.rs` has `!` in `Row`.
 
 pub mod activity;
 pub mod annotations;
@@ -35,23 +39,30 @@ pub mod bucket;
 pub mod closed;
 pub mod code;
 pub mod code_flow;
+pub mod code_move;
 pub mod deduplication;
+pub mod deployment;
 pub mod egress;
 pub mod flow;
 pub mod garbage;
 pub mod history;
+pub mod journal;
 pub mod lane;
+pub mod lineage;
 pub mod log;
 pub mod login;
 pub mod message;
 pub mod moves;
 pub mod operator;
+pub mod outcomes;
 pub mod package;
 pub mod pool;
 pub mod project;
 pub mod push;
 pub mod push_retention;
 pub mod queue;
+pub mod reference;
+pub mod refill;
 pub mod retry;
 pub mod route;
 pub mod runner;
@@ -60,10 +71,13 @@ pub mod secret;
 pub mod sign_in;
 pub mod source;
 pub mod stats;
+pub mod subscription;
 pub mod task;
 pub mod task_flow;
 pub mod task_group;
+pub mod task_group_retry;
 pub mod task_key;
+pub mod task_steps;
 pub mod timer;
 pub mod usage;
 

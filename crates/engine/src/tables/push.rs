@@ -19,6 +19,8 @@ use crate::tables::{bytes_key, number_key};
 const VERSION: u8 = 1;
 /// Tag of a channel's optional field.
 const OLD_PARKED: u8 = 1;
+/// Added by format 4.
+const DELIVERED_AT: u8 = 95;
 
 /// Starts the keys of the list of push queues.
 pub(crate) const LISTED: &[u8] = b"j";
@@ -131,6 +133,8 @@ pub(crate) struct ChannelRow {
     pub paused_until: Option<Millis>,
     pub last_failure: Option<LastAttempt>,
     pub old_parked: OldParked,
+    /// The time of the last success. Kept only for notifications.
+    pub delivered_at: Option<Millis>,
 }
 
 /// The status of a message that has left its queue.
@@ -249,6 +253,7 @@ impl ChannelRow {
         writer.option_var(self.paused_until.map(|until| until.0));
         writer.option(self.last_failure.as_ref(), put_last);
         self.old_parked.put_field(&mut writer, OLD_PARKED);
+        writer.field(DELIVERED_AT, self.delivered_at.map(|at| at.0), Writer::var);
         writer.finish()
     }
 
@@ -268,6 +273,7 @@ impl ChannelRow {
             paused_until: reader.option_var()?.map(Millis),
             last_failure: reader.option(take_last)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
+            delivered_at: reader.field(DELIVERED_AT, |reader| reader.var())?.map(Millis),
         };
         reader.end()?;
         Ok(row)

@@ -1,12 +1,16 @@
 //! Runners. `N` id → row. `>` id → the row of a departed runner, with only its counters.
+//! `^` id → a worker's `FunctionId`s, ascending. It exists as long as that worker's `N` row.
 
 use std::collections::BTreeMap;
 
-use bessemer_model::work::Capabilities;
-use bessemer_model::{Millis, PoolName, RunnerId};
+use bessemer_model::work::shared::{OpenSlot, Process};
+use bessemer_model::work::worker::{FunctionId, WorkerOffer};
+use bessemer_model::work::{Capabilities, SharedSlots};
+use bessemer_model::{CodeId, Millis, PoolName, RunnerId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
 use crate::tables::task::TaskRow;
@@ -17,6 +21,8 @@ const DRAINED: u8 = 4;
 const JOINED_AT: u8 = 5;
 /// Added by format 3.
 const MEMORY_USED_MIB: u8 = 20;
+/// Added by format 4.
+const SHARED: u8 = 35;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -40,8 +46,10 @@ pub(crate) struct RunnerRow {
     pub drained: bool,
     /// Log time of its newest join; `None` if that was below cluster version 2.
     pub joined_at: Option<Millis>,
-    /// The sum of `TaskRow::memory_mib` over the tasks that it holds.
+    /// The sum of `TaskRow::memory_mib` over its used slots.
     pub memory_used_mib: u32,
+    /// Each counts once in `tasks`.
+    pub shared: SharedSlots,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
@@ -60,6 +68,7 @@ impl Default for RunnerRow {
             drained: false,
             joined_at: None,
             memory_used_mib: 0,
+            shared: SharedSlots::default(),
         }
     }
 }
@@ -74,7 +83,27 @@ pub(crate) fn departed_key(runner: &RunnerId) -> Vec<u8> {
     [b">", runner.as_str().as_bytes()].concat()
 }
 
+pub(crate) fn functions_key(worker: &RunnerId) -> Vec<u8> {
+    [b"^", worker.as_str().as_bytes()].concat()
+}
+
+pub(crate) fn encode_functions(functions: &[FunctionId]) -> Vec<u8> {
+    [&[VERSION], functions.as_flattened()].concat()
+}
+
+pub(crate) fn decode_functions(bytes: &[u8]) -> Result<&[FunctionId], DecodeError> {
+    let mut reader = Reader::new("functions of a worker", bytes);
+    reader.version(VERSION)?;
+    let (functions, rest) = bytes[1..].as_chunks();
+    if rest.is_empty() { Ok(functions) } else { Err(reader.malformed()) }
+}
+
 impl RunnerRow {
+    /// Set if it is a project's worker.
+    pub fn worker(&self) -> Option<&WorkerOffer> {
+        self.capabilities.as_ref()?.worker.as_deref()
+    }
+
     /// Whether its newest join announced a stop. Never below cluster version 3.
     pub fn is_stopping(&self) -> bool {
         self.capabilities.as_ref().is_some_and(|known| known.stopping)
@@ -89,37 +118,52 @@ impl RunnerRow {
         if self.drained { 0 } else { self.slots }
     }
 
-    /// Whether one more task fits.
+    /// As `Capabilities::threads_of`.
+    pub fn threads(&self) -> u32 {
+        Capabilities::threads_of(self.capabilities.as_ref())
+    }
+
+    /// Whether one of its shared slots takes another task.
+    pub fn may_share(&self) -> bool {
+        self.shared.vacancies() > 0 && self.used() <= self.offered()
+    }
+
+    /// Whether some task fits, in a free slot or a shared one.
+    pub fn has_vacancy(&self) -> bool {
+        self.has_room() || self.may_share()
+    }
+
+    /// Whether a slot is free.
     pub fn has_room(&self) -> bool {
         !self.lost
             && !self.drained
             && (self.used() < self.slots || mutants::on(Mutant::SlotsNotCounted))
     }
 
-    /// The pool that it serves, if that is but one.
+    /// The pool that it serves, if that is but one. A worker's slots belong to no pool of the cluster.
     pub fn only_pool(&self) -> Option<&PoolName> {
-        self.pools.first().filter(|_| self.pools.len() == 1)
+        self.pools.first().filter(|_| self.pools.len() == 1 && self.worker().is_none())
     }
 
-    /// It has one task more.
+    /// The task takes a free slot.
     pub fn take(&mut self, task: &TaskRow) {
         self.memory_used_mib += task.memory_mib;
         *self.tasks.entry(task.project).or_default() += 1;
     }
 
-    /// It has one less.
-    pub fn give_back(&mut self, task: &TaskRow) {
+    /// A slot is free again.
+    pub fn give_back(&mut self, project: u64, memory_mib: u32) {
         self.memory_used_mib =
-            self.memory_used_mib.checked_sub(task.memory_mib).expect("its memory was counted");
-        let tasks = self.tasks.get_mut(&task.project).expect("what it has was counted");
+            self.memory_used_mib.checked_sub(memory_mib).expect("its memory was counted");
+        let tasks = self.tasks.get_mut(&project).expect("what it has was counted");
         *tasks -= 1;
         if *tasks == 0 {
-            self.tasks.remove(&task.project);
+            self.tasks.remove(&project);
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::default();
+        let mut writer = Writer::with_capacity(192);
         writer.u8(VERSION);
         writer.var(self.incarnation);
         writer.u8(u8::from(self.lost));
@@ -139,6 +183,7 @@ impl RunnerRow {
         writer.flag_field(DRAINED, self.drained);
         writer.field(JOINED_AT, self.joined_at.map(|at| at.0), Writer::var);
         writer.number_field(MEMORY_USED_MIB, self.memory_used_mib.into(), 0);
+        put_list_field(&mut writer, SHARED, &self.shared.0, put_slot);
         writer.finish()
     }
 
@@ -158,10 +203,44 @@ impl RunnerRow {
             joined_at: reader.field(JOINED_AT, Reader::var)?.map(Millis),
             memory_used_mib: u32::try_from(reader.number_field(MEMORY_USED_MIB, 0)?)
                 .map_err(|_| reader.malformed())?,
+            shared: take_shared(&mut reader)?,
         };
         reader.end()?;
         Ok(row)
     }
+}
+
+fn put_slot(writer: &mut Writer, slot: &OpenSlot) {
+    for number in [slot.number, slot.concurrency, slot.tasks, slot.memory_mib] {
+        writer.var(number.into());
+    }
+    writer.var(slot.opened_at.0);
+    writer.var(slot.process.project);
+    writer.option(slot.process.revision.as_ref(), |writer, (code, revision)| {
+        writer.var(code.0);
+        writer.var((*revision).into());
+    });
+    writer.option(slot.process.pool.as_ref(), |writer, pool| writer.text(pool.as_str()));
+}
+
+fn take_shared(reader: &mut Reader<'_>) -> Result<SharedSlots, DecodeError> {
+    let slots = take_list_field(reader, SHARED, |reader| {
+        Ok(OpenSlot {
+            number: reader.var32()?,
+            concurrency: reader.var32()?,
+            tasks: reader.var32()?,
+            memory_mib: reader.var32()?,
+            opened_at: Millis(reader.var()?),
+            process: Process {
+                project: reader.var()?,
+                revision: reader.option(|reader| Ok((CodeId(reader.var()?), reader.var32()?)))?,
+                pool: reader.option(|reader| reader.text().map(PoolName::new))?,
+            },
+        })
+    })?;
+    let is_valid = slots.is_sorted_by(|a, b| a.number < b.number)
+        && slots.iter().all(|slot| (1..=slot.concurrency).contains(&slot.tasks));
+    if is_valid { Ok(SharedSlots(slots)) } else { Err(reader.malformed()) }
 }
 
 fn take_tasks(reader: &mut Reader<'_>) -> Result<BTreeMap<u64, u32>, DecodeError> {

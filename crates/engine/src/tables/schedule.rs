@@ -11,6 +11,7 @@ use bessemer_model::{Millis, ScheduleId, TaskId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_schedule, put_slots, take_schedule, take_slots};
 use crate::fault::DecodeError;
+use crate::tables::outcomes::RecentRuns;
 use crate::tables::stats::{Embedded, MissedRuns};
 use crate::tables::{bytes_key, number_key};
 
@@ -18,6 +19,8 @@ const VERSION: u8 = 1;
 /// Tags of the fields that format 2 added.
 const PAUSED: u8 = 1;
 const MISSED: u8 = 2;
+/// Added by format 4.
+const RECENT: u8 = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ScheduleRow {
@@ -50,6 +53,7 @@ pub(crate) struct ScheduleRow {
     /// Runs that come due are skipped. A one-time run is held: `next` is `None`, and not `over`.
     pub paused: bool,
     pub missed: MissedRuns,
+    pub recent: RecentRuns,
 }
 
 pub(crate) fn key(schedule: ScheduleId) -> Vec<u8> {
@@ -114,6 +118,7 @@ impl ScheduleRow {
         writer.text(&self.message);
         writer.flag_field(PAUSED, self.paused);
         self.missed.put_field(&mut writer, MISSED);
+        self.recent.put_field(&mut writer, RECENT);
         writer.finish()
     }
 
@@ -139,6 +144,7 @@ impl ScheduleRow {
             message: reader.text()?.into(),
             paused: reader.flag_field(PAUSED)?,
             missed: MissedRuns::take_field(&mut reader, MISSED)?,
+            recent: RecentRuns::take_field(&mut reader, RECENT)?,
         };
         reader.end()?;
         Ok(row)

@@ -3,13 +3,15 @@
 //! Not here: when they change (`stats/`). All rows of a project begin with `b` and its number. Then:
 //! 1 to 4, slot → a `Sample` of a ring · 5, UTC day, code name → `TaskTotals` · 6, code id →
 //! `CodeStatsRow`. Nothing of this is written at cluster version 1.
-//! `activity.rs` has 7 and 8. From cluster version 3: `~`, id of a queue's rings, 1 or 2, slot → `Sample`.
+//! `activity.rs` has 7 and 8, and `outcomes.rs` 100.
+//! From cluster version 3: `~`, id of a queue's rings, 1 or 2, slot → `Sample`.
 
 use bessemer_model::stats::{Activity, EndCounts, Histogram, StatsRange, TaskTotals};
 use bessemer_model::{CodeId, Millis, Position, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::outcomes::{DayWindow, HourWindow};
 use crate::tables::{bytes_key, number_at, number_key};
 
 const VERSION: u8 = 1;
@@ -17,6 +19,10 @@ const TAG: u8 = b'b';
 const QUEUE_TAG: u8 = b'~';
 const USAGE: u8 = 5;
 const CODE: u8 = 6;
+/// Tags of the fields that format 4 added.
+const RETRIED: u8 = 100;
+const LAST_HOUR: u8 = 101;
+const UNRESOLVED: u8 = 102;
 
 /// Counts events in the current and the previous period of `PERIOD_MS`, to estimate a rate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -240,7 +246,7 @@ impl Embedded for MissedRuns {
 pub(crate) enum Series {
     /// Totals: those of `activity_values`. Level: stored messages.
     Messages,
-    /// Totals: complete and failed tasks. Level: waiting tasks.
+    /// Totals: complete tasks, failed ones, and retried failures. Level: waiting tasks.
     Tasks,
     /// As `Messages`, for one queue. Its owner is a `QueueRings::id`, and not a project's number.
     Queue,
@@ -281,7 +287,7 @@ impl Sample {
 }
 
 /// The tasks of a code package that have ended, in its life.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CodeStatsRow {
     pub totals: TaskTotals,
     pub completed: LastHour,
@@ -289,6 +295,8 @@ pub(crate) struct CodeStatsRow {
     /// Failures since the last task that completed.
     pub failures_in_a_row: u64,
     pub last_failure: Option<(Millis, TaskId)>,
+    pub last_hour: HourWindow,
+    pub unresolved: DayWindow,
 }
 
 impl CodeStatsRow {
@@ -300,19 +308,25 @@ impl CodeStatsRow {
         self.failed.put(&mut writer);
         writer.var(self.failures_in_a_row);
         writer.option(self.last_failure, |writer, (at, task)| put_all(writer, [at.0, task.0]));
+        writer.number_field(RETRIED, self.totals.retried, 0);
+        self.last_hour.put_field(&mut writer, LAST_HOUR);
+        self.unresolved.put_field(&mut writer, UNRESOLVED);
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<CodeStatsRow, DecodeError> {
         let mut reader = Reader::new("code statistics row", bytes);
         reader.version(VERSION)?;
+        let totals = take_totals(&mut reader)?;
         let row = CodeStatsRow {
-            totals: take_totals(&mut reader)?,
             completed: Recent::take(&mut reader)?,
             failed: Recent::take(&mut reader)?,
             failures_in_a_row: reader.var()?,
             last_failure: reader
                 .option(|reader| Ok((Millis(reader.var()?), TaskId(reader.var()?))))?,
+            totals: TaskTotals { retried: reader.number_field(RETRIED, 0)?, ..totals },
+            last_hour: HourWindow::take_field(&mut reader, LAST_HOUR)?,
+            unresolved: DayWindow::take_field(&mut reader, UNRESOLVED)?,
         };
         reader.end()?;
         Ok(row)
@@ -323,6 +337,7 @@ pub(crate) fn encode_usage(totals: &TaskTotals) -> Vec<u8> {
     let mut writer = Writer::with_capacity(96);
     writer.u8(VERSION);
     put_totals(&mut writer, totals);
+    writer.number_field(RETRIED, totals.retried, 0);
     writer.finish()
 }
 
@@ -330,8 +345,9 @@ pub(crate) fn decode_usage(bytes: &[u8]) -> Result<TaskTotals, DecodeError> {
     let mut reader = Reader::new("daily usage row", bytes);
     reader.version(VERSION)?;
     let totals = take_totals(&mut reader)?;
+    let retried = reader.number_field(RETRIED, 0)?;
     reader.end()?;
-    Ok(totals)
+    Ok(TaskTotals { retried, ..totals })
 }
 
 /// Begins the keys of all statistics rows of a project.
@@ -371,6 +387,10 @@ pub(crate) fn usage_of(key: &[u8]) -> Result<(u64, &str), Fault> {
     Ok((day, code.map_err(|_| Fault::corrupt("the name of a usage row is not UTF-8", key))?))
 }
 
+pub(crate) fn code_prefix(project: u64) -> Vec<u8> {
+    bytes_key(TAG, project, &[CODE])
+}
+
 pub(crate) fn code_key(project: u64, code: CodeId) -> Vec<u8> {
     bytes_key(TAG, project, &[&[CODE][..], &code.0.to_be_bytes()].concat())
 }
@@ -385,13 +405,13 @@ pub(crate) fn activity_of(values: [u64; 7]) -> Activity {
     Activity { posted, acked, redelivered, expired, dead_lettered, push_delivered, push_failed }
 }
 
-fn put_all<const N: usize>(writer: &mut Writer, values: [u64; N]) {
+pub(super) fn put_all<const N: usize>(writer: &mut Writer, values: [u64; N]) {
     for value in values {
         writer.var(value);
     }
 }
 
-fn take_all<const N: usize>(reader: &mut Reader<'_>) -> Result<[u64; N], DecodeError> {
+pub(super) fn take_all<const N: usize>(reader: &mut Reader<'_>) -> Result<[u64; N], DecodeError> {
     let mut values = [0; N];
     for value in &mut values {
         *value = reader.var()?;
@@ -418,7 +438,12 @@ fn put_totals(writer: &mut Writer, totals: &TaskTotals) {
 
 fn take_totals(reader: &mut Reader<'_>) -> Result<TaskTotals, DecodeError> {
     let ended = take_ended(reader)?;
-    Ok(TaskTotals { ended, wait: take_histogram(reader)?, run: take_histogram(reader)? })
+    Ok(TaskTotals {
+        ended,
+        wait: take_histogram(reader)?,
+        run: take_histogram(reader)?,
+        retried: 0,
+    })
 }
 
 fn take_histogram(reader: &mut Reader<'_>) -> Result<Histogram, DecodeError> {

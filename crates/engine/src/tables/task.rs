@@ -13,12 +13,14 @@ use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PoolName, QueueName, RunnerId, ScheduleId, TaskId,
     TraceContext,
 };
+use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress::{put_address, take_address};
+use crate::codec::report::{put_took, take_took};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::trace::{put_trace, take_trace};
-use crate::codec::work::{put_priority, put_took, take_priority, take_took};
+use crate::codec::work::{put_priority, take_priority};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
 use crate::tables::source::{self, BatchRow, Source};
@@ -58,7 +60,7 @@ pub(crate) struct TaskRow {
     pub memory_mib: u32,
     pub label: Box<str>,
     pub created_at: Millis,
-    /// When it came in line: at once, or after its delay.
+    /// When it came in line: at once, after its delay, or after its last suspension.
     pub in_line_since: Millis,
     /// What `State::closed` was when it came in line last.
     pub closed_before: Millis,
@@ -67,7 +69,8 @@ pub(crate) struct TaskRow {
     /// Until then somebody looks whether it runs.
     pub start_by: Option<Millis>,
     pub ended_at: Option<Millis>,
-    /// The oldest first: fewer than `TASK_HOLDERS_MAX + TASK_PLANNED_STOPS_MAX`.
+    /// The oldest first: fewer than `TASK_HOLDERS_MAX + TASK_PLANNED_STOPS_MAX`, after up to
+    /// `SUSPENDED_ATTEMPTS_KEPT` from before its last suspension.
     pub attempts: Vec<AttemptRow>,
     /// It is to be stopped.
     pub cancelled: bool,
@@ -135,6 +138,20 @@ pub(crate) struct AttemptRow {
     pub log_from: u64,
     /// The project's address on its runner when it was assigned.
     pub egress_address: Option<Ipv4Addr>,
+}
+
+impl AttemptRow {
+    /// Ends it with what its runner measured.
+    pub fn end(&mut self, now: Millis, took: Took) {
+        // A runner that was restarted under it does not know what was before it ran.
+        self.took = Took {
+            code: took.code.max(self.took.code),
+            create: took.create.max(self.took.create),
+            is_cold_start: took.is_cold_start || self.took.is_cold_start,
+            ..took
+        };
+        self.ended_at = Some(now);
+    }
 }
 
 /// How many of the attempts ended in a planned stop.
@@ -234,7 +251,17 @@ pub(crate) fn listed_key(project: u64, task: TaskId) -> Vec<u8> {
 impl TaskRow {
     /// How many there were.
     pub fn attempt(&self) -> u32 {
-        self.attempts.len() as u32
+        self.suspensions().dropped + self.attempts.len() as u32
+    }
+
+    /// Whether its next attempt may share an instance. One lost runner is no reason to run hundreds
+    /// of tasks alone; after a second one, the task may be the cause.
+    pub fn may_share(&self) -> bool {
+        let is_failure = |it: &&AttemptRow| {
+            matches!(it.lost, Some(LostReason::LeaseExpired | LostReason::RunnerRestarted))
+        };
+        (!self.flow.runs_alone || mutants::on(Mutant::LostTaskSharesAgain))
+            && self.recent_attempts().iter().filter(is_failure).count() < 2
     }
 
     /// Its message, unless it has none or several.
@@ -265,7 +292,10 @@ impl TaskRow {
 
     /// What it was given, and wrote, as far as that is kept.
     pub fn kept_bytes(&self) -> u64 {
-        u64::from(self.payload_bytes) + self.log.bytes + u64::from(self.result_bytes.unwrap_or(0))
+        u64::from(self.payload_bytes)
+            + self.log.bytes
+            + u64::from(self.result_bytes.unwrap_or(0))
+            + self.flow.steps.journal_bytes
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -450,6 +480,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::Returned) => 4,
         Some(LostReason::Evicted) => 5,
         Some(LostReason::PlannedStop) => 6,
+        Some(LostReason::InstanceLost) => 7,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -471,6 +502,7 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             4 => Some(LostReason::Returned),
             5 => Some(LostReason::Evicted),
             6 => Some(LostReason::PlannedStop),
+            7 => Some(LostReason::InstanceLost),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,

@@ -1,14 +1,17 @@
 //! The flow control fields of a task's row, which format 3 added. Defaults write nothing.
 
-use bessemer_model::TaskId;
 use bessemer_model::work::RetryHint;
 use bessemer_model::work::task_group::GroupLink;
+use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::task_group::{put_link, take_link};
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
+use crate::tables::lineage::{Children, ProvenanceRun};
+use crate::tables::task_steps::TaskSteps;
 
 /// These continue the tags of `task.rs`.
 const KEY: u8 = 30;
@@ -18,6 +21,19 @@ const RETRY_HINT: u8 = 42;
 const GROUP: u8 = 50;
 const INHERITS_POOL: u8 = 60;
 const INHERITS_TIMEOUT: u8 = 61;
+/// Added by format 4.
+const EXPIRES_AT: u8 = 70;
+const OVERDUE: u8 = 71;
+const UNPINNED: u8 = 72;
+const HAS_ERROR: u8 = 73;
+const REFERENCE: u8 = 74;
+const ONCE: u8 = 75;
+const HANDLES_ABORT: u8 = 76;
+const SLOT: u8 = 80;
+const RUNS_ALONE: u8 = 81;
+const STARTED_BY: u8 = 105;
+const CHILDREN: u8 = 106;
+const PROVENANCE: u8 = 107;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,8 +42,8 @@ pub(crate) struct TaskFlow {
     pub key: Box<str>,
     /// Its unique value; empty for none.
     pub unique: Box<str>,
-    /// The unfinished task of the same unique value that it follows. While this is set, it is
-    /// delayed and has no timer.
+    /// The unfinished task of the same unique value that it follows, or the one that submitted it
+    /// as its retry. While this is set, it is delayed and has no timer.
     pub after: Option<TaskId>,
     /// What its worker asked for when it failed.
     pub retry_hint: Option<RetryHint>,
@@ -35,9 +51,51 @@ pub(crate) struct TaskFlow {
     /// Its trigger gave no such value, so a manual retry takes the newest default.
     pub inherits_pool: bool,
     pub inherits_timeout: bool,
+    /// When it expires unless it has started. A retry has none.
+    pub expires_at: Option<Millis>,
+    /// `expires_at` came before its end, so its timer is gone.
+    pub is_overdue: bool,
+    /// It is delayed, and does not keep its revision from being deleted. It takes the newest one
+    /// when its delay ends.
+    pub is_unpinned: bool,
+    /// Its stored result is its handler's exception (`TaskResult::is_error`).
+    pub has_error: bool,
+    /// As in `TaskOptions`.
+    pub reference: Box<str>,
+    pub once: Box<str>,
+    /// An `on_abort` created it.
+    pub handles_abort: bool,
+    /// The number of its runner's shared slot, while it is in one.
+    pub slot: Option<u32>,
+    /// An instance that it shared has died, so it shares none again.
+    pub runs_alone: bool,
+    /// The task whose token submitted its first try.
+    pub started_by: Option<TaskId>,
+    /// What this try created with its own token.
+    pub children: Option<Box<Children>>,
+    /// Of its first messages, as `task/by_message.rs` copied it.
+    pub provenance: Vec<ProvenanceRun>,
+    pub steps: TaskSteps,
 }
 
 impl TaskFlow {
+    /// Without what applies to one try only.
+    pub fn for_retry(&self) -> TaskFlow {
+        TaskFlow {
+            after: None,
+            retry_hint: None,
+            expires_at: None,
+            is_overdue: false,
+            has_error: false,
+            once: "".into(),
+            slot: None,
+            children: None,
+            provenance: Vec::new(),
+            steps: self.steps.for_retry(),
+            ..self.clone()
+        }
+    }
+
     pub fn put_fields(&self, writer: &mut Writer) {
         put_text_field(writer, KEY, &self.key);
         put_text_field(writer, UNIQUE, &self.unique);
@@ -46,6 +104,19 @@ impl TaskFlow {
         writer.field(GROUP, self.group.as_deref(), put_link);
         writer.flag_field(INHERITS_POOL, self.inherits_pool);
         writer.flag_field(INHERITS_TIMEOUT, self.inherits_timeout);
+        writer.field(EXPIRES_AT, self.expires_at.map(|at| at.0), Writer::var);
+        writer.flag_field(OVERDUE, self.is_overdue);
+        writer.flag_field(UNPINNED, self.is_unpinned);
+        writer.flag_field(HAS_ERROR, self.has_error);
+        put_text_field(writer, REFERENCE, &self.reference);
+        put_text_field(writer, ONCE, &self.once);
+        writer.flag_field(HANDLES_ABORT, self.handles_abort);
+        writer.field(SLOT, self.slot.map(u64::from), Writer::var);
+        writer.flag_field(RUNS_ALONE, self.runs_alone);
+        writer.field(STARTED_BY, self.started_by.map(|task| task.0), Writer::var);
+        writer.field(CHILDREN, self.children.as_deref(), Children::put);
+        put_list_field(writer, PROVENANCE, &self.provenance, ProvenanceRun::put);
+        self.steps.put_fields(writer);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -58,6 +129,19 @@ impl TaskFlow {
             group: reader.field(GROUP, take_link)?.map(Box::new),
             inherits_pool: reader.flag_field(INHERITS_POOL)?,
             inherits_timeout: reader.flag_field(INHERITS_TIMEOUT)?,
+            expires_at: reader.field(EXPIRES_AT, Reader::var)?.map(Millis),
+            is_overdue: reader.flag_field(OVERDUE)?,
+            is_unpinned: reader.flag_field(UNPINNED)?,
+            has_error: reader.flag_field(HAS_ERROR)?,
+            reference: take_text_field(reader, REFERENCE)?,
+            once: take_text_field(reader, ONCE)?,
+            handles_abort: reader.flag_field(HANDLES_ABORT)?,
+            slot: reader.field(SLOT, Reader::var32)?,
+            runs_alone: reader.flag_field(RUNS_ALONE)?,
+            started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
+            children: reader.field(CHILDREN, Children::take)?.map(Box::new),
+            provenance: take_list_field(reader, PROVENANCE, ProvenanceRun::take)?,
+            steps: TaskSteps::take_fields(reader)?,
         })
     }
 }

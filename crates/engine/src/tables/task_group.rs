@@ -15,9 +15,17 @@ use crate::codec::push::{put_destination, take_destination};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::take_one;
 use crate::fault::DecodeError;
+use crate::tables::journal::Waiter;
 use crate::tables::task::{HandedTo, put_handed_to, take_handed_to};
+use crate::tables::task_group_retry::GroupRetry;
 
 const VERSION: u8 = 1;
+/// Tag of the field that format 4 added to a member.
+const MANUAL_RETRY: u8 = 90;
+/// Tag of the field that format 4 added.
+const CALLBACK_ON_SUCCESS: u8 = 1;
+const STARTED_BY: u8 = 105;
+const WAITER: u8 = 110;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRow {
@@ -35,6 +43,7 @@ pub struct GroupRow {
     /// Of its members, in the order of their first use. At most `TASK_GROUP_CODES_MAX`.
     pub codes: Vec<CodeName>,
     pub then: Option<Destination>,
+    pub callback_on_success: bool,
     pub(crate) trace: Option<TraceContext>,
     /// A message, or the latest try of a task.
     pub callback: Option<HandedTo>,
@@ -45,10 +54,14 @@ pub struct GroupRow {
     pub ended_at: Option<Millis>,
     /// Since when the group, its members and its callback have all ended.
     pub(crate) idle_since: Option<Millis>,
-    /// The next step of its cancellation or deletion.
+    /// The next step of its cancellation, its deletion, or `retry.progress`.
     pub(crate) step: Option<Step>,
     /// Only its timer still finds it.
     pub(crate) is_deleted: bool,
+    pub retry: GroupRetry,
+    /// The task whose token created it.
+    pub started_by: Option<TaskId>,
+    pub(crate) waiter: Option<Waiter>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,6 +84,8 @@ pub struct MemberRow {
     pub(crate) result_bytes: Option<u32>,
     pub is_result_dropped: bool,
     pub(crate) identity: Option<Identity>,
+    /// Its newest manual retry since the group ended. Only a retry of the group counts it.
+    pub(crate) manual_retry: Option<TaskId>,
 }
 
 pub(crate) type Digest = [u8; 16];
@@ -178,6 +193,20 @@ pub(crate) fn result_key(group: TaskGroupId, index: u32) -> Vec<u8> {
 }
 
 impl GroupRow {
+    /// Whether only the creation of its callback is left.
+    pub(crate) fn is_due(&self) -> bool {
+        self.state == GroupState::Sealed
+            && self.counts.pending == 0
+            && self.retry.progress.is_none()
+    }
+
+    /// Whether no task and no retry needs it any longer.
+    pub(crate) fn is_idle(&self) -> bool {
+        let has_tasks = self.counts.pending > 0 || self.is_callback_pending;
+        let is_in_retry = self.retry.progress.is_some() || self.retry.is_being_copied;
+        self.state.has_ended() && !has_tasks && !is_in_retry
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(160);
         writer.u8(VERSION);
@@ -206,6 +235,10 @@ impl GroupRow {
             writer.var(step.from.into());
         });
         writer.u8(self.is_deleted.into());
+        writer.flag_field(CALLBACK_ON_SUCCESS, self.callback_on_success);
+        self.retry.put_fields(&mut writer);
+        writer.field(STARTED_BY, self.started_by.map(|task| task.0), Writer::var);
+        writer.field(WAITER, self.waiter, Waiter::put);
         writer.finish()
     }
 
@@ -239,6 +272,10 @@ impl GroupRow {
             step: reader
                 .option(|reader| Ok(Step { due: Millis(reader.var()?), from: reader.var32()? }))?,
             is_deleted: reader.flag()?,
+            callback_on_success: reader.flag_field(CALLBACK_ON_SUCCESS)?,
+            retry: GroupRetry::take_fields(&mut reader)?,
+            started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
+            waiter: reader.field(WAITER, Waiter::take)?,
         };
         reader.end()?;
         Ok(row)
@@ -260,6 +297,7 @@ impl MemberRow {
             writer.raw(&identity.digest);
             writer.var(identity.occurrence.into());
         });
+        writer.field(MANUAL_RETRY, self.manual_retry.map(|task| task.0), Writer::var);
         writer.finish()
     }
 
@@ -277,6 +315,7 @@ impl MemberRow {
             identity: reader.option(|reader| {
                 Ok(Identity { digest: reader.array()?, occurrence: reader.var32()? })
             })?,
+            manual_retry: reader.field(MANUAL_RETRY, Reader::var)?.map(TaskId),
         };
         reader.end()?;
         Ok(row)

@@ -14,10 +14,12 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
-use crate::tables::{deduplication, task_key};
+use crate::tables::{deduplication, reference, task_key};
 
 const VERSION: u8 = 1;
 
+/// Before `SLOT`, so that a run is not skipped for a task that expires at the same moment.
+const TASK_EXPIRY: u8 = 0;
 const LAPSE: u8 = 1;
 const DELAY: u8 = 2;
 const RETRY: u8 = 3;
@@ -40,6 +42,9 @@ const RATE: u8 = 30;
 const KEY: u8 = 31;
 const KEYS: u8 = 32;
 const TASK_GROUP: u8 = 33;
+const REFERENCE: u8 = 40;
+const REFERENCE_PARTS: u8 = 41;
+const JOURNAL: u8 = 110;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +59,8 @@ pub(crate) enum Timer {
     Expiry { due: Millis, store: StoreId, first: Position },
     /// A delayed task's time comes.
     Task { due: Millis, task: TaskId },
+    /// A task is cancelled unless it has started.
+    TaskExpiry { due: Millis, task: TaskId },
     /// A task that ended before cluster version 3 expires.
     Ended { due: Millis, task: TaskId },
     /// A slot of a schedule comes; one that has ended is forgotten.
@@ -88,6 +95,12 @@ pub(crate) enum Timer {
     Key { due: Millis, code: CodeId, key: Box<str> },
     /// A code's changed limits, or its deletion, reach more keys. The value is the first of them.
     Keys { due: Millis, code: CodeId },
+    /// A reference expires.
+    Reference { due: Millis, project: u64, name: Box<str> },
+    /// More parts of a deleted reference are deleted. The value is the first key.
+    ReferenceParts { due: Millis, number: u64 },
+    /// More steps of a deleted journal are deleted. The value is how many are left.
+    Journal { due: Millis, number: u64 },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -108,6 +121,7 @@ impl Timer {
             | Timer::Retry { due, .. }
             | Timer::Expiry { due, .. }
             | Timer::Task { due, .. }
+            | Timer::TaskExpiry { due, .. }
             | Timer::Ended { due, .. }
             | Timer::Slot { due, .. }
             | Timer::Package { due, .. }
@@ -123,6 +137,9 @@ impl Timer {
             | Timer::Rate { due, .. }
             | Timer::Key { due, .. }
             | Timer::Keys { due, .. }
+            | Timer::Reference { due, .. }
+            | Timer::ReferenceParts { due, .. }
+            | Timer::Journal { due, .. }
             | Timer::IndexPackages { due, .. }
             | Timer::Start { due, .. } => *due,
         }
@@ -135,6 +152,7 @@ impl Timer {
             Timer::Retry { number, .. } => (RETRY, *number),
             Timer::Expiry { store, .. } => (EXPIRY, store.0),
             Timer::Task { task, .. } => (TASK, task.0),
+            Timer::TaskExpiry { task, .. } => (TASK_EXPIRY, task.0),
             Timer::Ended { task, .. } => (ENDED, task.0),
             Timer::Slot { schedule, .. } => (SLOT, schedule.0),
             Timer::Package { package, .. } => (PACKAGE, package.0),
@@ -151,6 +169,9 @@ impl Timer {
             Timer::Rate { code, .. } => (RATE, code.0),
             Timer::Key { code, .. } => (KEY, code.0),
             Timer::Keys { code, .. } => (KEYS, code.0),
+            Timer::Reference { project, .. } => (REFERENCE, *project),
+            Timer::ReferenceParts { number, .. } => (REFERENCE_PARTS, *number),
+            Timer::Journal { number, .. } => (JOURNAL, *number),
             Timer::IndexPackages { from, .. } => (INDEX_PACKAGES, from.0),
         }
     }
@@ -175,7 +196,9 @@ impl Timer {
             }
             Timer::Resume { subscriber, .. } => writer.fixed(subscriber.0),
             Timer::Forget { key, .. } => writer.raw(&key.digest),
+            Timer::Reference { name, .. } => writer.raw(name.as_bytes()),
             Timer::Task { .. }
+            | Timer::TaskExpiry { .. }
             | Timer::Ended { .. }
             | Timer::Slot { .. }
             | Timer::Package { .. }
@@ -187,6 +210,8 @@ impl Timer {
             | Timer::History { .. }
             | Timer::Rate { .. }
             | Timer::Keys { .. }
+            | Timer::ReferenceParts { .. }
+            | Timer::Journal { .. }
             | Timer::IndexPackages { .. } => {}
         }
         writer.finish()
@@ -210,6 +235,7 @@ impl Timer {
             }
             EXPIRY => Timer::Expiry { due, store, first: Position(reader.fixed()?) },
             TASK => Timer::Task { due, task: TaskId(subject) },
+            TASK_EXPIRY => Timer::TaskExpiry { due, task: TaskId(subject) },
             ENDED => Timer::Ended { due, task: TaskId(subject) },
             SLOT => Timer::Slot { due, schedule: ScheduleId(subject) },
             PACKAGE => Timer::Package { due, package: PackageId(subject) },
@@ -234,6 +260,12 @@ impl Timer {
                 Timer::Key { due, code: CodeId(subject), key }
             }
             KEYS => Timer::Keys { due, code: CodeId(subject) },
+            REFERENCE => {
+                let name = reference::name_at(reader.rest(), 0)?.into();
+                Timer::Reference { due, project: subject, name }
+            }
+            REFERENCE_PARTS => Timer::ReferenceParts { due, number: subject },
+            JOURNAL => Timer::Journal { due, number: subject },
             FORGET => {
                 Timer::Forget { due, key: deduplication::Key { store, digest: reader.array()? } }
             }

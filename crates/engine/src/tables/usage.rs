@@ -20,6 +20,12 @@ const COUNTERS: u8 = 1;
 const RETENTION: u8 = 2;
 const RETRIED: u8 = 3;
 const DEDUPLICATED: u8 = 4;
+/// Added by format 4.
+const SHARED_TASKS: u8 = 33;
+const SHARED_SLOTS: u8 = 34;
+const RETRIED_FAILURES: u8 = 100;
+const SUSPENDED: u8 = 110;
+const STEP_BYTES: u8 = 111;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,6 +52,15 @@ pub(crate) struct WorkUsage {
     pub retried: u64,
     /// Submits that found an unfinished task of their unique value.
     pub deduplicated: u64,
+    /// Those of `running` that are in shared slots, and the number of these slots.
+    pub shared_tasks: u64,
+    pub shared_slots: u64,
+    /// As `TaskTotals::retried`.
+    pub retried_failures: u64,
+    /// Delayed tasks that are in a wait.
+    pub suspended: u64,
+    /// Of the journals of unfinished runs.
+    pub step_bytes: u64,
 }
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
@@ -53,10 +68,25 @@ pub(crate) fn key(project: u64) -> Vec<u8> {
 }
 
 impl WorkUsage {
-    /// Tasks that may begin beside those that run; `None` for any number.
+    /// Slots that its tasks use.
+    pub fn slots(&self) -> u64 {
+        self.running - self.shared_tasks + self.shared_slots
+    }
+
+    /// Whether it has shared slots, and may keep them.
+    pub fn may_share(&self) -> bool {
+        self.shared_slots > 0 && self.share.running_max.is_none_or(|max| self.slots() <= max.into())
+    }
+
+    /// Whether a task may start, if only in a shared slot.
+    pub fn may_start(&self) -> bool {
+        self.has_room() || self.may_share()
+    }
+
+    /// Further slots that it may use; `None` for any number.
     pub fn room(&self) -> Option<u64> {
         let more = u64::from(mutants::on(Mutant::ProjectLimitOffByOne));
-        Some((u64::from(self.share.running_max?) + more).saturating_sub(self.running))
+        Some((u64::from(self.share.running_max?) + more).saturating_sub(self.slots()))
     }
 
     /// Tasks that wait for a runner.
@@ -69,7 +99,7 @@ impl WorkUsage {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut writer = Writer::default();
+        let mut writer = Writer::with_capacity(96);
         writer.u8(VERSION);
         let WorkUsage { codes, tasks, running, ended, ended_bytes, schedules, .. } = *self;
         for count in [codes, tasks, running, ended, ended_bytes, schedules, self.package_bytes] {
@@ -82,6 +112,11 @@ impl WorkUsage {
         self.retention.put_field(&mut writer, RETENTION);
         writer.number_field(RETRIED, self.retried, 0);
         writer.number_field(DEDUPLICATED, self.deduplicated, 0);
+        writer.number_field(SHARED_TASKS, self.shared_tasks, 0);
+        writer.number_field(SHARED_SLOTS, self.shared_slots, 0);
+        writer.number_field(RETRIED_FAILURES, self.retried_failures, 0);
+        writer.number_field(SUSPENDED, self.suspended, 0);
+        writer.number_field(STEP_BYTES, self.step_bytes, 0);
         writer.finish()
     }
 
@@ -103,6 +138,11 @@ impl WorkUsage {
             retention: Retention::take_field(&mut reader, RETENTION)?,
             retried: reader.number_field(RETRIED, 0)?,
             deduplicated: reader.number_field(DEDUPLICATED, 0)?,
+            shared_tasks: reader.number_field(SHARED_TASKS, 0)?,
+            shared_slots: reader.number_field(SHARED_SLOTS, 0)?,
+            retried_failures: reader.number_field(RETRIED_FAILURES, 0)?,
+            suspended: reader.number_field(SUSPENDED, 0)?,
+            step_bytes: reader.number_field(STEP_BYTES, 0)?,
         };
         reader.end()?;
         Ok(usage)

@@ -6,6 +6,7 @@ use bessemer_model::limits::{
     BACKOFF_DELAY_DEFAULT, DELAY_MAX, TASK_RETRIES_MAX, TASK_RETRIES_V2_MAX,
 };
 use bessemer_model::rejection::{Counted, Timed};
+use bessemer_model::units::TimeSpan;
 use bessemer_model::work::{CodeSettings, End, Ran, RetryHint};
 use bessemer_model::{ClusterVersion, MessageId, Millis, Rejection, TaskId};
 use bessemer_seam::kv::Table;
@@ -28,9 +29,10 @@ pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Reject
     check_time(Timed::RetryDelay, settings.retry_delay, Millis::ZERO, DELAY_MAX)?;
     let (first, max) = (settings.retry_delay, settings.retry_delay_max);
     if max != Millis::ZERO && !(first..=DELAY_MAX).contains(&max) {
+        let [first, max, limit] = [first, max, DELAY_MAX].map(TimeSpan);
         return Err(Rejection::setting(format!(
             "retry_delay_max_ms (--retries-delay-max-secs) is {max}; it must be 0, or between \
-             the retry delay of {first} and {DELAY_MAX}"
+             the retry delay of {first} and {limit}"
         )));
     }
     Ok(())
@@ -38,14 +40,18 @@ pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Reject
 
 /// Whether the revision of an unfinished task has a backoff.
 pub(super) fn is_on(state: &State, row: &TaskRow) -> Result<bool, Fault> {
-    Ok(settings_of(state, row)?.retry_delay_max > Millis::ZERO)
+    let mut row = row.clone();
+    state.code_of(&row)?.row.apply_move(&mut row);
+    Ok(settings_of(state, &row)?.retry_delay_max > Millis::ZERO)
 }
 
 /// Records the hint of a task that is about to end, if it applies.
 pub(super) fn accept_hint(row: &mut TaskRow, ran: &Ran) {
     let has_failed = matches!(ran.end, End::Error | End::TimedOut) && !row.cancelled;
+    // Only `at_most_once` gives a lost attempt a hint, and that applies to all of its messages.
+    let is_lost = row.newest().is_some_and(|attempt| attempt.lost.is_some());
     // It is unknown which message of a batch is at fault. Each is delivered alone next.
-    let is_ambiguous = ran.retry == Some(RetryHint::Never) && row.sources().len() > 1;
+    let is_ambiguous = ran.retry == Some(RetryHint::Never) && row.sources().len() > 1 && !is_lost;
     row.flow.retry_hint = ran.retry.filter(|_| has_failed && !is_ambiguous);
     if row.flow.retry_hint == Some(RetryHint::Never) {
         row.retries_left = 0;
@@ -87,7 +93,7 @@ fn delay(
     Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
 }
 
-fn settings_of(state: &State, row: &TaskRow) -> Result<CodeSettings, Fault> {
+pub(super) fn settings_of(state: &State, row: &TaskRow) -> Result<CodeSettings, Fault> {
     let key = code::revision_key(row.code, row.revision);
     let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
     Ok(revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings)

@@ -11,10 +11,14 @@ use crate::fault::Fault;
 use crate::read::group;
 use crate::read_task_groups::numbers;
 use crate::state::State;
+use crate::tables::lineage::{Provenance, ProvenanceRun};
+use crate::tables::message::MessageRow;
 use crate::tables::task::TaskRow;
 use crate::tables::{bytes_key, number_at, usage};
 
 const UPGRADE_KEY: &[u8] = b"n@";
+/// Bounds a batch's row. Later messages lose their provenance when they are acknowledged.
+pub(crate) const PROVENANCE_RUNS_MAX: usize = 10;
 
 fn prefix(project: u64, message: MessageId) -> Vec<u8> {
     bytes_key(b'@', project, &message.0.to_be_bytes())
@@ -36,13 +40,46 @@ pub(crate) fn add(state: &mut State, id: TaskId, row: &mut TaskRow, messages: Ve
 }
 
 /// Indexes the task that a push queue has just created for a subscriber.
-pub(crate) fn add_pushed(state: &mut State, id: TaskId, message: MessageId) -> Result<(), Fault> {
+pub(crate) fn add_pushed(state: &mut State, id: TaskId, message: &MessageRow) -> Result<(), Fault> {
     if state.is_at_least(ClusterVersion::V3) {
         let mut row = state.find_task(id)?.expect("it was just created");
-        add(state, id, &mut row, vec![message]);
+        add(state, id, &mut row, vec![message.id]);
+        row.flow.provenance = runs([message.details.provenance.clone()]);
         state.save_task(id, &row);
     }
     Ok(())
+}
+
+/// Copies the provenance of a queue worker's messages to its new task. The caller saves it.
+pub(crate) fn copy_provenance(state: &State, row: &mut TaskRow) -> Result<(), Fault> {
+    let mut each = Vec::new();
+    for source in row.sources() {
+        let found = state.find_message(source.store, source.message)?;
+        each.push(found.map(|(_, message)| message.details.provenance).unwrap_or_default());
+    }
+    row.flow.provenance = runs(each);
+    Ok(())
+}
+
+/// Empty if no message has a provenance, which holds before cluster version 4.
+fn runs(each: impl IntoIterator<Item = Provenance>) -> Vec<ProvenanceRun> {
+    let mut runs = Vec::<ProvenanceRun>::new();
+    for provenance in each {
+        match runs.last_mut() {
+            Some(last) if last.provenance == provenance => last.count += 1,
+            _ => runs.push(ProvenanceRun { count: 1, provenance }),
+        }
+    }
+    runs.truncate(PROVENANCE_RUNS_MAX);
+    runs.pop_if(|last| last.provenance == Provenance::default());
+    runs
+}
+
+/// The provenance that a message had when it was delivered to this task.
+pub(crate) fn provenance(row: &TaskRow, message: MessageId) -> Option<&Provenance> {
+    let index = row.messages.iter().position(|id| *id == message)?;
+    let runs = row.flow.provenance.iter();
+    runs.flat_map(|run| std::iter::repeat_n(&run.provenance, run.count as usize)).nth(index)
 }
 
 pub(crate) fn remove(state: &mut State, id: TaskId, row: &TaskRow) {

@@ -32,18 +32,7 @@ fn check(state: &State, project: &ProjectId, task: TaskId) -> Result<TaskRow, Re
 
 pub(crate) fn change(state: &mut State, task: TaskId, mut row: TaskRow) -> Result<(), Fault> {
     if let TaskState::Delayed { .. } | TaskState::Waiting = row.state {
-        let mut code = state.code_of(&row)?;
-        let ran = Ran {
-            end: End::Cancelled,
-            message: "".into(),
-            took: Took::default(),
-            result: None,
-            retry: None,
-        };
-        finish(state, &mut code, task, row, ran)?;
-        state.save_code(&code)?;
-        forget(state, &code)?;
-        return Ok(());
+        return end_queued(state, task, row, "");
     }
     if let TaskState::Ended(_) = row.state {
         // Only by a planted bug.
@@ -51,10 +40,35 @@ pub(crate) fn change(state: &mut State, task: TaskId, mut row: TaskRow) -> Resul
     }
     row.cancelled = true;
     if let Some(holder) = row.holder() {
-        state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone() });
+        state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task });
     }
     state.save_task(task, &row);
     Ok(())
+}
+
+/// Cancels a task that is delayed or waiting.
+pub(super) fn end_queued(
+    state: &mut State,
+    task: TaskId,
+    row: TaskRow,
+    message: &str,
+) -> Result<(), Fault> {
+    let mut code = state.code_of(&row)?;
+    finish(state, &mut code, task, row, ran(message))?;
+    state.save_code(&code)?;
+    forget(state, &code)?;
+    Ok(())
+}
+
+/// The end of a cancelled task that no runner reports.
+pub(super) fn ran(message: &str) -> Ran {
+    Ran {
+        end: End::Cancelled,
+        message: message.into(),
+        took: Took::default(),
+        result: None,
+        retry: None,
+    }
 }
 
 fn tell() -> Outcome {

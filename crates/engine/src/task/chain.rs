@@ -6,7 +6,7 @@
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
-use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, Rejection, TaskId};
+use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::code::put::newest;
@@ -24,6 +24,9 @@ use crate::task::source::{self, Failed, Fate};
 
 /// Starts the names of the attributes that a hand-over adds.
 const PREFIX: &str = "bessemer.";
+/// Stored in the task's row, so it can change only with the cluster version.
+const TOO_LARGE: &str = "With its attributes, the result exceeds the 1 MiB of a message. Return \
+                         less, or hand it to a code package";
 
 /// Checks the destinations of a new revision. One that the newest revision has need not exist.
 pub(crate) fn check(
@@ -54,7 +57,7 @@ pub(crate) fn hand_over(
     row: &mut TaskRow,
     ran: &mut Ran,
 ) -> Result<(), Fault> {
-    if !state.is_at_least(ClusterVersion::V2) || ran.end == End::Cancelled {
+    if !state.is_at_least(ClusterVersion::V2) || ran.end == End::Cancelled || row.again.is_some() {
         return Ok(());
     }
     let key = code::revision_key(row.code, row.revision);
@@ -81,8 +84,13 @@ pub(crate) fn hand_over(
         let body = ran.result.as_ref().map(|result| result.body.clone()).unwrap_or_default();
         let message = of_task(row, body, read_input(state, id, row)?.attributes, &fate);
         let message = labelled(message, (id, row), ("complete", None), &to);
-        if let Err(rejection) = send(state, row, &to, message)? {
-            note(ran, "on_success", &rejection);
+        let is_whole = ran.result.as_ref().is_none_or(|it| it.body.len() == message.body.len());
+        let sent = match is_whole || !state.is_at_least(ClusterVersion::V4) {
+            true => send(state, row, &to, message)?.map_err(|rejection| explain(&rejection)),
+            false => Err(TOO_LARGE.to_owned()),
+        };
+        if let Err(why) = sent {
+            note(&mut ran.message, "on_success", &why);
             ran.end = End::Error;
         }
     }
@@ -91,7 +99,7 @@ pub(crate) fn hand_over(
         for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
             if let Err(rejection) = send(state, row, &to, message)? {
-                note(ran, "on_failure", &rejection);
+                note(&mut ran.message, "on_failure", &explain(&rejection));
                 break;
             }
         }
@@ -101,10 +109,10 @@ pub(crate) fn hand_over(
 }
 
 /// Adds to the task's message why a hand-over was impossible.
-fn note(ran: &mut Ran, setting: &str, rejection: &Rejection) {
-    let why = format!("{setting} failed: {}. {}", explain(rejection), ran.message);
+pub(super) fn note(message: &mut Box<str>, setting: &str, why: &str) {
+    let why = format!("{setting} failed: {why}. {message}");
     let end = (0..=TASK_MESSAGE_BYTES_MAX).rfind(|end| why.is_char_boundary(*end));
-    ran.message = why[..end.unwrap_or(0)].trim_end().into();
+    *message = why[..end.unwrap_or(0)].trim_end().into();
 }
 
 fn read_input(state: &State, id: TaskId, row: &TaskRow) -> Result<Input, Fault> {
@@ -165,7 +173,7 @@ fn labelled(
     let (task, code) = (id.to_string(), row.code_name.as_str());
     extras.attributes.extend([own("task_id", &task), own("code", code), own("state", end)]);
     extras.attributes.extend(error.map(|error| own("error", error)));
-    // A webhook's payload can be larger than a message. It stays readable with its task.
+    // A payload can be larger than a message. It stays readable with its task.
     if matches!(to, Destination::Queue(_)) && body.len() + extras.bytes() > BODY_BYTES_MAX {
         extras.attributes.push(own("payload_omitted", &body.len().to_string()));
         *body = Vec::new();

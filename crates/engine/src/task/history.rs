@@ -14,7 +14,10 @@ use bessemer_model::{ClusterVersion, Millis, Quota, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::reference::link;
 use crate::state::State;
+use crate::stats::failures;
+use crate::step::journal;
 use crate::tables::end_of;
 use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
 use crate::tables::task::{self, TaskRow};
@@ -69,7 +72,7 @@ fn add_at_version_2(
             break;
         }
         let oldest = history.oldest(state, List::Recent)?;
-        history.delete(state, oldest);
+        history.delete(state, oldest)?;
         history.save(state);
     }
     Ok(())
@@ -109,7 +112,7 @@ pub(crate) fn come_due(state: &mut State, project: u64, budget: usize) -> Result
                 history.save(state);
                 return Ok(budget);
             }
-            spent += history.delete(state, oldest);
+            spent += history.delete(state, oldest)?;
         }
     }
     history.stop_timer(state);
@@ -126,7 +129,7 @@ pub(crate) fn expire(state: &mut State, id: TaskId) -> Result<(), Fault> {
     let row = finished(state, id)?;
     let (list, at, value) = locate(state, id, &row)?;
     let mut history = History::open(state, row.project)?;
-    history.delete(state, Listed { list, at, value, row });
+    history.delete(state, Listed { list, at, value, row })?;
     history.save(state);
     Ok(())
 }
@@ -241,7 +244,7 @@ impl History {
                 self.usage.retention.protected_bytes += bytes;
                 spent += 1;
             } else {
-                spent += self.delete(state, oldest);
+                spent += self.delete(state, oldest)?;
             }
         }
         self.evict_later(state);
@@ -277,13 +280,16 @@ impl History {
     }
 
     /// Returns the steps that it counts as.
-    fn delete(&mut self, state: &mut State, listed: Listed) -> usize {
+    fn delete(&mut self, state: &mut State, listed: Listed) -> Result<usize, Fault> {
         let Listed { list, at, value, row } = listed;
         let bytes = row.kept_bytes();
         if value != WITHOUT_TIMER {
             state.remove_timer(&own_timer(at));
         }
         state.rows.delete(Table::Index, list.key(self.project, at));
+        link::deleted(state, at.task, &row)?;
+        failures::resolve(state, at.task, &row)?;
+        journal::leave(state, at.task, &row)?;
         delete_rows(state, at.task, row);
         self.usage.ended -= 1;
         self.usage.ended_bytes -= bytes;
@@ -291,7 +297,7 @@ impl History {
             self.usage.retention.protected -= 1;
             self.usage.retention.protected_bytes -= bytes;
         }
-        1 + (bytes / BYTES_PER_STEP) as usize
+        Ok(1 + (bytes / BYTES_PER_STEP) as usize)
     }
 
     /// Makes the project's timer due at `due` or earlier.

@@ -4,7 +4,7 @@
 //! Invariants: a task ends once, and never changes after that; the counters of its code and project say
 //! what its state says.
 
-use bessemer_model::limits::{TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX, TASK_PLANNED_STOPS_MAX};
+use bessemer_model::limits::DELAY_MAX;
 use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Took};
 use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId, TraceContext};
 use bessemer_seam::kv::{KvRead, Table};
@@ -12,12 +12,16 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
 use crate::code::limits;
+use crate::code::put::newest;
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::pool::aim;
+use crate::read_workers::revision_to_run;
+use crate::reference::link;
 use crate::schedule::overlap;
 use crate::state::State;
 use crate::stats::tasks as stats;
+use crate::step::journal;
 use crate::tables::code;
 use crate::tables::log::LogSpan;
 use crate::tables::number_at;
@@ -26,7 +30,11 @@ use crate::tables::task::{self, AttemptRow, Holder, TaskRow};
 use crate::tables::task_flow::TaskFlow;
 use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
-use crate::task::{backoff, by_message, chain, history, log, source, spans, unique};
+use crate::task::lost::{self, Loss};
+use crate::task::{
+    abort, backoff, by_message, chain, expiry, history, log, once, retry_of, source, spans,
+    suspension, unique,
+};
 
 /// A task on its way in.
 pub(crate) struct Fresh {
@@ -71,7 +79,7 @@ pub(super) fn begin_as(
     let (project, now) = (code.row.project, state.now());
     let until = now.after(new.delay);
     let delayed = new.delay > Millis::ZERO || new.flow.after.is_some();
-    let row = TaskRow {
+    let mut row = TaskRow {
         project,
         code: code.id,
         code_name: code.row.name.clone(),
@@ -113,12 +121,17 @@ pub(super) fn begin_as(
         queued_at: None,
         batch: None,
         messages: Vec::new(),
-        flow: new.flow,
+        flow: TaskFlow { is_unpinned: is_long(new.delay), ..new.flow },
     };
+    // For the retry of a task that was running during a move.
+    code.row.apply_move(&mut row);
+    suspension::follow_newest(state, code, &mut row)?;
+    journal::join(state, id, &row)?;
     state.rows.insert(Table::Body, task::payload_key(id), new.payload);
     state.rows.insert(Table::Index, task::listed_key(project, id), Vec::new());
     need(state, &row, 1)?;
     unique::claim(state, id, &row);
+    once::remember(state, id, &row);
     stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.tasks += 1;
@@ -137,12 +150,12 @@ pub(super) fn restart(
     mut row: TaskRow,
     new: Fresh,
 ) -> Result<(), Fault> {
-    assert!(row.attempts.is_empty(), "all attempts of a task run the same revision");
+    assert!(row.attempts.is_empty(), "only a task that was never assigned restarts");
     stats::before_change(state, row.project)?;
     take_out(state, code, id, &mut row)?;
     let until = state.now().after(new.delay);
     let delayed = new.delay > Millis::ZERO || row.flow.after.is_some();
-    let row = TaskRow {
+    let mut row = TaskRow {
         revision: new.revision,
         state: if delayed { TaskState::Delayed { until } } else { TaskState::Waiting },
         timeout: new.timeout,
@@ -153,20 +166,31 @@ pub(super) fn restart(
         closed: Millis::ZERO,
         start_by: None,
         retries_left: new.retries,
-        flow: TaskFlow { inherits_pool: new.flow.inherits_pool, ..row.flow },
+        flow: TaskFlow {
+            inherits_pool: new.flow.inherits_pool,
+            is_unpinned: is_long(new.delay),
+            ..row.flow
+        },
         ..row
     };
+    suspension::follow_newest(state, code, &mut row)?;
     need(state, &row, 1)?;
     enter(state, code, id, row)
 }
 
+/// Tasks that kept their revisions for months would reach `REVISIONS_MAX`, and block uploads.
+fn is_long(delay: Millis) -> bool {
+    delay > DELAY_MAX
+}
+
 /// Delays or queues a task, as its state says, and saves it.
-fn enter(
+pub(super) fn enter(
     state: &mut State,
     code: &mut OpenCode,
     id: TaskId,
     mut row: TaskRow,
 ) -> Result<(), Fault> {
+    expiry::arm(state, id, &row);
     if let TaskState::Delayed { until } = row.state {
         code.row.delayed += 1;
         stats::delay_began(state, row.project, id)?;
@@ -180,8 +204,11 @@ fn enter(
     Ok(())
 }
 
-/// Counts the tasks without an end that are of a revision.
-fn need(state: &mut State, row: &TaskRow, change: i64) -> Result<(), Fault> {
+/// Counts the tasks without an end that are of a revision. `row` has its code's move applied.
+pub(super) fn need(state: &mut State, row: &TaskRow, change: i64) -> Result<(), Fault> {
+    if row.flow.is_unpinned {
+        return Ok(());
+    }
     let key = code::needed_key(row.code, row.revision);
     let known = state.rows.get(Table::Row, &key)?;
     let count = known.map_or(Ok(0), |bytes| number_at(&bytes, 0))?;
@@ -203,7 +230,7 @@ fn wait(
     // Ends a throttle that a rewound clock has left in the future.
     limits::throttle(state, code);
     row.closed_before = keys::enqueue(state, code, id, row)?.after(state.closed(code)?);
-    if row.attempts.is_empty() {
+    if row.attempts.is_empty() && !code.row.on_workers {
         aim::watch(state, id, row)?;
     }
     code.row.waiting += 1;
@@ -254,7 +281,15 @@ pub(super) fn end_delay(
     code.row.delayed -= 1;
     stats::before_change(state, row.project)?;
     stats::delay_ended(state, row.project, id)?;
+    suspension::resume(state, id, row)?;
+    code.row.apply_move(row);
     row.state = TaskState::Waiting;
+    if std::mem::take(&mut row.flow.is_unpinned) {
+        suspension::follow_newest(state, code, row)?;
+        row.revision = code.row.revision;
+        row.memory_mib = newest(state, code)?.settings.defaults.memory_mib.unwrap_or(0);
+        need(state, row, 1)?;
+    }
     wait(state, code, id, row)
 }
 
@@ -268,13 +303,23 @@ pub(crate) fn hand_out(
     egress_address: Option<core::net::Ipv4Addr>,
 ) -> Result<(), Fault> {
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
+    assert_eq!(row.revision, code.row.revision_for(row.revision), "its move was applied");
     leave_line(state, code, id, row, Exit::Started)?;
+    let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
+    if revision != row.revision {
+        need(state, row, -1)?;
+        row.revision = revision;
+        need(state, row, 1)?;
+    }
+    if state.is_at_least(ClusterVersion::V4) && !code.row.on_workers {
+        code.row.recent.note(&holder.runner, row.revision, state.now());
+    }
     limits::charge(state, code, row);
     code.row.running += u64::from(counts(&TaskState::Assigned));
-    count_running(state, row.project, 1)?;
+    count_running(state, row, 1)?;
     row.state = TaskState::Assigned;
     state.rows.insert(Table::Index, task::held_key(&holder.runner, id), Vec::new());
-    state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone() });
+    state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task: id });
     row.attempts.push(AttemptRow {
         holder,
         assigned_at: state.now(),
@@ -295,10 +340,14 @@ pub(crate) fn counts(state: &TaskState) -> bool {
     !mutants::on(Mutant::CountedOnceItRuns) || *state == TaskState::Running
 }
 
-fn count_running(state: &mut State, project: u64, change: i64) -> Result<(), Fault> {
+fn count_running(state: &mut State, row: &TaskRow, change: i64) -> Result<(), Fault> {
+    let project = row.project;
     stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.running = usage.running.checked_add_signed(change).expect("what runs was counted");
+    if row.flow.slot.is_some() {
+        usage.shared_tasks = usage.shared_tasks.checked_add_signed(change).expect("it was counted");
+    }
     state.save_work_usage(project, usage);
     Ok(())
 }
@@ -308,14 +357,16 @@ fn hand_back(
     state: &mut State,
     code: &mut OpenCode,
     id: TaskId,
-    row: &TaskRow,
+    row: &mut TaskRow,
 ) -> Result<(), Fault> {
     code.row.running -= u64::from(counts(&row.state));
     keys::release(state, code, row)?;
     if let Some(holder) = row.holder() {
         state.rows.delete(Table::Index, task::held_key(&holder.runner, id));
     }
-    count_running(state, row.project, -1)
+    count_running(state, row, -1)?;
+    row.flow.slot = None;
+    Ok(())
 }
 
 /// Its runner was lost: it waits again, unless it is to end, or has had too many.
@@ -324,49 +375,31 @@ pub(crate) fn lose(
     code: &mut OpenCode,
     id: TaskId,
     mut row: TaskRow,
-    reason: LostReason,
+    loss: Loss,
 ) -> Result<(), Fault> {
+    if row.flow.steps.wait.is_some() {
+        return suspension::suspend(state, code, id, row, None);
+    }
     let reason =
-        if state.is_at_least(ClusterVersion::V2) { reason } else { LostReason::Unrecorded };
+        if state.is_at_least(ClusterVersion::V2) { loss.reason } else { LostReason::Unrecorded };
     let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
     (attempt.ended_at, attempt.lost) = (Some(state.now()), Some(reason));
-    let planned = task::planned_stops(&row.attempts);
-    let lost = row.attempt() - planned;
-    let unplanned = row.attempts.iter().filter(|it| it.lost != Some(LostReason::PlannedStop));
-    let begun = unplanned.filter(|attempt| attempt.started_at.is_some()).count();
-    let too_many = begun >= TASK_ATTEMPTS_MAX as usize
-        || lost >= TASK_HOLDERS_MAX
-        || planned >= TASK_PLANNED_STOPS_MAX;
-    let end = match row.cancelled {
-        true => Some(End::Cancelled),
-        false => too_many.then_some(End::Error),
-    };
-    if let Some(end) = end {
-        let message = match end {
-            End::Error if reason == LostReason::PlannedStop => format!(
-                "Gave up after {planned} planned stops of its runners. Raise their drain_on_stop_ms"
-            )
-            .into(),
-            End::Error => match reason.explanation() {
-                Some(why) => format!("Gave up after {lost} lost attempts. {why}").into(),
-                None => format!("{} runners were lost under it", row.attempt()).into(),
-            },
-            End::Complete | End::TimedOut | End::Cancelled => "".into(),
-        };
-        return finish(
-            state,
-            code,
-            id,
-            row,
-            Ran { end, message, took: Took::default(), result: None, retry: None },
-        );
+    row.flow.runs_alone |= reason == LostReason::InstanceLost;
+    if let Some(ran) = lost::end(state, &row, Loss { reason, ..loss })? {
+        return finish(state, code, id, row, ran);
     }
-    hand_back(state, code, id, &row)?;
+    hand_back(state, code, id, &mut row)?;
     spans::ended(state, id, &row);
     // What it said of itself was of that attempt. Its log stays, before that of the next: there is no
     // other trace of a machine that is gone.
     (row.percent, row.message) = (0, "".into());
     row.state = TaskState::Waiting;
+    if code.row.revision_for(row.revision) != row.revision || row.flow.steps.has_waited {
+        need(state, &row, -1)?;
+        code.row.apply_move(&mut row);
+        suspension::follow_newest(state, code, &mut row)?;
+        need(state, &row, 1)?;
+    }
     wait(state, code, id, &mut row)?;
     state.save_task(id, &row);
     Ok(())
@@ -379,9 +412,11 @@ pub(crate) fn take_out(
     id: TaskId,
     row: &mut TaskRow,
 ) -> Result<(), Fault> {
+    code.row.apply_move(row);
     match row.state {
         TaskState::Delayed { until } => {
             code.row.delayed -= 1;
+            suspension::leave(state, row)?;
             stats::delay_ended(state, row.project, id)?;
             if row.flow.after.is_none() {
                 state.remove_timer(&Timer::Task { due: until, task: id });
@@ -394,6 +429,7 @@ pub(crate) fn take_out(
         TaskState::Ended(_) => unreachable!("a task ends once"),
     }
     aim::forget(state, id, row);
+    expiry::disarm(state, id, row);
     need(state, row, -1)
 }
 
@@ -407,13 +443,21 @@ pub(crate) fn finish(
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
     backoff::accept_hint(&mut row, &ran);
+    if row.retries_left > 0
+        && (row.again.is_some() || link::is_cancelled(state, row.project, &row.flow.reference)?)
+    {
+        row.retries_left = 0;
+    }
+    let aborted = abort::reason(&row, &ran);
     chain::hand_over(state, id, &mut row, &mut ran)?;
     if let Some(result) = &ran.result {
+        row.flow.has_error = result.is_error(ran.end) && state.is_at_least(ClusterVersion::V4);
         row.result_bytes = Some(result.body.len() as u32);
         state.rows.insert(Table::Body, task::result_key(id), encode_result(result));
     }
     spans::ended(state, id, &row);
     take_out(state, code, id, &mut row)?;
+    suspension::ended(state, id, &mut row)?;
     let now = state.now();
     row.state = TaskState::Ended(ran.end);
     row.ended_at = Some(now);
@@ -423,26 +467,34 @@ pub(crate) fn finish(
     }
     // One that was lost has ended before.
     if let Some(attempt) = row.attempts.last_mut().filter(|attempt| attempt.ended_at.is_none()) {
-        let Took { code, create, is_cold_start, .. } = attempt.took;
-        // A runner that was restarted under it does not know what was before it ran.
-        let took = Took {
-            code: ran.took.code.max(code),
-            create: ran.took.create.max(create),
-            is_cold_start: ran.took.is_cold_start || is_cold_start,
-            ..ran.took
-        };
-        (attempt.ended_at, attempt.took) = (Some(now), took);
+        attempt.end(now, ran.took);
     }
-    stats::ended(state, id, &row, ran.end)?;
-    let successor = unique::release(state, code, id, &mut row)?;
     let failed = matches!(ran.end, End::Error | End::TimedOut) && !row.cancelled;
-    if failed && row.retries_left > 0 && !state.has_ended(row.project)? {
+    let runs_again = failed && row.retries_left > 0 && !state.has_ended(row.project)?;
+    stats::ended(state, id, &row, &ran, runs_again)?;
+    let successor = unique::release(state, code, id, &mut row)?;
+    row.flow.after = None;
+    // The unfinished task that takes its place, and its automatic retry.
+    let (mut next, mut retry) = (retry_of::release(state, code, &row, successor.is_none())?, None);
+    if runs_again {
         // A successor has a newer payload, so it stands in for the retry.
-        row.again = Some(successor.map_or_else(|| run_again(state, code, id, &row), Ok)?);
+        retry = successor.is_none().then(|| run_again(state, code, id, &row)).transpose()?;
+        next = successor.or(retry);
+        row.again = next;
+    }
+    link::ended(state, id, &row, retry)?;
+    if let Some(reason) = aborted.filter(|_| row.again.is_none() || row.again == successor) {
+        abort::submit(state, code, (id, &mut row), reason)?;
     }
     source::end(state, &mut row, &ran)?;
     state.save_task(id, &row);
-    crate::task_group::members::ended(state, id, &row, ran.result.as_deref())?;
+    // Its group and its schedule must not wait for a retry that has ended first.
+    row.again = next;
+    let result = ran.result.as_deref().filter(|_| !row.flow.has_error);
+    crate::task_group::members::ended(state, id, &row, result)?;
+    if failed && next.is_none() {
+        super::children::task_failed(state, id, &row)?;
+    }
     overlap::note(state, id, &row);
     history::add(state, id, &row)
 }
@@ -461,7 +513,11 @@ fn run_again(
         slot: row.slot,
         ..like(state, id, row)?
     };
-    begin(state, code, new)
+    let retry = begin(state, code, new)?;
+    if row.flow.steps.has_journal && mutants::on(Mutant::StepForgotten) {
+        journal::begin_run(state, retry)?;
+    }
+    Ok(retry)
 }
 
 /// The same once more, without a delay, and without further retries.
@@ -488,7 +544,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         slot: None,
         source: None,
         trace: row.trace.clone(),
-        flow: TaskFlow { after: None, retry_hint: None, ..row.flow.clone() },
+        flow: row.flow.for_retry(),
     })
 }
 
@@ -507,6 +563,7 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
     by_message::remove(state, id, &row);
+    once::forget(state, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }
@@ -514,112 +571,4 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use bessemer_model::limits::{
-        HISTORY_BYTES_DEFAULT, HISTORY_STEP_BYTES, HISTORY_TASKS_DEFAULT,
-    };
-    use bessemer_model::{CodeId, CodeName, GroupId};
-    use bessemer_seam::kv_memory::MemoryKv;
-
-    use super::*;
-    use crate::state::core::Core;
-    use crate::state::overlay::Overlay;
-    use crate::tables::closed::Closed;
-    use crate::tables::code::CodeRow;
-    use crate::tables::usage::WorkUsage;
-
-    fn code() -> OpenCode {
-        let row = CodeRow {
-            project: 1,
-            name: CodeName::new("hello"),
-            revision: 1,
-            oldest: 1,
-            created_at: Millis::ZERO,
-            changed_at: Millis::ZERO,
-            paused: false,
-            deleted: false,
-            concurrency_max: None,
-            delayed: 0,
-            waiting: 0,
-            running: 0,
-            closed: Closed::default(),
-            flow: Default::default(),
-        };
-        OpenCode { id: CodeId(1), row }
-    }
-
-    /// Makes a task with a payload of so many bytes, and ends it.
-    fn end_one(state: &mut State, bytes: usize) -> TaskId {
-        let (mut code, new) = (
-            code(),
-            Fresh {
-                payload: vec![0; bytes],
-                header_bytes: 0,
-                context_bytes: 0,
-                parent: None,
-                revision: 1,
-                priority: Priority::Low,
-                timeout: Millis(1),
-                delay: Millis::ZERO,
-                pool: PoolName::new("default"),
-                memory_mib: 0,
-                label: "".into(),
-                retries: 0,
-                retry_delay: Millis::ZERO,
-                retry: 0,
-                original: None,
-                schedule: None,
-                slot: None,
-                source: None,
-                trace: None,
-                flow: TaskFlow::default(),
-            },
-        );
-        let id = begin(state, &mut code, new).unwrap();
-        let row = state.find_task(id).unwrap().unwrap();
-        let ran = Ran {
-            end: End::Cancelled,
-            message: "".into(),
-            took: Took::default(),
-            result: None,
-            retry: None,
-        };
-        finish(state, &mut code, id, row, ran).unwrap();
-        id
-    }
-
-    #[test]
-    fn a_history_with_too_many_bytes_loses_its_oldest_bit_by_bit() {
-        let rows = Overlay::new(Box::new(MemoryKv::new()));
-        let mut state = State::new(GroupId(0), rows, Core::default(), BTreeMap::new());
-        let old: Vec<TaskId> = (0..6).map(|_| end_one(&mut state, 5)).collect();
-        let there = |state: &State| {
-            old.iter().filter(|task| state.find_task(**task).unwrap().is_some()).count()
-        };
-        assert_eq!(there(&state), 6);
-        // As if those after them were large.
-        let usage = state.work_usage(1).unwrap();
-        let usage = WorkUsage { ended_bytes: usage.ended_bytes + HISTORY_BYTES_DEFAULT, ..usage };
-        state.save_work_usage(1, usage);
-        end_one(&mut state, 5);
-        assert_eq!(there(&state), 5, "one with each that ends");
-        end_one(&mut state, 3 * HISTORY_STEP_BYTES as usize);
-        assert_eq!(there(&state), 1, "and one for each step of bytes");
-    }
-
-    #[test]
-    fn a_history_with_too_many_tasks_loses_its_oldest() {
-        let rows = Overlay::new(Box::new(MemoryKv::new()));
-        let mut state = State::new(GroupId(0), rows, Core::default(), BTreeMap::new());
-        let old = end_one(&mut state, 5);
-        let usage = state.work_usage(1).unwrap();
-        state.save_work_usage(1, WorkUsage { ended: HISTORY_TASKS_DEFAULT - 1, ..usage });
-        let new = end_one(&mut state, 5);
-        assert!(state.find_task(old).unwrap().is_some(), "they are not too many yet");
-        end_one(&mut state, 5);
-        assert!(state.find_task(old).unwrap().is_none());
-        assert!(state.find_task(new).unwrap().is_some());
-    }
-}
+mod tests;

@@ -1,19 +1,24 @@
 //! Retry: runs an ended task once more, as a new one. Source: ironworker-v2.md 4.4.
 //!
-//! Invariant: a pending member or callback of a group is never duplicated.
+//! Invariant: a pending member or callback of a group is never duplicated, nor is the unfinished
+//! try of a run with a journal.
 
-use bessemer_model::limits::{DELAY_MAX, TASK_RETRIES_MAX};
-use bessemer_model::rejection::Timed;
+use bessemer_model::limits::TASK_RETRIES_MAX;
 use bessemer_model::work::{TaskState, Unique};
-use bessemer_model::{ClusterVersion, Millis, PoolName, ProjectId, Quota, TaskId, WorkOutcome};
+use bessemer_model::{
+    ClusterVersion, Millis, PoolName, ProjectId, Quota, Rejection, TaskId, WorkOutcome,
+};
 
-use crate::apply::work::{OpenCode, check_pool};
+use crate::apply::work::{OpenCode, bounds, check_pool};
 use crate::code::defaults;
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
-use crate::queue::check_time;
+use crate::reference::link;
 use crate::state::State;
+use crate::stats::failures;
+use crate::step::journal::begin_run;
+use crate::tables::journal;
 use crate::tables::task::TaskRow;
 use crate::task::life::{Fresh, like, restart};
 use crate::task::submit::{check_room, tell};
@@ -26,12 +31,32 @@ pub(crate) fn apply(
     task: TaskId,
     delay: Millis,
     pool: Option<PoolName>,
+    keeps_due: bool,
+    fresh: bool,
 ) -> Result<WorkOutcome, Refusal> {
     let (code, row, quota) = check(state, project, task, delay, pool.as_ref())?;
+    let mut delay = delay;
+    let waiting = unfinished_try(state, task, &row)?;
+    if let Some((id, found)) = &waiting {
+        let is_stopping = found.cancelled && found.flow.steps.has_journal;
+        if is_stopping || (fresh && !is_waiting_retry(found)) {
+            return Err(Rejection::RunBusy { task: *id }.into());
+        }
+    }
+    if keeps_due {
+        delay = delay.max(until_due(state, waiting.as_ref().map_or(&row, |(_, found)| found)));
+    }
     let new = Fresh { delay, ..next_try(state, &code, (task, &row), pool, &quota)? };
     restriction::check(state, row.project, &new.pool)?;
-    let again = change(state, code, task, row, new)?;
-    Ok(tell(vec![again]))
+    let (again, existed) = change(state, code, (task, row), waiting, new)?;
+    if fresh && !existed {
+        begin_run(state, again)?;
+    }
+    Ok(tell(vec![(again, existed)]))
+}
+
+fn is_waiting_retry(row: &TaskRow) -> bool {
+    row.retry > 0 && row.attempts.is_empty()
 }
 
 fn check(
@@ -43,15 +68,16 @@ fn check(
 ) -> Result<(OpenCode, TaskRow, Quota), Refusal> {
     let project = state.project(project)?;
     let row = state.task(&project, task)?;
-    check_time(Timed::Delay, delay, Millis::ZERO, DELAY_MAX)?;
+    bounds(state).check_delay(delay)?;
     pool.map_or(Ok(()), check_pool)?;
     let code = state.code(&project, row.code)?;
     check_room(state, row.project, 1, u64::from(row.payload_bytes))?;
+    link::check(state, row.project, &row.flow.reference)?;
     Ok((code, row, state.quota(&project)))
 }
 
 /// The task with the newest revision, whose defaults replace those that it had inherited.
-fn next_try(
+pub(crate) fn next_try(
     state: &State,
     code: &OpenCode,
     (task, row): (TaskId, &TaskRow),
@@ -61,6 +87,7 @@ fn next_try(
     // Its own revision may be forgotten by now.
     let revision = newest(state, code)?;
     let mut new = like(state, task, row)?;
+    new.flow.steps.has_journal = journal::find(&state.rows, row.run(task))?.is_some();
     (new.revision, new.retries) = (code.row.revision, revision.settings.retries);
     new.memory_mib = revision.settings.defaults.memory_mib.unwrap_or(0);
     if let Some(pool) = pool {
@@ -75,7 +102,8 @@ fn next_try(
 }
 
 /// The unfinished try that a manual retry must not duplicate. A task without a group, key, unique
-/// value or backoff has none: clients of 0.2.0 expect a new task from every retry.
+/// value, reference, journal, backoff or long delay has none: clients of 0.2.0 expect a new task
+/// from every retry.
 fn unfinished_try(
     state: &State,
     mut id: TaskId,
@@ -84,11 +112,14 @@ fn unfinished_try(
     if !state.is_at_least(ClusterVersion::V3) {
         return Ok(None);
     }
-    if let Some(id) = members::pending_try(state, row)? {
+    let journal = journal::find(&state.rows, row.run(id))?;
+    if let Some(id) = members::pending_try(state, row)?.or(journal.and_then(|it| it.current)) {
         return Ok(state.find_task(id)?.map(|found| (id, found)));
     }
     let (original, flow) = (row.original.unwrap_or(id), &row.flow);
-    let has_option = flow.group.is_some() || !flow.key.is_empty() || !flow.unique.is_empty();
+    let has_option = flow.group.is_some()
+        || journal.is_some()
+        || [&flow.key, &flow.unique, &flow.reference].iter().any(|text| !text.is_empty());
     for _ in 0..=TASK_RETRIES_MAX {
         let Some(found) = state.find_task(id)? else { break };
         if let Some(again) = found.again {
@@ -98,7 +129,9 @@ fn unfinished_try(
         // `again` may also name the successor of a unique task.
         let is_retry = found.original == Some(original);
         let is_active = found.ended_at.is_none() && !found.cancelled;
-        let counts = is_retry && is_active && (has_option || backoff::is_on(state, &found)?);
+        let counts = is_retry
+            && is_active
+            && (has_option || found.flow.is_unpinned || backoff::is_on(state, &found)?);
         return Ok(counts.then_some((id, found)));
     }
     Ok(None)
@@ -108,12 +141,12 @@ fn unfinished_try(
 fn change(
     state: &mut State,
     mut code: OpenCode,
-    task: TaskId,
-    mut row: TaskRow,
+    (task, row): (TaskId, TaskRow),
+    unfinished: Option<(TaskId, TaskRow)>,
     new: Fresh,
 ) -> Result<(TaskId, bool), Fault> {
-    if let Some((id, found)) = unfinished_try(state, task, &row)? {
-        let is_waiting_retry = found.retry > 0 && found.attempts.is_empty();
+    if let Some((id, found)) = unfinished {
+        let is_waiting_retry = is_waiting_retry(&found);
         if is_waiting_retry {
             restart(state, &mut code, id, found, new)?;
             state.save_code(&code)?;
@@ -125,10 +158,30 @@ fn change(
     let unique = value.map(|value| Unique { value, ..Unique::default() });
     let (again, existed) = unique::submit(state, &mut code, new, unique.as_ref())?;
     state.save_code(&code)?;
+    if !existed {
+        link::attach(state, (row.project, &row.flow.reference), again, true)?;
+    }
     members::retried(state, &row, again)?;
     if let TaskState::Ended(_) = row.state {
-        row.again = Some(again);
-        state.save_task(task, &row);
+        link_again(state, task, row, again)?;
     }
     Ok((again, existed))
+}
+
+/// Records that `again` retries a task that has ended, and saves that task.
+pub(crate) fn link_again(
+    state: &mut State,
+    task: TaskId,
+    mut row: TaskRow,
+    again: TaskId,
+) -> Result<(), Fault> {
+    failures::retried(state, (task, &row), again)?;
+    row.again = Some(again);
+    state.save_task(task, &row);
+    Ok(())
+}
+
+/// What is left of the task's delay.
+pub(crate) fn until_due(state: &State, row: &TaskRow) -> Millis {
+    Millis(row.in_line_since.0.saturating_sub(state.now().0))
 }

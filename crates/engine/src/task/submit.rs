@@ -1,56 +1,83 @@
 //! Submit: makes tasks, all or none. Source: ironworker-v2.md 4.2.
 //!
-//! Invariant: a task runs the revision that its code had when it was made.
+//! Invariant: a task runs the revision that its code had when it was made, unless it is
+//! moved, or delayed for longer than `DELAY_MAX`.
 
 use bessemer_model::limits::{
-    DELAY_MAX, LABEL_BYTES_MAX, TASKS_COUNT_MAX, TASKS_MAX, TASKS_PAYLOAD_BYTES_MAX,
+    LABEL_BYTES_MAX, TASKS_COUNT_MAX, TASKS_MAX, TASKS_PAYLOAD_BYTES_MAX,
 };
-use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
+use bessemer_model::rejection::{Counted, Named, Quotum};
 use bessemer_model::work::NewTask;
+use bessemer_model::work::reference::NAME_BYTES_MAX;
 use bessemer_model::{
     ClusterVersion, Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome,
 };
 
-use crate::apply::work::{OpenCode, check_payload, check_text, submitted};
+use crate::apply::work::{OpenCode, bounds, check_text, submitted};
 use crate::code::defaults::{self, check_trigger_pool, check_trigger_timeout};
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
-use crate::queue::check_time;
+use crate::reference::link;
 use crate::state::State;
+use crate::tables::lineage::Child;
 use crate::tables::task_flow::TaskFlow;
-use crate::task::keys;
 use crate::task::life::{Fresh, begin};
-use crate::task::unique;
+use crate::task::{cancel, children, expiry, keys, once, retry_of, unique};
 
 pub(crate) fn apply(
     state: &mut State,
     project: &ProjectId,
     tasks: Vec<NewTask>,
 ) -> Result<WorkOutcome, Refusal> {
-    let project = check(state, project, &tasks)?;
-    Ok(tell(change(state, project, tasks)?))
+    let (project, known) = check(state, project, &tasks)?;
+    let (mut each, mut started) = (Vec::with_capacity(tasks.len()), Vec::new());
+    for (task, known) in tasks.into_iter().zip(known) {
+        let is_child = state.attempt.is_some() && task.options.retry_of.is_none();
+        let (id, existed) = match known {
+            Some(id) => (id, true),
+            None => change(state, project, task)?,
+        };
+        started.extend((is_child && !existed).then_some(Child::Task(id)));
+        each.push((id, existed));
+    }
+    children::created(state, started)?;
+    Ok(tell(each))
 }
 
-/// Gives the project's number.
-fn check(state: &State, project: &ProjectId, tasks: &[NewTask]) -> Result<u64, Refusal> {
+/// Gives the project's number and, for each task, the one that its `once` or `retry_of` finds.
+fn check(
+    state: &State,
+    project: &ProjectId,
+    tasks: &[NewTask],
+) -> Result<(u64, Vec<Option<TaskId>>), Refusal> {
     let open = state.project(project)?;
     let (project, quota) = (open.row.number, state.quota(&open));
     let (count, count_max) = (tasks.len() as u64, TASKS_COUNT_MAX as u64);
     if !(1..=count_max).contains(&count) {
         return Err(Rejection::CountOutOfRange { what: Counted::Tasks, count, count_max }.into());
     }
+    let mut known = Vec::with_capacity(tasks.len());
     for task in tasks {
-        check_task(task, &quota)?;
-        unique::check(task)?;
-        if state.named_code(project, &task.code)?.is_none() {
+        check_task(state, task, &quota)?;
+        unique::check(task, bounds(state).delay_max)?;
+        check_text(Named::Once, task.options.once.len(), NAME_BYTES_MAX)?;
+        let Some(code) = state.named_code(project, &task.code)? else {
             return Err(Rejection::CodeMissing { code: task.code.as_str().into() }.into());
-        }
+        };
+        known.push(match once::find(state, project, task)? {
+            None => retry_of::check(state, &open, &code, task)?,
+            found => found,
+        });
     }
     restriction::check_tasks(state, project, tasks)?;
-    let bytes = tasks.iter().map(|task| task.payload.len() as u64).sum();
+    let (mut count, mut bytes) = (0, 0);
+    for (task, _) in tasks.iter().zip(&known).filter(|(_, known)| known.is_none()) {
+        link::check(state, project, &task.options.reference)?;
+        (count, bytes) = (count + 1, bytes + task.payload.len() as u64);
+    }
     check_room(state, project, count, bytes)?;
-    Ok(project)
+    Ok((project, known))
 }
 
 /// Whether the project may have so many more tasks, with payloads of so many bytes in all.
@@ -71,34 +98,53 @@ pub(crate) fn check_room(
     Err(Rejection::OverQuota { what, limit }.into())
 }
 
-pub(crate) fn check_task(task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
-    check_payload(&task.payload)?;
-    check_options(task, quota)
+pub(crate) fn check_task(state: &State, task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
+    bounds(state).check_payload(&task.payload)?;
+    check_options(state, task, quota)
 }
 
 /// Checks all of a task but its code and payload.
-pub(crate) fn check_options(task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
+pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Result<(), Rejection> {
     check_trigger_timeout(task.timeout, quota)?;
-    check_time(Timed::Delay, task.delay, Millis::ZERO, DELAY_MAX)?;
+    bounds(state).check_delay(task.delay)?;
+    expiry::check(task)?;
     check_trigger_pool(&task.pool)?;
     keys::check(&task.options.key)?;
     check_text(Named::Label, task.label.len(), LABEL_BYTES_MAX)
 }
 
-fn change(
-    state: &mut State,
-    project: u64,
-    tasks: Vec<NewTask>,
-) -> Result<Vec<(TaskId, bool)>, Fault> {
-    let mut ids = Vec::with_capacity(tasks.len());
-    for mut task in tasks {
-        let mut code = state.named_code(project, &task.code)?.expect("the code was there");
-        let unique = task.options.unique.take();
-        let new = fresh(state, &code, task)?;
-        ids.push(unique::submit(state, &mut code, new, unique.as_ref())?);
-        state.save_code(&code)?;
+/// Returns the task, and whether it existed. An earlier task of the same command may stand for it.
+fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId, bool), Fault> {
+    if let Some(id) = once::find(state, project, &task)? {
+        return Ok((id, true));
     }
-    Ok(ids)
+    let mut code = state.named_code(project, &task.code)?.expect("the code was there");
+    let (unique, parent_id) = (task.options.unique.take(), task.options.retry_of);
+    let mut new = fresh(state, &code, task)?;
+    new.flow.started_by = children::parent(state);
+    let parent = parent_id.map(|id| retry_of::inherit(state, id, &mut new)).transpose()?;
+    if let Some(id) = parent.as_ref().and_then(|parent| parent.again) {
+        return Ok((id, true));
+    }
+    let reference = new.flow.reference.clone();
+    let is_cancelled = link::is_cancelled(state, project, &reference)?;
+    // A cancelled task must not replace another.
+    let unique = unique.filter(|_| parent.is_none() && !is_cancelled);
+    let (id, existed) = unique::submit(state, &mut code, new, unique.as_ref())?;
+    state.save_code(&code)?;
+    if let Some(parent) = parent_id.zip(parent) {
+        retry_of::record(state, parent, id)?;
+    }
+    if existed && unique.is_some_and(|unique| !unique.replace) {
+        link::supersede(state, (project, &reference), None)?;
+    } else {
+        link::attach(state, (project, &reference), id, false)?;
+    }
+    if is_cancelled {
+        let row = state.find_task(id)?.expect("it was just created");
+        cancel::end_queued(state, id, row, "Its reference was cancelled before it was submitted")?;
+    }
+    Ok((id, existed))
 }
 
 /// The outcome for these tasks, each with whether it existed before.
@@ -134,6 +180,9 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
     let is_v3 = state.is_at_least(ClusterVersion::V3);
     let flow = TaskFlow {
         key: task.options.key,
+        reference: task.options.reference,
+        once: task.options.once,
+        expires_at: task.options.expires.map(|after| state.now().after(after)),
         inherits_pool: is_v3 && task.pool.is_inherited(),
         inherits_timeout: is_v3 && task.timeout.is_inherited(),
         ..TaskFlow::default()

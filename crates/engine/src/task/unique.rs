@@ -4,23 +4,27 @@
 //! is delayed until the older one has ended; a task is never overwritten once it was assigned.
 
 use bessemer_model::limits::{
-    DEBOUNCE_DEFAULT_MIN, DEBOUNCE_DELAYS_DEFAULT, DELAY_MAX, UNIQUE_BYTES_MAX,
+    DEBOUNCE_DEFAULT_MIN, DEBOUNCE_DELAYS_DEFAULT, DELAY_MAX, TASK_DELAY_MAX, UNIQUE_BYTES_MAX,
 };
+use bessemer_model::units::TimeSpan;
 use bessemer_model::work::{NewTask, TaskState, Unique};
 use bessemer_model::{Millis, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
+use crate::reference::link;
 use crate::state::State;
 use crate::stats::tasks as stats;
+use crate::step::journal;
 use crate::tables::number_at;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::task::life::{self, Fresh};
+use crate::task::{expiry, once};
 
-/// Checks the options of a submitted task.
-pub(crate) fn check(task: &NewTask) -> Result<(), Rejection> {
+/// Checks the options of a submitted task, whose delay may be up to `limit`.
+pub(crate) fn check(task: &NewTask, limit: Millis) -> Result<(), Rejection> {
     let Some(Unique { value, replace, delay_max }) = &task.options.unique else { return Ok(()) };
     let why = if value.is_empty() {
         "replace and delay_max_ms require a unique value".to_owned()
@@ -28,16 +32,20 @@ pub(crate) fn check(task: &NewTask) -> Result<(), Rejection> {
         format!("unique has {} bytes; the limit is {UNIQUE_BYTES_MAX}. Use a hash", value.len())
     } else if delay_max.is_some() && !replace {
         "delay_max_ms requires replace".to_owned()
-    } else if delay_max.is_some_and(|max| !(task.delay..=DELAY_MAX).contains(&max)) {
-        format!("The maximum delay must be between the task's delay and {DELAY_MAX}")
+    } else if delay_max.is_some_and(|max| !(task.delay..=limit).contains(&max)) {
+        format!("The maximum delay must be between the task's delay and {}", TimeSpan(limit))
     } else {
         return Ok(());
     };
     Err(Rejection::setting(why))
 }
 
-/// Refuses a unique value for a task that is not submitted directly.
+/// Refuses a unique value or an identity for a task that is not submitted directly.
 pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
+    if task.options.has_identity() {
+        let why = "Only a task that is submitted directly can have reference, once or retry_of";
+        return Err(Rejection::setting(why));
+    }
     let why = "Only a submitted task can be unique. For a schedule, set overlap";
     task.options.unique.as_ref().map_or(Ok(()), |_| Err(Rejection::setting(why)))
 }
@@ -61,6 +69,7 @@ pub(crate) fn submit(
             state.save_work_usage(row.project, usage);
             if unique.replace {
                 new.delay = bounded_delay(state.now(), &row, new.delay, unique.delay_max);
+                link::supersede(state, (row.project, &row.flow.reference), Some(id))?;
                 replace(state, code, id, row, new)?;
             }
             return Ok((id, true));
@@ -82,7 +91,8 @@ fn find(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
 
 /// The bound only limits postponement: it never moves a start forward.
 fn bounded_delay(now: Millis, row: &TaskRow, delay: Millis, max: Option<Millis>) -> Millis {
-    let default = Millis(delay.0 * DEBOUNCE_DELAYS_DEFAULT).clamp(DEBOUNCE_DEFAULT_MIN, DELAY_MAX);
+    let limit = if delay > DELAY_MAX { TASK_DELAY_MAX } else { DELAY_MAX };
+    let default = Millis(delay.0 * DEBOUNCE_DELAYS_DEFAULT).clamp(DEBOUNCE_DEFAULT_MIN, limit);
     let latest = row.created_at.after(max.unwrap_or(default)).max(row.in_line_since);
     delay.min(Millis(latest.0.saturating_sub(now.0)))
 }
@@ -98,6 +108,8 @@ fn replace(
     mut new: Fresh,
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
+    journal::leave(state, id, &row)?;
+    code.row.apply_move(&mut row);
     // Otherwise frequent updates would keep it at the end of its queue.
     let keeps_place = row.state == TaskState::Waiting
         && new.delay == Millis::ZERO
@@ -111,7 +123,11 @@ fn replace(
         (row.payload_bytes, row.retries_left) = (new.payload.len() as u32, new.retries);
         (row.timeout, row.label, row.trace) = (new.timeout, new.label, new.trace);
         (row.retry, row.original) = (0, None);
+        expiry::disarm(state, id, &row);
+        once::forget(state, &row);
         row.flow = new.flow;
+        once::remember(state, id, &row);
+        expiry::arm(state, id, &row);
         state.rows.put(Table::Body, task::payload_key(id), new.payload);
         state.save_task(id, &row);
         return Ok(());
@@ -154,15 +170,26 @@ pub(crate) fn release(
         state.rows.delete(Table::Row, task::unique_key(row.code, &row.flow.unique));
         return Ok(None);
     };
-    let mut successor = find(state, next)?;
+    let successor = find(state, next)?;
     assert_eq!(successor.flow.after, Some(id), "a value has at most two unfinished tasks");
-    successor.flow.after = None;
-    if successor.in_line_since > state.now() {
-        state.insert_timer(&Timer::Task { due: successor.in_line_since, task: next }, Vec::new());
-    } else {
-        successor.in_line_since = state.now();
-        life::end_delay(state, code, next, &mut successor)?;
-    }
-    state.save_task(next, &successor);
+    unblock(state, code, next, successor)?;
     Ok(Some(next))
+}
+
+/// Saves a task that no longer waits for the end of another. The caller saves the code.
+pub(super) fn unblock(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+) -> Result<(), Fault> {
+    row.flow.after = None;
+    if row.in_line_since > state.now() {
+        state.insert_timer(&Timer::Task { due: row.in_line_since, task: id }, Vec::new());
+    } else {
+        row.in_line_since = state.now();
+        life::end_delay(state, code, id, &mut row)?;
+    }
+    state.save_task(id, &row);
+    Ok(())
 }

@@ -11,10 +11,11 @@ use crate::apply::work::{OpenCode, check_text, submitted};
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::state::State;
+use crate::tables::lineage::Child;
 use crate::task::input::Addendum;
 use crate::task::life::begin;
 use crate::task::submit::{check_options, check_room, fresh};
-use crate::task::unique;
+use crate::task::{children, unique};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -39,7 +40,7 @@ fn check(
     let quota = state.quota(&project);
     check_text(Named::WebhookBody, task.payload.len(), quota.webhook_bytes_max as usize)?;
     check_text(Named::Headers, header_bytes, WEBHOOK_HEADERS_BYTES_MAX)?;
-    check_options(task, &quota)?;
+    check_options(state, task, &quota)?;
     unique::check_absent(task)?;
     let code = state.code_meant(&project, &CodeRef::Name(task.code.clone()))?;
     restriction::check_tasks(state, project.row.number, [task])?;
@@ -53,8 +54,10 @@ fn change(
     task: NewTask,
     addendum: Addendum,
 ) -> Result<TaskId, Fault> {
-    let new = addendum.attach(fresh(state, &code, task)?);
+    let mut new = addendum.attach(fresh(state, &code, task)?);
+    new.flow.started_by = children::parent(state);
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;
+    children::created(state, [Child::Task(id)])?;
     Ok(id)
 }

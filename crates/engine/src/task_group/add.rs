@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use bessemer_model::limits::{
     DELAY_MAX, TASK_GROUP_CODES_MAX, TASK_GROUP_MEMBERS_MAX, TASK_GROUP_NAME_BYTES_MAX,
     TASK_GROUP_SEAL_MIN, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX,
-    TASKS_COUNT_MAX,
+    TASKS_COUNT_MAX, WEBHOOK_BYTES_CEILING,
 };
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
-use bessemer_model::work::CodeRef;
 use bessemer_model::work::task_group::{
     GroupOutcome, GroupRef, GroupState, MemberCounts, NewGroup, NewMember, TaskGroupId,
 };
+use bessemer_model::work::{Bounds, CodeRef};
 use bessemer_model::{Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -20,15 +20,18 @@ use bessemer_seam::mutants::{self, Mutant};
 use super::identity::{Identities, Parent, Scope, identify};
 use super::open::OpenGroup;
 use super::{callback, closed, find, members};
-use crate::apply::work::{check_payload, check_text};
+use crate::apply::work::{bounds, check_text};
 use crate::fault::{Fault, Refusal};
+use crate::json;
 use crate::pool::restriction;
 use crate::push::settings::check_destination;
 use crate::queue::check_time;
 use crate::read_task_groups::{GroupRow, member, named, usage_in};
 use crate::state::{OpenProject, State};
+use crate::tables::lineage::Child;
 use crate::tables::number_at;
 use crate::tables::task_group::{self as keys, Identity};
+use crate::task::children;
 use crate::task::submit::{check_room, check_task};
 
 pub(super) fn create(
@@ -38,7 +41,7 @@ pub(super) fn create(
     members: Vec<NewMember>,
     seal: bool,
 ) -> Result<GroupOutcome, Refusal> {
-    check_settings(&new, seal)?;
+    check_settings(state, &new, seal)?;
     check_members(state, project, &members)?;
     let parent = Parent::of_request(state)?;
     let identities = identify(state, Scope::Creation, &members)?;
@@ -56,6 +59,10 @@ pub(super) fn create(
         Some(row) => OpenGroup::of(row),
         None => begin(state, project, new)?,
     };
+    match created {
+        true => children::created(state, [Child::Group(group.row.id)])?,
+        false => children::reused(state, &group.row)?,
+    }
     Ok(GroupOutcome { created, ..change(state, group, members, identities, seal)? })
 }
 
@@ -75,9 +82,12 @@ pub(super) fn add(
     Ok(change(state, OpenGroup::of(row), members, identities, seal)?)
 }
 
-fn check_settings(new: &NewGroup, seal: bool) -> Result<(), Rejection> {
+fn check_settings(state: &State, new: &NewGroup, seal: bool) -> Result<(), Rejection> {
     check_text(Named::TaskGroupName, new.name.len(), TASK_GROUP_NAME_BYTES_MAX)?;
-    check_payload(new.payload.as_bytes())?;
+    // Escaped, the payload must fit a message, or a gRPC response with the task.
+    let is_message = matches!(new.then, Some(Destination::Queue(_)));
+    let bounds = if is_message { Bounds::V3 } else { bounds(state) };
+    bounds.check_payload(new.payload.as_bytes())?;
     check_time(Timed::SealWithin, new.seal_within, TASK_GROUP_SEAL_MIN, DELAY_MAX)?;
     new.then.iter().try_for_each(check_destination)?;
     // The name is used in URL paths and in an environment variable.
@@ -92,6 +102,12 @@ fn check_settings(new: &NewGroup, seal: bool) -> Result<(), Rejection> {
         }
         _ if new.then.is_none() && !new.payload.is_empty() => {
             "then_payload needs a callback. Set then"
+        }
+        _ if new.then.is_none() && new.callback_on_success => {
+            "callback_on_success needs a callback. Set then"
+        }
+        _ if json::string(&new.payload).len() as u64 > WEBHOOK_BYTES_CEILING => {
+            "then_payload exceeds 3 MiB as a JSON string. Encode its control characters"
         }
         _ => return Ok(()),
     }))
@@ -110,14 +126,18 @@ fn check_members(
             let why = "A member of a task group cannot be unique. Give it a member name instead";
             return Err(Rejection::setting(why).into());
         }
-        check_task(task, &quota)?;
+        crate::task::unique::check_absent(task)?;
+        check_task(state, task, &quota)?;
     }
     restriction::check_tasks(state, project.row.number, members.iter().map(|member| &member.task))
 }
 
 /// The caller was authorized for the request's callback, so the group must have no other.
 fn check_same(state: &State, row: &GroupRow, new: &NewGroup) -> Result<(), Refusal> {
-    if row.then != new.then || callback::payload(state, row.id)? != *new.payload {
+    if row.then != new.then
+        || row.callback_on_success != new.callback_on_success
+        || callback::payload(state, row.id)? != *new.payload
+    {
         return Err(Rejection::TaskGroupExists { group: row.name.clone() }.into());
     }
     Ok(())
@@ -194,7 +214,7 @@ fn check_at_most(what: Counted, count: u64, count_max: u64) -> Result<(), Reject
     (count <= count_max).then_some(()).ok_or(Rejection::CountOutOfRange { what, count, count_max })
 }
 
-fn check_quota(what: Quotum, used: u64, limit: u64) -> Result<(), Rejection> {
+pub(super) fn check_quota(what: Quotum, used: u64, limit: u64) -> Result<(), Rejection> {
     (used <= limit).then_some(()).ok_or(Rejection::OverQuota { what, limit })
 }
 
@@ -228,6 +248,7 @@ fn begin(state: &mut State, project: &OpenProject, new: NewGroup) -> Result<Open
         bytes: new.payload.len() as u64,
         codes: Vec::new(),
         then: new.then,
+        callback_on_success: new.callback_on_success,
         trace: new.trace,
         callback: None,
         is_callback_pending: false,
@@ -237,6 +258,9 @@ fn begin(state: &mut State, project: &OpenProject, new: NewGroup) -> Result<Open
         idle_since: None,
         step: None,
         is_deleted: false,
+        retry: Default::default(),
+        started_by: children::parent(state),
+        waiter: None,
     }))
 }
 

@@ -19,8 +19,7 @@ use crate::tables::task_group::{self as keys, GroupRow};
 /// Empties `State::due_groups`.
 pub(crate) fn create_due(state: &mut State) -> Result<(), Fault> {
     while let Some(id) = state.due_groups.pop_first() {
-        let is_due = |row: &GroupRow| row.state == GroupState::Sealed && row.counts.pending == 0;
-        let Some(row) = with_id(&state.rows, id)?.filter(is_due) else { continue };
+        let Some(row) = with_id(&state.rows, id)?.filter(GroupRow::is_due) else { continue };
         let project = state.find_project(&row.project_id)?;
         if let Some(project) = project.filter(|project| project.row.number == row.project) {
             let mut group = OpenGroup::of(row);
@@ -39,6 +38,15 @@ fn create(
     group: &mut GroupRow,
 ) -> Result<GroupState, Fault> {
     let Some(to) = &group.then else { return Ok(GroupState::Complete) };
+    let (failed, cancelled) = (group.counts.failed, group.counts.cancelled);
+    if group.callback_on_success && failed + cancelled > 0 {
+        group.message = format!(
+            "Its callback was skipped, because not every member succeeded: {failed} failed, \
+             {cancelled} cancelled"
+        )
+        .into();
+        return Ok(GroupState::Failed);
+    }
     let body = summary(group, &payload(state, group.id)?).into_bytes();
     let extras = Extras { trace: group.trace.clone(), ..Extras::default() };
     let message = NewMessage { body, extras, ..NewMessage::default() };
@@ -58,6 +66,7 @@ fn create(
         task.flow.group = Some(Box::new(link));
         state.save_task(id, &task);
         group.is_callback_pending = true;
+        super::retry::supersede_callback(state, group, id)?;
     }
     group.callback = Some(callback);
     Ok(GroupState::Complete)

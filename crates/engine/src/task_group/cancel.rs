@@ -17,18 +17,20 @@ pub(super) fn apply(
     project: &OpenProject,
     which: &GroupRef,
 ) -> Result<TaskGroupId, Refusal> {
-    let mut group = OpenGroup::of(find(state, project, which)?);
+    let group = OpenGroup::of(find(state, project, which)?);
     let id = group.row.id;
     match group.row.state {
         GroupState::Complete => return Err(closed(&group.row)),
         GroupState::Cancelled => {}
-        GroupState::Open | GroupState::Sealed | GroupState::Failed => {
-            group.row.step = Some(next_step(state, 0));
-            group.end(state, GroupState::Cancelled);
-            group.save(state)?;
-        }
+        GroupState::Open | GroupState::Sealed | GroupState::Failed => change(state, group)?,
     }
     Ok(id)
+}
+
+pub(super) fn change(state: &mut State, mut group: OpenGroup) -> Result<(), Fault> {
+    group.row.step = Some(next_step(state, 0));
+    group.end(state, GroupState::Cancelled);
+    group.save(state)
 }
 
 /// Cancels up to `count` pending members, starting at the index `from`. Returns how many.

@@ -18,11 +18,11 @@ use crate::tables::read;
 use crate::tables::task::TaskRow;
 use crate::tables::task_group::{self as keys, Digest, Identity, Occurrences};
 
-/// The same for every try of a task, and for every delivery of a queue worker's message.
+/// The same for every try of a run, and for every delivery of a queue worker's message.
 pub(crate) fn original_id(id: TaskId, row: &TaskRow) -> String {
     match row.only_source() {
         Some(source) => source.message.to_string(),
-        None => row.original.unwrap_or(id).to_string(),
+        None => row.run(id).to_string(),
     }
 }
 
@@ -46,6 +46,7 @@ impl Parent {
         digests.sort_unstable();
         let mut then = Writer::default();
         then.option(group.then.as_ref(), put_destination);
+        then.flag_field(1, group.callback_on_success);
         let (original, payload) = (self.original_id.as_bytes(), group.payload.as_bytes());
         let digest = digest_of(&[original, &then.finish(), payload, digests.as_flattened()]);
         format!("@{:032x}", u128::from_be_bytes(digest)).into()

@@ -3,10 +3,10 @@
 //! Every retry inherits its task's link to the group, but only the try that the member's row names
 //! counts. Results are copied, so that the task history cannot evict them.
 
-use bessemer_model::TaskId;
 use bessemer_model::limits::{TASK_GROUP_BYTES_MAX, TASK_GROUPS_BYTES_MAX};
 use bessemer_model::work::task_group::{GroupLink, MemberState, NewMember, TaskGroupId};
 use bessemer_model::work::{End, TaskResult, TaskState};
+use bessemer_model::{ClusterVersion, TaskId};
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -29,6 +29,7 @@ pub(super) fn add(
     let (id, index) = (group.id, group.counts.total());
     let mut code = state.named_code(group.project, &new.task.code)?.expect("it was checked");
     let mut task = fresh(state, &code, new.task)?;
+    task.flow.started_by = crate::task::children::parent(state);
     task.flow.group =
         Some(Box::new(GroupLink { id, name: group.name.clone(), member: Some(index) }));
     let task = begin(state, &mut code, task)?;
@@ -36,7 +37,6 @@ pub(super) fn add(
     if !group.codes.contains(&code.row.name) {
         group.codes.push(code.row.name.clone());
     }
-    group.counts.pending += 1;
     let row = MemberRow {
         name: new.name,
         code: code.row.name,
@@ -46,14 +46,22 @@ pub(super) fn add(
         result_bytes: None,
         is_result_dropped: false,
         identity,
+        manual_retry: None,
     };
+    append(state, group, &row);
+    Ok(task)
+}
+
+/// Stores a member under the next index, without its result. The caller saves the group.
+pub(super) fn append(state: &mut State, group: &mut GroupRow, row: &MemberRow) {
+    let (id, index) = (group.id, group.counts.total());
+    *group.counts.of(row.state) += 1;
     state.rows.insert(Table::Row, keys::member_key(id, index), row.encode());
     state.rows.insert(Table::Index, keys::member_state_key(id, row.state, index), Vec::new());
-    if let Some(identity) = identity {
+    if let Some(identity) = row.identity {
         let index = u64::from(index).to_be_bytes().to_vec();
         state.rows.insert(Table::Row, keys::identity_key(id, identity), index);
     }
-    Ok(task)
 }
 
 /// The task's group unless it was deleted, and the task's index unless it is the callback.
@@ -101,7 +109,7 @@ pub(crate) fn ended(
     set_state(state, group, (index, row), end)
 }
 
-fn keep_result(
+pub(super) fn keep_result(
     state: &mut State,
     group: &mut GroupRow,
     (index, row): (u32, &mut MemberRow),
@@ -144,19 +152,33 @@ pub(crate) fn retried(state: &mut State, task: &TaskRow, again: TaskId) -> Resul
     let mut row = member(&state.rows, group.row.id, index)?;
     assert_ne!(row.state, MemberState::Pending, "a pending member gets no second task");
     if group.row.state.has_ended() {
+        if state.is_at_least(ClusterVersion::V4) {
+            row.manual_retry = Some(again);
+            state.rows.put(Table::Row, keys::member_key(group.row.id, index), row.encode());
+        }
         return Ok(());
     }
-    if let Some(bytes) = row.result_bytes.take() {
-        group.row.bytes -= u64::from(bytes);
-        state.rows.delete(Table::Body, keys::result_key(group.row.id, index));
-    }
-    group.row.results_dropped -= u32::from(std::mem::take(&mut row.is_result_dropped));
-    (row.task, row.message) = (again, "".into());
+    replace_try(state, &mut group.row, (index, &mut row), again);
     set_state(state, group, (index, row), MemberState::Pending)
 }
 
+/// Makes `task` the try that counts, and drops the outcome of the earlier one.
+pub(super) fn replace_try(
+    state: &mut State,
+    group: &mut GroupRow,
+    (index, row): (u32, &mut MemberRow),
+    task: TaskId,
+) {
+    if let Some(bytes) = row.result_bytes.take() {
+        group.bytes -= u64::from(bytes);
+        state.rows.delete(Table::Body, keys::result_key(group.id, index));
+    }
+    group.results_dropped -= u32::from(std::mem::take(&mut row.is_result_dropped));
+    (row.task, row.message, row.manual_retry) = (task, "".into(), None);
+}
+
 /// Saves the member and the group.
-fn set_state(
+pub(super) fn set_state(
     state: &mut State,
     mut group: OpenGroup,
     (index, mut row): (u32, MemberRow),

@@ -4,12 +4,14 @@
 //! in the entry that leaves it sealed without a pending member; work per member is constant.
 
 mod add;
+pub(crate) mod awaited;
 pub(crate) mod callback;
 mod cancel;
 pub(crate) mod identity;
 pub(crate) mod members;
 mod open;
 pub(crate) mod retention;
+mod retry;
 #[cfg(test)]
 mod tests;
 
@@ -24,9 +26,10 @@ use crate::state::{OpenProject, State};
 use crate::tables::task_group::Step;
 use open::OpenGroup;
 
-/// Members that one step cancels or deletes, and the time until the next.
+/// Members that one step cancels, deletes or retries, and the time until the next.
 const MEMBERS_PER_STEP: usize = 100;
 const PAUSE: Millis = Millis(10);
+const NOT_SEALED: &str = "It was not sealed in time";
 
 pub(crate) fn apply(
     state: &mut State,
@@ -43,6 +46,7 @@ pub(crate) fn apply(
             add::add(state, &project, &group, members, seal)?
         }
         TaskGroupCommand::Cancel { group } => plain(cancel::apply(state, &project, &group)?),
+        TaskGroupCommand::Retry { group } => retry::apply(state, &project, &group)?,
         TaskGroupCommand::Delete { group } => plain(retention::delete(state, &project, &group)?),
     }))
 }
@@ -52,15 +56,24 @@ pub(crate) fn come_due(state: &mut State, id: TaskGroupId, budget: usize) -> Res
     let mut group = OpenGroup::of(stored(&state.rows, id)?);
     let (project, members_max) = (group.row.project, budget.min(MEMBERS_PER_STEP));
     let is_over = group.row.is_deleted || group.row.idle_since.is_some();
-    let members = if is_over || state.has_ended(project)? {
+    let expires = is_over && !group.row.is_deleted;
+    let members = if expires && awaited::journal_of(state, &group.row)?.is_some() {
+        awaited::keep(state, group)?;
+        0
+    } else if is_over || state.has_ended(project)? {
         let deleted = retention::discard(state, group, members_max)?;
         retention::evict(state, project)?;
         deleted
+    } else if group.row.retry.progress.is_some() {
+        let members = retry::step(state, id, members_max)?;
+        // Later timers and commands of this entry must see the callback.
+        callback::create_due(state)?;
+        members
     } else if let Some(step) = group.row.step {
         cancel::step(state, group, step.from, members_max)?
     } else {
         assert_eq!(group.row.state, GroupState::Open, "no other group has a timer");
-        group.row.message = "It was not sealed in time".into();
+        group.row.message = NOT_SEALED.into();
         group.end(state, GroupState::Failed);
         group.save(state)?;
         0

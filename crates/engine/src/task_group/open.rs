@@ -5,10 +5,10 @@
 
 use bessemer_model::limits::TASK_GROUP_AGE;
 use bessemer_model::work::task_group::GroupState;
-use bessemer_model::{Effect, Millis};
+use bessemer_model::{ClusterVersion, Effect, Millis};
 use bessemer_seam::kv::Table;
 
-use super::retention;
+use super::{awaited, retention};
 use crate::fault::Fault;
 use crate::read_task_groups::usage_in;
 use crate::state::State;
@@ -73,6 +73,8 @@ impl OpenGroup {
     }
 
     pub fn end(&mut self, state: &mut State, end: GroupState) {
+        self.row.retry.is_unsealed |=
+            self.row.state == GroupState::Open && state.is_at_least(ClusterVersion::V4);
         self.row.state = end;
         self.row.ended_at.get_or_insert(state.now());
         state.effects.add(Effect::TaskGroupEnded { group: self.row.id });
@@ -81,7 +83,7 @@ impl OpenGroup {
     /// Removes the row of a deleted group that has no further step.
     pub fn save(self, state: &mut State) -> Result<(), Fault> {
         let OpenGroup { mut row, listing, due } = self;
-        let is_idle = row.state.has_ended() && row.counts.pending == 0 && !row.is_callback_pending;
+        let is_idle = row.is_idle();
         let becomes_idle = is_idle && row.idle_since.is_none();
         row.idle_since = is_idle.then_some(row.idle_since.unwrap_or(state.now()));
         if due != due_of(&row) {
@@ -95,12 +97,18 @@ impl OpenGroup {
         if listing != Listing::of(&row) {
             relist(state, &row, [listing, Listing::of(&row)]);
             recount(state, &row, listing)?;
+            if row.state.has_ended() && listing.is_some_and(|it| !it.state.has_ended()) {
+                awaited::ended(state, &row)?;
+            }
+            if row.state == GroupState::Failed && !row.is_deleted {
+                crate::task::children::group_failed(state, &row)?;
+            }
         }
         match row.is_deleted && row.step.is_none() {
             true => state.rows.delete(Table::Row, keys::key(row.id)),
             false => state.rows.put(Table::Row, keys::key(row.id), row.encode()),
         }
-        if row.state == GroupState::Sealed && row.counts.pending == 0 {
+        if row.is_due() {
             state.due_groups.insert(row.id);
         }
         if becomes_idle { retention::evict(state, row.project) } else { Ok(()) }

@@ -10,7 +10,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use super::members::{self, MEMBER_ROWS_MAX};
 use super::open::OpenGroup;
-use super::{find, next_step};
+use super::{awaited, find, next_step};
 use crate::fault::{Fault, Refusal};
 use crate::read_task_groups::{list_in, numbers, stored, usage_in};
 use crate::state::{OpenProject, State};
@@ -27,6 +27,9 @@ pub(super) fn delete(
     let row = find(state, project, which)?;
     if row.idle_since.is_none() {
         return Err(Rejection::TaskGroupBusy { group: row.name }.into());
+    }
+    if let Some(task) = awaited::reader(state, &row)? {
+        return Err(Rejection::RunBusy { task }.into());
     }
     let id = row.id;
     discard(state, OpenGroup::of(row), 0)?;
@@ -63,6 +66,9 @@ pub(super) fn evict(state: &mut State, project: u64) -> Result<(), Fault> {
         || idle.bytes > TASK_GROUPS_BYTES_MAX;
     if is_over && let Some(id) = numbers(&state.rows, &keys::idle_groups(project), None, 1)?.pop() {
         let oldest = stored(&state.rows, TaskGroupId(id))?;
+        if awaited::reader(state, &oldest)?.is_some() {
+            return awaited::keep(state, OpenGroup::of(oldest));
+        }
         discard(state, OpenGroup::of(oldest), 0)?;
     }
     Ok(())

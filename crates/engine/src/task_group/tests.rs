@@ -8,6 +8,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::{Counted, Quotum};
+use bessemer_model::work::step::{JOURNALS_BYTES_MAX, StepAction, StepCommand};
 use bessemer_model::work::task_group::{NewGroup, NewMember};
 use bessemer_model::work::{CodeSettings, End, NewTask, Ran, TaskResult, Took};
 use bessemer_model::{CodeName, Command, GroupId, PoolName, Quota, Request, WorkCommand};
@@ -19,6 +20,7 @@ use crate::apply::apply_request;
 use crate::read_task_groups::{GroupUsage, member, usage_in};
 use crate::state::core::Core;
 use crate::state::overlay::Overlay;
+use crate::tables::journal::{self, Waiter};
 use crate::tables::task_group::usage_key;
 use crate::task::life::finish;
 
@@ -54,6 +56,7 @@ impl Fixture {
             name: name.into(),
             then,
             payload: "x".into(),
+            callback_on_success: false,
             seal_within: second,
             trace: None,
         };
@@ -178,4 +181,37 @@ fn eviction_takes_the_oldest_idle_groups_until_the_rest_fits() {
         assert_eq!(kept(&it), [false, false, true, true]);
     }
     assert!(it.find("with a pending callback").is_some());
+}
+
+#[test]
+fn an_unfinished_run_keeps_its_group_and_counts_towards_the_limit_of_steps() {
+    let mut it = Fixture::new();
+    it.0.core.cluster.version = bessemer_model::ClusterVersion::V4;
+    it.create("parents", 1, false).unwrap();
+    let run = member(&it.0.rows, it.find("parents").unwrap().id, 0).unwrap().task;
+    let signal = |name: &str| {
+        let action = StepAction::Signal { value: "1".into() };
+        Command::Work(WorkCommand::Step(
+            StepCommand { task: run, name: name.into(), action }.into(),
+        ))
+    };
+    it.apply(signal("first")).unwrap();
+    let project = it.project();
+    let mut usage = it.0.work_usage(project).unwrap();
+    usage.step_bytes = JOURNALS_BYTES_MAX;
+    it.0.save_work_usage(project, usage);
+    it.apply(signal("first")).unwrap();
+    let rejection = it.apply(signal("second")).unwrap_err();
+    assert!(matches!(rejection, Rejection::OverQuota { what: Quotum::StepBytes, .. }));
+
+    let number = journal::stored(&it.0.rows, run).unwrap().number;
+    it.create("awaited", 0, false).unwrap();
+    it.edit("awaited", |row| {
+        row.waiter = Some(Waiter { run, number, index: 0 });
+        (row.state, row.bytes) = (GroupState::Cancelled, TASK_GROUPS_BYTES_MAX + 1);
+    });
+    assert!(it.find("awaited").is_some());
+    it.complete("parents", 0);
+    retention::evict(&mut it.0, project).unwrap();
+    assert_eq!(it.find("awaited"), None);
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! lock shop ann 10s +code:a -queue:b env=prod     ann is lock id and holder; 0s releases
 //! renew shop ann 10s …
+//! lock shop ann 10s deploy=start|done|none        or rollback=…, worker=…; to=1 | deployments shop
 //! forget shop | apps | named nightly | dependents | commit hello 1a2b | delete-empty q
 //! ```
 
@@ -39,6 +40,8 @@ pub fn command(words: &[&str]) -> Option<Command> {
                 environment: given(rest, "env="),
                 own: resources(rest, '+'),
                 disown: resources(rest, '-'),
+                registration: given(rest, "registration=").unwrap_or_default(),
+                deployment: crate::deployments::report(rest),
             }))
         }
         ["forget", name] => WorkCommand::DeleteApplication { name: name.into() },
@@ -67,6 +70,7 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             })
             .collect()
         }
+        ["deployments", name] => crate::deployments::list(world, name),
         ["named", name] => {
             let id = read_work::named_schedule(view, project, name).unwrap();
             id.map(|id| world.name_of('s', id.0)).into_iter().collect()

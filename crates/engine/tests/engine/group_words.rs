@@ -1,8 +1,9 @@
 //! Transcript commands for task groups.
 //!
 //! ```text
-//! group g [>>code|>queue] [with=payload] [within=1h] [code:payload[#name][*3] …] [seal]
+//! group g [>>code|>queue] [with=payload] [within=1h] [on-success] [code:payload[#name][*3] …] [seal]
 //! add g[?] [code:payload[#name] …] [seal]      `?` adds an id that the group does not have
+//! retry-group g
 //! cancel-group g   drop-group g   group-info g   members g [failed]   groups   payload-of t1
 //! ```
 
@@ -29,6 +30,7 @@ pub fn command(words: &[&str]) -> Option<WorkCommand> {
                 name: long(name).into(),
                 then: rest.iter().copied().find(|word| word.starts_with('>')).map(destination),
                 payload: option("with=").map(long).unwrap_or_default().into(),
+                callback_on_success: words.contains(&"on-success"),
                 seal_within: option("within=").map_or(TASK_GROUP_SEAL_DEFAULT, millis),
                 trace: None,
             };
@@ -38,6 +40,7 @@ pub fn command(words: &[&str]) -> Option<WorkCommand> {
             TaskGroupCommand::Add { group: which(name), members: members(rest), seal }
         }
         ["cancel-group", name] => TaskGroupCommand::Cancel { group: which(name) },
+        ["retry-group", name] => TaskGroupCommand::Retry { group: which(name) },
         ["drop-group", name] => TaskGroupCommand::Delete { group: which(name) },
         _ => return None,
     })))

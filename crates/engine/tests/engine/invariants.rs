@@ -13,10 +13,11 @@ const CREATE: &str = "code job | join a 4 | put w worker=job | post w a b | work
     submit job a@x b&u c+1h d | cancel t5 | group g >>job with=x job:a job:b
     put q | post q a b c@k d@k e+1h f!pri=2000 g!id=1 h^color=red | reserve q 1
     put f fifo | post f a@a b@b | receive f 1 for 0
-    put s subs=a | post s x y@k z@k | dispatch s a";
+    put s subs=a | post s x y@k z@k | dispatch s a
+    call job a ref=r once=o | ref-cancel r | ref-put r a | ref-part s p x | signal t2 go a";
 
 /// Key prefixes of rows that other rows account for.
-const DERIVED: [(Table, &[&str], Rule); 15] = [
+const DERIVED: [(Table, &[&str], Rule); 17] = [
     (Table::Row, &["S"], Rule::Queues),
     (Table::Index, &["q", "j"], Rule::Queues),
     (Table::Index, &["R", "l"], Rule::MessageIndexes),
@@ -27,7 +28,9 @@ const DERIVED: [(Table, &[&str], Rule); 15] = [
     (Table::Index, &["A", "W", "O", "Y", "F"], Rule::Tasks),
     (Table::Row, &["R"], Rule::TaskKeys),
     (Table::Index, &["B", "N"], Rule::TaskKeys),
-    (Table::Row, &["="], Rule::UniqueTasks),
+    (Table::Row, &["=", "+"], Rule::UniqueTasks),
+    (Table::Index, &["%"], Rule::References),
+    (Table::Row, &["*n"], Rule::Steps),
     (Table::Row, &["On", "Om"], Rule::TaskGroups),
     (Table::Index, &["gl", "gm"], Rule::TaskGroups),
     (Table::Index, &["@"], Rule::TasksByMessage),
@@ -85,6 +88,9 @@ fn missing_and_orphan_rows_are_reported() {
     for (prefix, rule) in [
         ("M", Rule::Bodies),
         ("J", Rule::Bodies),
+        ("%", Rule::Bodies),
+        ("#", Rule::Counters),
+        ("*j", Rule::Counters),
         ("P", Rule::Queues),
         ("Q", Rule::Queues),
         ("h", Rule::Push),
@@ -99,8 +105,8 @@ fn missing_and_orphan_rows_are_reported() {
 fn missing_timers_are_reported() {
     let rows = rich_world().engine.kv().dump();
     let timers = |kind: u8| move |row: &Row| under(Table::Index, "T")(row) && row.1[9] == kind;
-    // Reservation, delay, expiry, task, push, history and group, as in `tables/timer.rs`.
-    for kind in [1, 2, 4, 5, 11, 23, 33] {
+    // Reservation, delay, expiry, task, push, history, group and reference, as in `tables/timer.rs`.
+    for kind in [1, 2, 4, 5, 11, 23, 33, 40] {
         assert_detected(&rows, timers(kind), Rule::Timers, delete);
     }
     assert_detected(&rows, timers(20), Rule::Deduplication, delete);

@@ -93,8 +93,10 @@ fn deleting_each_object_or_its_project_leaves_no_row() {
 /// Covers new kinds of rows without a change here, because each has a transcript.
 #[test]
 fn no_transcript_leaves_a_row_of_a_deleted_project() {
-    // Those above, runners, operators, sign-ins, pools, egress settings, and the audit log.
-    const SHARED: [&str; 13] = ["&", "@", "L", "k", "n", "r", "N", "o", "p", "m", "a", "e", "f"];
+    // Those above, runners, operators, sign-ins, pools, egress settings, refill, and the audit log.
+    // A worker's functions go with its runner row, when the leader finds its lease expired.
+    const SHARED: [&str; 15] =
+        ["!", "&", "@", "L", "k", "n", "r", "N", "^", "o", "p", "m", "a", "e", "f"];
     let mut leaks = Vec::new();
     for path in stories() {
         for (number, story) in fs::read_to_string(&path).unwrap().split("\n\n").enumerate() {

@@ -1,6 +1,6 @@
 //! The transcript word `lineage`, and the limits of a lineage.
 
-use bessemer_engine::read_lineage::{Presence, Start, Subject, lineage};
+use bessemer_engine::read_lineage::{Presence, Start, Subject, failed_children, lineage};
 use bessemer_model::{Millis, QueueName, TaskId};
 
 use crate::leftovers::{pass, say_all};
@@ -24,6 +24,9 @@ pub fn words(world: &mut World, of: &str) -> String {
             Subject::Message(queue, id, Presence::Present(it)) => {
                 let how = if it.is_redriven { "redriven to" } else { "in" };
                 format!("{} {how} {queue}", world.message_name(id))
+            }
+            Subject::Message(queue, id, Presence::Redriven(_)) => {
+                format!("{} Redriven {queue}", world.message_name(id))
             }
             Subject::Message(queue, id, presence) => {
                 format!("{} {presence:?} {queue}", world.message_name(id))
@@ -59,8 +62,9 @@ fn tasks_from_before_the_upgrade_are_found_or_the_lineage_is_partial() {
 }
 
 #[test]
-fn a_redriven_message_keeps_its_failed_tasks() {
-    let mut world = World::new();
+fn a_redriven_message_keeps_its_failed_tasks_at_cluster_version_3() {
+    let mut world = World::empty();
+    say_all(&mut world, "init 3 | project");
     say_all(&mut world, "code job | put q worker=job dead=d/2 | join a 1 | post q x");
     say_all(&mut world, "work q@a/1 | report t1.1@a/1 error retry=never | redrive d m1>q");
     for queue in ["q", "d"] {
@@ -111,4 +115,72 @@ fn a_long_chain_is_partial_and_includes_the_requested_task() {
     assert!(world.say("lineage t1").ends_with("OnSuccess t100, partial"));
     let found = world.say("lineage t121");
     assert!(found.starts_with("Start t71, ") && found.ends_with("t121, partial"), "{found}");
+}
+
+/// A cluster of this version, in which `t1` runs.
+fn with_parent(version: u32) -> World {
+    let mut world = World::empty();
+    say_all(&mut world, &format!("init {version} | project | code job | join a 4"));
+    say_all(&mut world, "submit job x | place t1@a/1");
+    world
+}
+
+/// How many tasks and groups of `t1` have failed.
+fn failures(world: &mut World) -> (usize, usize) {
+    let parent = TaskId(world.number_of("t1"));
+    let found = failed_children(world.engine.kv(), parent).unwrap();
+    (found.tasks.len(), found.groups.len())
+}
+
+#[test]
+fn parents_are_recorded_only_from_cluster_version_4() {
+    let mut world = with_parent(3);
+    say_all(&mut world, "as t1.1 submit job x | as t1.1 post q x | as t1.1 group g >q job:a");
+    assert_eq!(world.say("lineage t1"), "Start t1");
+    assert_eq!(world.say("lineage t2"), "Start t2");
+    assert_eq!(world.say("lineage t3"), "Start g, Member t3");
+    assert_eq!(world.say("lineage q m1"), "Start m1 in q");
+    say_all(&mut world, "upgrade 4 | as t1.1 submit job x");
+    assert_eq!(world.say("lineage t1"), "Start t1, Started t4");
+}
+
+#[test]
+fn many_children_are_counted_and_a_late_failure_is_listed() {
+    let mut world = with_parent(4);
+    for _ in 0..30 {
+        say_all(&mut world, "as t1.1 submit job x");
+    }
+    say_all(&mut world, "report t1.1@a/1 complete");
+    assert!(world.say("lineage t1").starts_with("Start t1 +20, Started t2, "));
+    assert!(world.say("lineage t31").starts_with("Start t1 +19, Started t31, Started t2, "));
+    say_all(&mut world, "place t31@a/1 | report t31.1@a/1 error");
+    assert!(world.say("lineage t1").ends_with("Started t11, Started t31!"));
+    assert_eq!(failures(&mut world), (1, 0));
+    say_all(&mut world, "again t31");
+    assert_eq!(failures(&mut world), (0, 0));
+    for task in 2..=30 {
+        say_all(&mut world, &format!("place t{task}@a/1 | report t{task}.1@a/1 error"));
+    }
+    assert!(world.say("lineage t1").starts_with("Start t1 +10, "));
+}
+
+#[test]
+fn a_late_group_with_a_failed_member_is_listed() {
+    let mut world = with_parent(4);
+    for group in 1..=12 {
+        say_all(&mut world, &format!("as t1.1 group n{group} >q job:a seal"));
+    }
+    say_all(&mut world, "place t13@a/1 | report t13.1@a/1 error");
+    assert_eq!(failures(&mut world), (0, 1));
+    say_all(&mut world, "drop-group n12");
+    assert_eq!(failures(&mut world), (0, 0));
+}
+
+#[test]
+fn a_batch_keeps_the_parent_of_each_message() {
+    let mut world = with_parent(4);
+    say_all(&mut world, "put q worker=job+4 | post q a | as t1.1 post q b c | post q d");
+    say_all(&mut world, "work q@a/1 | report t2.1@a/1 complete");
+    let has_parent = |id| world.say(&format!("lineage q {id}")).starts_with("Start t1");
+    assert_eq!(["m1", "m2", "m3", "m4"].map(has_parent), [false, true, true, false]);
 }

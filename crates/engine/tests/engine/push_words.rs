@@ -20,13 +20,16 @@ use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatch, Dispatched, PushKind, Subscriber,
     SubscribersPatch, WebhookId,
 };
-use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{
+    EventFormat, FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme,
+};
 use bessemer_model::{
     AlertId, Attribute, CodeName, DeadLetterReason, Extras, Metadata, Millis, PoolName, Position,
     QueueName, QueuePatch, QueueSettings, Rejection, RoutingCommand, TaskId, TraceContext,
 };
 use bessemer_seam::kv::Kv;
 
+use crate::notify_words;
 use crate::words::{long, message_id, millis, number, reservation_id};
 use crate::world::{World, rejection_words};
 
@@ -56,7 +59,9 @@ fn trace_words(trace: &TraceContext) -> String {
 pub fn destination(word: &str) -> Destination {
     match word.strip_prefix(">>") {
         Some(code) => {
-            Destination::Code { code: CodeName::new(code), pool: PoolName::new("default") }
+            // `>>code/` inherits the pool.
+            let (code, pool) = code.strip_suffix('/').map_or((code, "default"), |code| (code, ""));
+            Destination::Code { code: CodeName::new(code), pool: PoolName::new(pool) }
         }
         None => Destination::Queue(QueueName::new(long(&word[1..]))),
     }
@@ -171,7 +176,10 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
                             body: long(body).into(),
                             content_type: option("type=").unwrap_or_default().into(),
                         });
-                        RouteTarget::Code { code, pool, timeout: Millis(60_000), wait, reply }
+                        let event_format =
+                            EventFormat::ALL.into_iter().find(|it| rest.contains(&it.name()));
+                        let timeout = Millis(60_000);
+                        RouteTarget::Code { code, pool, timeout, wait, reply, event_format }
                     }
                 },
                 auth: option("secret=").map_or(RouteAuth::Token, |secret| RouteAuth::Signature {
@@ -182,6 +190,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
                 dedupe_header: option("dedupe=").map(Into::into),
             }))
         }
+        ["notify", name, rest @ ..] => notify_words::command(world, name, rest),
         ["drop-route", method, path] => RoutingCommand::DeleteRoute(key(method, path)),
         _ => return None,
     })
@@ -312,6 +321,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             };
             found.unwrap().map(|found| found.messages.into_iter().map(words).collect())
         }
+        ["notifications"] => Ok(notify_words::subscriptions(world)),
+        ["projects-and-keys"] => Ok(notify_words::projects_and_keys(world)),
         ["routes"] => Ok(read_routing::routes(&view, &project)
             .unwrap()
             .iter()

@@ -90,7 +90,7 @@ impl Work {
             20..=27 => {
                 // Those that were lost wait for another runner.
                 let (task, (runner, incarnation)) = (self.attempt().0, self.runner());
-                let assignments = vec![Assignment { task, runner, incarnation }];
+                let assignments = vec![Assignment { task, runner, incarnation, slot: None }];
                 WorkCommand::AssignTasks { assignments }
             }
             28..=62 => {
@@ -99,7 +99,7 @@ impl Work {
                     let (runner, incarnation) = self.runner();
                     let queue = QueueName::new(self.chance.pick(&QUEUES));
                     let project = ProjectId::new(self.chance.pick(&PROJECTS));
-                    MessageSlot { project, queue, runner, incarnation }
+                    MessageSlot { project, queue, runner, incarnation, slot: None }
                 });
                 WorkCommand::AssignMessages { slots: slots.collect() }
             }
@@ -140,7 +140,7 @@ impl Work {
             }
             (WorkCommand::AssignTasks { assignments }, WorkOutcome::Assigned { attempts }) => {
                 if let [Some(attempt)] = attempts[..] {
-                    let Assignment { task, runner, incarnation } = assignments[0].clone();
+                    let Assignment { task, runner, incarnation, .. } = assignments[0].clone();
                     self.attempts.push((task, attempt, runner, incarnation));
                 }
             }

@@ -527,23 +527,23 @@ fn tasks_are_refused_in_this_order() {
             ("unknown project", "in x / submit gone a*1001", "ProjectMissing"),
             ("none", "submit hello", "CountOutOfRange Tasks"),
             ("too many", "submit hello a%65537*1001", "CountOutOfRange Tasks"),
-            ("long payload", "submit gone a%65537<0+8d/%0", "LengthOutOfRange Payload"),
-            ("no time", "submit gone a<999ms+8d/%0", "TimeOutOfRange TaskTimeout"),
-            ("long time", "submit gone a<86401s+8d/%0", "TimeOutOfRange TaskTimeout"),
-            ("long delay", "submit gone a<1s+604801s/%0", "TimeOutOfRange Delay"),
+            ("long payload", "submit gone a%1048577<0+367d/%0", "LengthOutOfRange Payload"),
+            ("no time", "submit gone a<999ms+367d/%0", "TimeOutOfRange TaskTimeout"),
+            ("long time", "submit gone a<86401s+367d/%0", "TimeOutOfRange TaskTimeout"),
+            ("long delay", "submit gone a<1s+31622401s/%0", "TimeOutOfRange Delay"),
             ("long pool", "submit gone a/p%65", "LengthOutOfRange PoolName"),
             ("unknown code", "submit gone a", "CodeMissing"),
-            ("at its limits", "submit hello a%65536<3600s+604800s/p%64", "ok"),
+            ("at its limits", "submit hello a%1048576<3600s+366d/p%64", "ok"),
             ("cancel of another's", "in other / project / cancel t1", "TaskMissing"),
             ("cancel of an ended one", "cancel t3", "TaskEnded"),
             ("progress of nothing", "progress t0 101 m%1025", "TaskMissing"),
             ("more than all", "progress t3 101 m%1025", "CountOutOfRange Percent"),
             ("long message", "progress t3 100 m%1025", "LengthOutOfRange TaskMessage"),
             ("progress of an ended one", "progress t3 100 m%1024", "TaskEnded"),
-            ("again, but nothing", "again t0 after 8d", "TaskMissing"),
-            ("again, but late", "drop-code c1 / again t3 after 604801s", "TimeOutOfRange Delay"),
+            ("again, but nothing", "again t0 after 367d", "TaskMissing"),
+            ("again, but late", "drop-code c1 / again t3 after 31622401s", "TimeOutOfRange Delay"),
             ("again, without its code", "drop-code c1 / again t3", "CodeMissing"),
-            ("again", "again t3 after 604800s", "ok"),
+            ("again", "again t3 after 366d", "ok"),
         ],
     );
 }
@@ -556,7 +556,7 @@ fn schedules_and_runners_are_refused_in_this_order() {
         &[
             ("unknown project", "in x / schedule gone a%65537", "ProjectMissing"),
             ("long payload", "schedule gone a%65537 every 1s", "LengthOutOfRange Payload"),
-            ("too often", "schedule gone a every 59999ms", "TimeOutOfRange ScheduleEvery"),
+            ("too often", "schedule gone a every 9999ms", "TimeOutOfRange ScheduleEvery"),
             ("unknown code", "schedule gone a every 60s", "CodeMissing"),
             ("no expression", "schedule gone a cron -%0", "LengthOutOfRange Cron"),
             ("long expression", "schedule gone a cron *%256", "LengthOutOfRange Cron"),
@@ -624,10 +624,15 @@ fn a_project_has_so_many_codes_and_a_code_so_many_revisions_with_tasks() {
         world.say("submit n5 a");
         assert!(!world.say("code n5").contains("rejected"));
     }
+    world.say("submit n5 a");
     assert_eq!(world.say("code n5"), "rejected OverQuota Revisions");
     // Once the oldest is not needed, it goes.
     world.say("cancel t1");
     assert_eq!(world.say("code n5"), "c6 revision 101");
+    // At the limit, so does a recent one.
+    assert_eq!(world.say("code n5"), "c6 revision 102");
+    world.say("submit n5 a");
+    assert_eq!(world.say("code n5"), "rejected OverQuota Revisions");
     assert!(!world.say("drop-code c1").contains("rejected"));
     assert_eq!(world.say("code one-more"), "c1001 revision 1");
 }

@@ -1,5 +1,6 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
+//! `raised` makes the result a handler's exception.
 
 use bessemer_model::work::{RetryHint, TaskResult};
 use bessemer_seam::retry_hint;
@@ -10,7 +11,9 @@ use crate::world::World;
 const PARTS: [&str; 3] = ["result=", "location=", "failed="];
 
 pub fn is_part(word: &str) -> bool {
-    PARTS.iter().any(|part| word.starts_with(part)) || word.starts_with("retry=")
+    PARTS.iter().any(|part| word.starts_with(part))
+        || word.starts_with("retry=")
+        || word == "raised"
 }
 
 pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
@@ -22,7 +25,9 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         let (name, hint) = item.split_once(':').unwrap_or((item, ""));
         (message_id(world, name), retry_hint::parse(hint))
     });
+    let content_type = if words.contains(&"raised") { TaskResult::ERROR_CONTENT_TYPE } else { "" };
     Some(Box::new(TaskResult {
+        content_type: content_type.into(),
         body: body.map(long).unwrap_or_default().into(),
         headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
         failed_messages: failed.clone().map(|(id, _)| id).collect(),

@@ -50,6 +50,9 @@ pub fn command(words: &[&str]) -> Option<SecurityCommand> {
         ["reencrypt", name, from, to] => {
             reencrypt(Encrypted::Secret { name: (*name).into() }, from, to)
         }
+        ["reencrypt-notify", name, from, to] => {
+            reencrypt(Encrypted::Subscription { name: (*name).into() }, from, to)
+        }
         ["reencrypt-login", registry, from, to] => {
             reencrypt(Encrypted::Login { registry: (*registry).into() }, from, to)
         }
@@ -124,9 +127,13 @@ pub fn ciphertext_words(bytes: &[u8]) -> String {
 /// Unlike `Permission::from_str`, leaves the limits to the engine.
 pub fn permissions(list: &str) -> Permissions {
     let one = |word: &str| {
-        let (action, pattern) = word.split_once(':').expect("action:pattern");
+        let (action, pattern) = word.split_once([':', '@']).expect("action:pattern");
         let action = ScopedAction::ALL.into_iter().find(|known| known.name() == action);
-        Permission { action: action.expect("an action"), pattern: long(pattern).into() }
+        Permission {
+            action: action.expect("an action"),
+            pattern: long(pattern).into(),
+            is_application: !word.contains(':'),
+        }
     };
     list.split(',').map(one).collect()
 }

@@ -1,12 +1,13 @@
 //! Transcript words for statistics. Counts of 0 are left out, and so are steps without a change.
 //!
 //! ```text
-//! stats q   totals   chart hour|day   code-stats   daily   missed s1
+//! stats q   totals   chart hour|day   code-stats   daily   missed s1   outcomes [DAYS]   recent-runs s1
 //! ```
 
 use std::ops::ControlFlow;
 
 use bessemer_engine::read_stats::{self, Point};
+use bessemer_engine::{read_outcomes, read_work};
 use bessemer_model::stats::{Activity, EndCounts, StatsRange, TaskTotals};
 use bessemer_model::{QueueName, ScheduleId};
 use bessemer_seam::kv::Kv;
@@ -67,6 +68,29 @@ pub fn look(world: &World, words: &[&str]) -> Option<String> {
         ["missed", schedule] => {
             let found = read_stats::missed_runs(&view, ScheduleId(world.number_of(schedule)));
             found.unwrap().iter().map(|it| format!("{} by {}", it.count, it.last_at)).collect()
+        }
+        ["outcomes", days @ ..] => {
+            let days = days.first().map_or(0, |days| days.parse().unwrap());
+            let found = read_outcomes::code_sums(&view, project, days, now).unwrap();
+            let codes = found.codes.iter().map(|(code, sums)| {
+                let newest = read_outcomes::newest_unresolved(&view, project, code, now).unwrap();
+                let newest = newest.and_then(|task| task.ended_at).map(|at| format!("by {at}"));
+                let counted = counts([
+                    ("complete", sums.complete),
+                    ("failed", sums.failed),
+                    ("final", sums.final_failures),
+                    ("run-ms", sums.run_ms),
+                    ("unresolved", code.unresolved_failures),
+                ]);
+                join([counted, newest.unwrap_or_default()], " ")
+            });
+            codes.collect()
+        }
+        ["recent-runs", schedule] => {
+            let found = read_work::schedule(&view, project, ScheduleId(world.number_of(schedule)));
+            let recent = found.unwrap().expect("the schedule exists").recent;
+            let success = recent.last_success.map(|(at, _)| format!("succeeded at {at}"));
+            vec![counts([("skipped", recent.skipped.count)]), success.unwrap_or_default()]
         }
         _ => return None,
     };

@@ -3,7 +3,7 @@
 
 use bessemer_engine::read_task_groups::{self as reads, MemberQuery};
 use bessemer_model::Millis;
-use bessemer_model::limits::{RESULT_BYTES_MAX, TASK_GROUP_CODES_MAX};
+use bessemer_model::limits::{RESULT_V3_BYTES_MAX, TASK_GROUP_CODES_MAX};
 use bessemer_model::work::task_group::MemberState;
 
 use crate::group_words::find;
@@ -76,7 +76,7 @@ fn pages_end_at_their_count_or_size_and_continue() {
     say_all(&mut world, "group g job:a*7 seal");
     for task in 1..=7 {
         let end = if task % 2 == 0 { "error" } else { "complete" };
-        run(&mut world, task, &format!("{end} result=x%{RESULT_BYTES_MAX}"));
+        run(&mut world, task, &format!("{end} result=x%{RESULT_V3_BYTES_MAX}"));
     }
     let page = |from, count, state, with_results| {
         let query = MemberQuery { from, count, state, with_results };
@@ -99,4 +99,60 @@ fn a_group_has_a_bounded_number_of_code_packages() {
     }
     assert_eq!(world.say("add g job:a"), "rejected CountOutOfRange GroupCodes");
     say_all(&mut world, "add g c0:a");
+}
+
+#[test]
+fn a_large_retry_takes_bounded_steps_and_keeps_its_source_until_it_is_copied() {
+    let mut world = world();
+    say_all(&mut world, "group g >>job job:a*250 seal");
+    run(&mut world, 250, "complete result=x");
+    say_all(&mut world, "cancel-group g | at 1s tick | at 2s tick | at 3s tick");
+    say_all(&mut world, "at 9s tick | retry-group g");
+    assert!(world.say("drop-group g").starts_with("rejected TaskGroupBusy"));
+    for (second, counts) in [
+        (10, "200 cancelled"),
+        (11, "100 pending, 1 complete, 149 cancelled"),
+        (12, "200 pending, 1 complete, 49 cancelled"),
+        (13, "249 pending, 1 complete"),
+    ] {
+        say_all(&mut world, &format!("at {second}s tick | restart"));
+        assert_eq!(world.say("group-info g-retry-1"), format!("sealed, {counts}"));
+    }
+    say_all(&mut world, "drop-group g");
+}
+
+#[test]
+fn a_retry_that_is_cancelled_or_loses_its_project_at_any_step_leaves_nothing() {
+    for (ticks, last) in (0..4).flat_map(|n| [(n, "cancel-group g-retry-1"), (n, "drop-project")]) {
+        let mut world = world();
+        say_all(&mut world, "group g >q with=x job:a*250 seal | cancel-group g");
+        say_all(&mut world, "at 1s tick | at 2s tick | at 3s tick | retry-group g");
+        for tick in 0..8 {
+            if tick == ticks {
+                say_all(&mut world, last);
+            }
+            say_all(&mut world, &format!("at {}s tick", 4 + tick));
+        }
+        if last != "drop-project" {
+            assert_eq!(world.say("group-info g-retry-1"), "cancelled, 250 cancelled");
+            say_all(&mut world, "retry-group g-retry-1 | drop-project");
+        }
+        for _ in 0..8 {
+            pass(&mut world, Millis(10));
+        }
+        assert_eq!(world.rows(), "L 1, N 1, n 1", "{last} after {ticks}");
+    }
+}
+
+#[test]
+fn a_retry_copies_a_bounded_size_per_step_and_then_creates_its_callback() {
+    let mut world = world();
+    say_all(&mut world, "group g >>job job:a*7");
+    (1..=7).for_each(|task| {
+        run(&mut world, task, &format!("complete result=x%{RESULT_V3_BYTES_MAX}"))
+    });
+    say_all(&mut world, "add g seal | group-info g | cancel t8 | retry-group g");
+    assert_eq!(world.say("group-info g-retry-1"), "sealed, 4 complete");
+    say_all(&mut world, "at 1s tick");
+    assert_eq!(world.say("group-info g-retry-1"), "complete, 7 complete, callback t9");
 }

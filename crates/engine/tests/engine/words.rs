@@ -47,7 +47,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
     }
     match words {
         ["in", project] => {
-            world.project = ProjectId::new(*project);
+            world.project = crate::notify_words::project(project);
             Said::Nothing("ok".into())
         }
         ["cold"] => {
@@ -107,10 +107,13 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| option_words::look(world, words))
                 .or_else(|| egress_words::look(world, words))
                 .or_else(|| state_words::look(world, words))
+                .or_else(|| crate::references::look(world, words))
+                .or_else(|| crate::steps::look(world, words))
                 .or_else(|| crate::group_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
                 .or_else(|| crate::activity::look(world, words))
                 .or_else(|| crate::limit_words::look(world, words))
+                .or_else(|| crate::moved_tasks::look(world, words))
                 .or_else(|| crate::applications::look(world, words))
             {
                 Some(answer) => Said::Nothing(answer),
@@ -177,7 +180,9 @@ fn request(world: &World, words: &[&str]) -> Request {
 }
 
 fn command(world: &World, words: &[&str]) -> Command {
-    let stop = crate::planned_stops::command(world, words);
+    let stop = crate::planned_stops::command(world, words)
+        .or_else(|| crate::shared_slots::command(world, words))
+        .or_else(|| crate::workers::command(world, words));
     if let Some(command) = stop.or_else(|| work_words::command(world, words)) {
         return Command::Work(command);
     }
@@ -187,7 +192,10 @@ fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = crate::limit_words::command(world, words) {
         return Command::Work(command);
     }
-    if let Some(command) = crate::group_words::command(words) {
+    if let Some(command) = crate::group_words::command(words)
+        .or_else(|| crate::references::command(world, words))
+        .or_else(|| crate::steps::command(world, words))
+    {
         return Command::Work(command);
     }
     if let Some(command) = push_words::command(world, words) {

@@ -189,6 +189,8 @@ impl Work {
             }
             28..=31 => WorkCommand::CancelTask { task: self.some(|work| &work.tasks, TaskId(0)) },
             32 => WorkCommand::RetryTask {
+                keeps_due: false,
+                fresh: false,
                 pool: None,
                 task: self.some(|work| &work.tasks, TaskId(0)),
                 delay: Millis::ZERO,
@@ -227,7 +229,7 @@ impl Work {
                 let assignments = (0..count).map(|_| {
                     let (runner, incarnation) = self.runner();
                     let task = self.some(|work| &work.tasks, TaskId(0));
-                    Assignment { task, runner, incarnation }
+                    Assignment { task, runner, incarnation, slot: None }
                 });
                 WorkCommand::AssignTasks { assignments: assignments.collect() }
             }

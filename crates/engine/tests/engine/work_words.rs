@@ -6,7 +6,7 @@
 //! share [4] [weight=300]                       tasks of the project that may run; the project's share
 //! login r.io me xxxx                           what a registry is told: user, sealed password   logout r.io
 //! pool gpu p=2 other=1 within 5s [only:p]     what projects have of it, and its aim   drop-pool gpu
-//! submit hello a b+5s c!high d/gpu             + delay, ! priority, / pool
+//! submit hello a b+5s c!high d/gpu             + delay, ! priority, / pool, ~ expiry
 //! cancel t1   progress t1 50 half   again t1 [after 5s]
 //! hook hello a [name=value …]                  a webhook request   input t1: what its worker gets
 //! pause-schedule s1   resume-schedule s1   run-schedule s1
@@ -16,8 +16,9 @@
 //! schedule hello a from 60s cron minutely      unschedule s1   plan s1 60s 120s 180s …: after, then slots
 //! join a[#boot[<seen]] 2 [pool …]   lose a 1    how often it had joined
 //! place t1@a/1 t2@a/1                           a runner and its incarnation
+//! refill [2 …]                                 enables it, with these nodes unavailable
 //! work q@a/1 q@b/1                             the next message of a queue
-//! report t1.1@a/1 preparing|running|lost|complete|error|timeout|cancelled [message]
+//! report t1.1@a/1 preparing|running|lost|complete|error|timeout|cancelled [a_message]
 //! report t1.1@a/1 running 5+3               steps in ms: code, create, release, run; also of an end
 //! report t1.1@a/1 logged 0 text             from a byte of the attempt's log on
 //! env t1   lines                               what a worker is told of its message; queues that wait
@@ -32,9 +33,9 @@ use bessemer_engine::{
 };
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask,
-    NewSchedule, NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved,
-    SealedLogin, Share, TaskLimits, TaskState, Timetable, Took,
+    Assignment, Capabilities, CatchUp, CodeRef, End, Event, MessageSlot, MessageTask, NewSchedule,
+    NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
+    TaskLimits, TaskOptions, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -42,9 +43,9 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Kv;
 
-use crate::push_words::destination;
 use crate::result_words;
-use crate::security_words::{ciphertext, ciphertext_words, permissions};
+use crate::security_words::{ciphertext, ciphertext_words};
+use crate::setting_words::settings;
 use crate::words::{after_word, cut, long, many, millis, number};
 use crate::world::World;
 
@@ -72,6 +73,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             settings: Box::new(settings(world, rest)),
             keeps_package: false,
         },
+        ["move-waiting", code] => WorkCommand::MoveWaitingTasks { code: meant(world, code) },
         ["pause", code] => WorkCommand::PauseCode { code: meant(world, code), paused: true },
         ["resume", code] => WorkCommand::PauseCode { code: meant(world, code), paused: false },
         ["drop-code", code] => WorkCommand::DeleteCode { code: meant(world, code) },
@@ -130,13 +132,14 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["run-schedule", schedule] => {
             WorkCommand::RunSchedule { schedule: ScheduleId(world.number_of(schedule)) }
         }
-        [kind @ ("host" | "engine" | "handlers"), runner, slots, stacks @ ..] => {
+        [kind @ ("host" | "engine" | "handlers" | "lambda"), runner, slots, stacks @ ..] => {
             let mut join = command(world, &["join", runner, slots])?;
             if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
                 let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
                 *capabilities = Some(Capabilities {
                     containers: *kind == "engine",
-                    handlers: *kind == "handlers",
+                    handlers: ["handlers", "lambda"].contains(kind),
+                    lambda_compat: *kind == "lambda",
                     stacks,
                     ..Capabilities::default()
                 });
@@ -151,6 +154,8 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             message: long(message).into(),
         },
         ["again", task, rest @ ..] => WorkCommand::RetryTask {
+            keeps_due: rest.contains(&"keep-due"),
+            fresh: rest.contains(&"fresh"),
             pool: rest.iter().find_map(|word| word.strip_prefix("pool=")).map(PoolName::new),
             task: TaskId(world.number_of(task)),
             delay: after_word(rest, "after").unwrap_or(Millis::ZERO),
@@ -190,6 +195,9 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                 },
             }
         }
+        ["refill", nodes @ ..] => WorkCommand::EnableRefill {
+            unavailable: nodes.iter().map(|node| bessemer_model::NodeId(number(node))).collect(),
+        },
         [verb @ ("drain" | "undrain"), runner] => WorkCommand::DrainRunner {
             runner: RunnerId::new(long(runner)),
             drained: *verb == "drain",
@@ -209,7 +217,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             let places = places.iter().map(|place| {
                 let (task, holder) = cut(place, '@');
                 let (runner, incarnation) = holder_of(holder);
-                Assignment { task: TaskId(world.number_of(task)), runner, incarnation }
+                Assignment { task: TaskId(world.number_of(task)), runner, incarnation, slot: None }
             });
             WorkCommand::AssignTasks { assignments: places.collect() }
         }
@@ -218,7 +226,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                 let (queue, holder) = cut(slot, '@');
                 let (runner, incarnation) = holder_of(holder);
                 let (project, queue) = (world.project.clone(), QueueName::new(queue));
-                MessageSlot { project, queue, runner, incarnation }
+                MessageSlot { project, queue, runner, incarnation, slot: None }
             });
             WorkCommand::AssignMessages { slots: slots.collect() }
         }
@@ -241,46 +249,7 @@ fn meant(world: &World, code: &str) -> CodeRef {
     }
 }
 
-fn settings(world: &World, words: &[&str]) -> CodeSettings {
-    let mut settings = CodeSettings { image: "image".into(), ..CodeSettings::default() };
-    for word in words {
-        match word.split_once('=') {
-            Some(("max", max)) => settings.concurrency_max = Some(number(max) as u32),
-            Some(("retries", word)) => {
-                let (retries, delay) = cut(word, '/');
-                settings.retries = number(retries) as u32;
-                settings.retry_delay = delay.map_or(Millis::ZERO, millis);
-            }
-            Some(("backoff", max)) => settings.retry_delay_max = millis(max),
-            Some(("package", name)) => {
-                settings.package = Some(PackageId(world.number_of(name)));
-            }
-            Some(("config", text)) => settings.config = long(text).into(),
-            Some(("env", text)) => settings.env = vec![("NAME".into(), long(text).into())],
-            None if *word == "reuse" => settings.reuse = true,
-            Some(("stack", name)) => settings.stack = long(name).into(),
-            Some(("secrets", names)) => {
-                settings.secrets = names.split(',').map(Into::into).collect()
-            }
-            Some(("allow", list)) => settings.allow = permissions(list),
-            Some(("then", to)) => settings.on_success = Some(destination(to)),
-            Some(("else", to)) => settings.on_failure = Some(destination(to)),
-            Some(("pool", name)) => settings.defaults.pool = Some(PoolName::new(long(name))),
-            Some(("timeout", time)) => settings.defaults.timeout = Some(millis(time)),
-            Some(("memory", mib)) => settings.defaults.memory_mib = Some(number(mib) as u32),
-            Some(("image", name)) => settings.image = name.into(),
-            None if *word == "warm" => settings.warm = true,
-            Some(("handler", name)) => settings.handler = long(name).into(),
-            Some(("min", count)) => settings.warm_min = number(count) as u32,
-            None if *word == "writable" => settings.writable_root = true,
-            None => settings.priority = priority(word),
-            other => panic!("cannot read setting {other:?}"),
-        }
-    }
-    settings
-}
-
-fn priority(word: &str) -> Priority {
+pub fn priority(word: &str) -> Priority {
     match word {
         "low" => Priority::Low,
         "medium" => Priority::Medium,
@@ -299,6 +268,7 @@ pub fn task(code: &str, word: &str) -> NewTask {
     let (word, extras) = cut(word, '^');
     let (word, pool) = cut(word, '/');
     let (word, first) = cut(word, '!');
+    let (word, expires) = cut(word, '~');
     let (word, delay) = cut(word, '+');
     let (payload, timeout) = cut(word, '<');
     NewTask {
@@ -310,7 +280,7 @@ pub fn task(code: &str, word: &str) -> NewTask {
         pool: PoolName::new(pool.map_or("default".into(), long)),
         label: "".into(),
         trace: extras.and_then(|word| crate::push_words::extras(word).trace),
-        options: Default::default(),
+        options: TaskOptions { expires: expires.map(millis), ..TaskOptions::default() },
     }
 }
 
@@ -343,8 +313,9 @@ fn schedule(code: &str, payload: &str, words: &[&str]) -> NewSchedule {
 }
 
 fn holder_of(word: Option<&str>) -> (RunnerId, u64) {
-    let (runner, incarnation) = cut(word.expect("…@runner/incarnation"), '/');
-    (RunnerId::new(runner), number(incarnation.expect("runner/incarnation")))
+    let (runner, incarnation) =
+        word.and_then(|it| it.rsplit_once('/')).expect("…@runner/incarnation");
+    (RunnerId::new(runner), number(incarnation))
 }
 
 fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
@@ -354,7 +325,7 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
     let ended = |end| {
         let result = result_words::result(world, rest);
         let message = rest.iter().find(|word| !is_steps(word) && !result_words::is_part(word));
-        let message = message.map_or(String::new(), |message| long(message));
+        let message = message.map_or(String::new(), |it| long(it).replace('_', " "));
         let retry = result_words::retry_hint(rest);
         Event::Ended(Ran { end, message: message.into(), took: took(rest), result, retry })
     };
@@ -399,6 +370,7 @@ pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
             format!("{} revision {revision}", world.name_of('c', id.0))
         }
         WorkOutcome::PackageBegun { id } => world.name_of('k', id.0),
+        WorkOutcome::TasksMoved { revision, tasks } => format!("{tasks} to revision {revision}"),
         WorkOutcome::CodePaused { changed: true } => "changed".into(),
         WorkOutcome::CodePaused { changed: false } => "as before".into(),
         WorkOutcome::Submitted { ids } => {
@@ -411,6 +383,10 @@ pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
             names.join(" ")
         }
         WorkOutcome::TaskGroup(outcome) => crate::group_words::outcome(world, outcome),
+        WorkOutcome::Step { step, existed } => crate::steps::words(step, *existed),
+        WorkOutcome::PartAdded { parts, position, existed } => {
+            format!("part {position} of {parts}{}", if *existed { " (existed)" } else { "" })
+        }
         WorkOutcome::Planned { accepted } => yes_or_no(accepted),
         WorkOutcome::RunnerJoined { incarnation } => {
             incarnation.map_or("no".into(), |incarnation| format!("incarnation {incarnation}"))
@@ -465,7 +441,10 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         }
         ["env", task] => {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
-            let words = job.settings.env.iter().map(|(name, value)| format!("{name} {value}"));
+            let is_default =
+                |name: &str, value: &str| name.starts_with("TASK_RETR") && value == "0";
+            let shown = job.settings.env.iter().filter(|(name, value)| !is_default(name, value));
+            let words = shown.map(|(name, value)| format!("{name} {value}"));
             vec![named(world, words.collect::<Vec<String>>().join(", "))]
         }
         ["standby"] => {
@@ -546,13 +525,14 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             all.iter().map(&mut words).collect()
         }
         ["resources", task] => crate::default_words::resources(world, task),
+        ["slots"] => crate::shared_slots::slots(world),
         ["memory"] => crate::default_words::memory(world),
         ["runners"] => {
             let words = |runner: &read_work::RunnerView| {
                 let (id, used, slots) = (&runner.id, runner.used, runner.slots);
                 let lost = if runner.lost { " lost" } else { "" };
                 let held = read_work::held(&view, id).unwrap();
-                assert_eq!(held.len(), used as usize);
+                assert_eq!(held.len(), runner.tasks() as usize);
                 let drained = if runner.drained { " drained" } else { "" };
                 format!("{id}/{} {used} of {slots}{lost}{drained}", runner.incarnation)
             };
@@ -643,7 +623,7 @@ fn task_words(world: &mut World, task: &read_work::TaskView) -> String {
         TaskState::Ended(end) => format!("{end:?}").to_lowercase(),
     };
     if let Some(runner) = &task.runner {
-        text += &format!(", attempt {} on {runner}", task.attempts.len());
+        text += &format!(", attempt {} on {runner}", task.attempts.last().unwrap().number);
     }
     if !task.message.is_empty() {
         text += &format!(", {}% {}", task.percent, task.message);

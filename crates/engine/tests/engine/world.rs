@@ -151,6 +151,7 @@ impl World {
             Ok(outcome) => self.outcome(&outcome),
             Err(rejection) => format!("rejected {}", rejection_words(&rejection)),
         };
+        let mut runners = std::collections::BTreeSet::new();
         let effects: Vec<String> = effects
             .iter()
             .filter_map(|effect| match effect {
@@ -180,9 +181,12 @@ impl World {
                 Effect::TaskGroupEnded { group } => {
                     Some(format!("{} ended", self.name_of('g', group.0)))
                 }
+                Effect::ReferenceChanged { name, .. } => Some(format!("{name} changed")),
                 Effect::MoveStarted => Some("move started".into()),
                 Effect::TasksWaiting => Some("tasks waiting".into()),
-                Effect::RunnerChanged { runner } => Some(format!("for {runner}")),
+                Effect::RunnerChanged { runner, .. } => {
+                    runners.insert(runner).then(|| format!("for {runner}"))
+                }
                 // Whatever is done with a task: it would only repeat the words.
                 Effect::TaskChanged { .. } => None,
             })
@@ -420,6 +424,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         Rejection::QueueDiffers { setting, .. } => format!("{code} {setting}"),
         Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::StepInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. } => format!("{code}: {rejection}"),
@@ -440,6 +445,9 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::CodeMissing { .. }
         | Rejection::TaskMissing { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::TaskSuspending { .. }
+        | Rejection::WaitTimedOut { .. }
+        | Rejection::RunBusy { .. }
         | Rejection::ScheduleMissing { .. }
         | Rejection::ApplicationMissing { .. }
         | Rejection::TaskGroupMissing { .. }
@@ -467,6 +475,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::MessageUnavailable { .. }
         | Rejection::MoveRunning { .. }
         | Rejection::MoveMissing { .. }
+        | Rejection::NotificationMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressTaken { .. }
         | Rejection::EgressAddressMissing { .. }

@@ -20,8 +20,9 @@ use crate::queue::content::find_extras;
 use crate::read::{find_queue, list};
 use crate::read_messages::{self, Located, MessageStatus};
 use crate::read_push::{PushStatus, push_status};
-use crate::read_task_groups::numbers;
+use crate::read_task_groups::{numbers, with_id};
 use crate::state::{body, find_message};
+use crate::tables::lineage::Child;
 use crate::tables::message::{self, MessageRow};
 use crate::tables::task::{self, HandedTo, TaskRow};
 use crate::tables::{number_key, read};
@@ -50,6 +51,8 @@ pub(super) struct Links<'a> {
     pub first_queues: BTreeMap<MessageId, QueueName>,
     /// Messages for which `locate` gave up.
     pub unlocated: BTreeSet<MessageId>,
+    /// Nodes whose origin is the task that started them.
+    pub started: BTreeSet<Node>,
     located: BTreeMap<MessageId, Option<(QueueName, Present)>>,
     /// Tasks from before cluster version 3, newest first. Read on first use.
     unindexed: Option<Vec<(MessageId, TaskId)>>,
@@ -66,6 +69,7 @@ impl<'a> Links<'a> {
             is_partial: false,
             first_queues: BTreeMap::new(),
             unlocated: BTreeSet::new(),
+            started: BTreeSet::new(),
             located: BTreeMap::new(),
             unindexed: None,
             searches: 0,
@@ -111,7 +115,30 @@ impl<'a> Links<'a> {
             return Ok(Some(Node::Message(message)));
         }
         let group = row.flow.group.map(|link| Node::Group(link.id, link.name));
-        Ok(group.or(row.parent.map(Node::Task)))
+        let origin = group.or(row.parent.map(Node::Task));
+        Ok(origin.or_else(|| self.started_by(Node::Task(id), row.flow.started_by)))
+    }
+
+    pub fn origin_of_group(&mut self, id: TaskGroupId) -> Result<Option<Node>, Fault> {
+        let Some(row) = with_id(self.view, id)? else { return Ok(None) };
+        if let Some(source) = row.retry.of {
+            return Ok(Some(Node::Group(source.id, source.name)));
+        }
+        Ok(self.started_by(Node::Group(id, row.name), row.started_by))
+    }
+
+    fn started_by(&mut self, child: Node, parent: Option<TaskId>) -> Option<Node> {
+        self.started.extend(parent.map(|_| child));
+        parent.map(Node::Task)
+    }
+
+    /// `None` for a group that is no longer kept.
+    pub fn child(&mut self, child: &Child) -> Result<Option<Node>, Fault> {
+        Ok(match child {
+            Child::Task(id) => Some(Node::Task(*id)),
+            Child::Group(id) => with_id(self.view, *id)?.map(|row| Node::Group(*id, row.name)),
+            Child::Message(queue, id) => Some(self.handed(HandedTo::Message(queue.clone(), *id))),
+        })
     }
 
     /// The message whose failed push this one reports, or the task that posted it. `consumer` is a
@@ -121,20 +148,27 @@ impl<'a> Links<'a> {
         id: MessageId,
         consumer: Option<TaskId>,
     ) -> Result<Option<Node>, Fault> {
-        let attributes = match self.located(id) {
+        let (parent, attributes) = match self.located(id) {
             Some((_, present)) => match present.origin.as_ref().and_then(reported) {
                 Some((queue, source)) => {
                     self.locate(source, queue)?;
                     self.first_queues.insert(source, queue.clone());
                     return Ok(Some(Node::Message(source)));
                 }
-                None => find_extras(self.view, id)?.attributes,
+                None => (present.provenance.started_by, find_extras(self.view, id)?.attributes),
             },
             None => match consumer.or(self.tasks_of(id)?.first().copied()) {
-                Some(task) => self.copied_attributes(task, id)?,
-                None => Vec::new(),
+                Some(task) => {
+                    let first = self.task(self.first_try(task)?)?;
+                    let parent = first.and_then(|row| by_message::provenance(&row, id)?.started_by);
+                    (parent, self.copied_attributes(task, id)?)
+                }
+                None => (None, Vec::new()),
             },
         };
+        if parent.is_some() {
+            return Ok(self.started_by(Node::Message(id), parent));
+        }
         let named = attributes.iter().find(|one| &*one.name == "bessemer.task_id");
         let named = named.and_then(|one| str::from_utf8(&one.value).ok()?.parse::<TaskId>().ok());
         let Some(task) = named else { return Ok(None) };
@@ -250,7 +284,8 @@ impl<'a> Links<'a> {
         // Every other move records an origin, except at cluster version 1, which has no post times.
         let is_redriven =
             row.moved_from.is_some() && origin.is_none() && row.details.posted_at.is_some();
-        Ok(Some((name.clone(), Present { status, origin, report, is_redriven })))
+        let provenance = row.details.provenance;
+        Ok(Some((name.clone(), Present { status, origin, report, is_redriven, provenance })))
     }
 
     /// Empty for a pull queue, and once the status is no longer kept.

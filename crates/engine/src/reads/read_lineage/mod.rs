@@ -5,12 +5,16 @@
 //! Invariants: the path to the requested step is always listed; whatever a limit leaves out is
 //! counted in `Step::omitted` or sets `Lineage::is_partial`.
 
+mod failures;
 mod links;
 mod walk;
 
-use bessemer_model::{DeadLetterOrigin, MessageId, ProjectId, QueueName, Rejection, TaskId};
+use bessemer_model::{
+    DeadLetterOrigin, MessageId, Millis, ProjectId, QueueName, Rejection, TaskId,
+};
 use bessemer_seam::kv::KvRead;
 
+pub use self::failures::{FailedChildren, failed_children};
 use self::links::{Links, Node};
 use crate::fault::Fault;
 use crate::read::queue_or_rejection;
@@ -18,6 +22,7 @@ use crate::read_messages::MessageStatus;
 use crate::read_push::PushStatus;
 use crate::read_task_groups::GroupRow;
 use crate::read_work::{TaskView, number_of};
+use crate::tables::lineage::Provenance;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
@@ -43,7 +48,7 @@ pub struct Step {
     pub is_failed: bool,
     /// It has the latest error of the requested message.
     pub is_last_error: bool,
-    /// Its retries, tasks, pushes, members or batch messages that are not listed.
+    /// Its retries, tasks, pushes, members, batch messages or children that are not listed.
     pub omitted: usize,
 }
 
@@ -62,6 +67,8 @@ pub enum Subject {
 pub enum Presence {
     Present(Box<Present>),
     DeadLettered,
+    /// A redrive took it out at that time.
+    Redriven(Millis),
     Moved,
     /// It is gone, and its last task or its pushes succeeded.
     Processed,
@@ -79,6 +86,7 @@ pub struct Present {
     pub report: Option<Vec<u8>>,
     /// A redrive brought it to this queue, and restarted its count of deliveries.
     pub is_redriven: bool,
+    pub(crate) provenance: Provenance,
 }
 
 /// How a step follows from its parent.
@@ -96,6 +104,8 @@ pub enum Link {
     DeadLetter,
     Moved,
     Batch,
+    /// The parent is a task, and created it with its token.
+    Started,
 }
 
 /// Needs a frozen view. Rejects: `ProjectMissing`, `QueueMissing`, `TaskMissing`.

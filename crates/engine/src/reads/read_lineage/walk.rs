@@ -13,7 +13,9 @@ use crate::fault::Fault;
 use crate::read_messages::Stage;
 use crate::read_task_groups::{self as groups, MemberQuery};
 use crate::read_work::task_view;
+use crate::tables::lineage::{Children, Provenance};
 use crate::tables::task::TaskRow;
+use crate::task::by_message;
 
 const ANCESTORS_MAX: usize = 50;
 /// After this many steps, only the path to the requested step is expanded.
@@ -30,6 +32,8 @@ type Edge = (Link, Option<usize>);
 struct Stay {
     queue: QueueName,
     tasks: Vec<(TaskId, TaskRow)>,
+    /// How it left, if a redrive recorded that.
+    end: Option<Presence>,
 }
 
 struct Walk<'a> {
@@ -56,7 +60,7 @@ pub(super) fn from(mut links: Links<'_>, start: Node) -> Result<Lineage, Fault> 
                 links.origin_of_task(id)?
             }
             Node::Message(id) => links.origin_of_message(id, consumer.take())?,
-            Node::Group(..) => None,
+            Node::Group(id, _) => links.origin_of_group(id)?,
         };
         let Some(origin) = origin.filter(|origin| !path.contains(origin)) else { break };
         if path.len() > ANCESTORS_MAX {
@@ -138,12 +142,14 @@ impl Walk<'_> {
         let (at, mut link) = (self.steps.len(), Link::Chain);
         self.listed.insert(Node::Task(id), at);
         let mut outputs = Vec::from_iter(self.on_path_after(&Node::Task(id)));
+        let child = outputs.pop_if(|next| self.links.started.contains(next));
         if let Some(row) = self.links.task(id)? {
             let is_failed = has_error(&row) && is_last && row.again.is_none();
             self.add(Subject::Task(Box::new(task_view(id, row.clone()))), edge, is_failed);
             if edge.0 == Link::Start && row.messages.len() > 1 {
                 self.batch(id, &row, at)?;
             }
+            self.children(row.flow.children.as_deref(), child, at)?;
             self.links.is_partial |= may_have_more_outputs(&row);
             if has_error(&row) {
                 link = Link::OnFailure;
@@ -153,11 +159,38 @@ impl Walk<'_> {
             outputs.extend(row.handed_to.map(|to| self.links.handed(to)));
         } else {
             self.add(Subject::ExpiredTask(id), edge, false);
+            self.children(None, child, at)?;
         }
         for output in outputs {
             self.visit(output, (link, Some(at)))?;
         }
         Ok(at)
+    }
+
+    /// Lists what the task of step `at` started. The child on the path comes first, so that the
+    /// others cannot use up `STEPS_MAX` before it.
+    fn children(
+        &mut self,
+        recorded: Option<&Children>,
+        on_path: Option<Node>,
+        at: usize,
+    ) -> Result<(), Fault> {
+        let (mut nodes, mut omitted) = (Vec::new(), recorded.map_or(0, |it| it.omitted as usize));
+        for child in recorded.iter().flat_map(|it| &it.listed) {
+            match self.links.child(child)? {
+                Some(node) => nodes.push(node),
+                None => omitted += 1,
+            }
+        }
+        if let Some(mut node) = on_path {
+            if let Node::Task(id) = &mut node {
+                *id = self.links.first_try(*id)?;
+            }
+            omitted = omitted.saturating_sub(usize::from(!nodes.contains(&node)));
+            nodes.insert(0, node);
+        }
+        self.steps[at].omitted += omitted;
+        nodes.into_iter().try_for_each(|node| self.visit(node, (Link::Started, Some(at))))
     }
 
     /// Lists the messages of a batch, failed ones first.
@@ -185,12 +218,13 @@ impl Walk<'_> {
         if let Some(Node::Task(task)) = self.on_path_after(&Node::Message(id)) {
             shown.insert(self.links.first_try(task)?);
         }
-        let mut stays = Vec::new();
+        let (mut stays, mut redrives) = (Vec::new(), 0);
         if let Some(queue) = self.links.first_queues.get(&id) {
             enter(&mut stays, queue.clone());
         }
         for &task in &shown {
             if let Some(row) = self.links.task(task)? {
+                enter_redrive(&mut stays, &mut redrives, by_message::provenance(&row, id));
                 enter(&mut stays, queue_of(&row)).tasks.push((task, row));
             }
         }
@@ -198,11 +232,12 @@ impl Walk<'_> {
             self.links.locate(id, &last.queue)?;
         }
         if let Some((queue, present)) = self.links.located(id) {
-            let last = stays.pop_if(|stay| stay.queue == queue);
+            enter_redrive(&mut stays, &mut redrives, Some(&present.provenance));
+            let last = stays.pop_if(|stay| stay.queue == queue && stay.end.is_none());
             if let Some(origin) = present.origin.filter(|_| present.report.is_none()) {
                 enter(&mut stays, origin.queue);
             }
-            stays.push(last.unwrap_or(Stay { queue, tasks: Vec::new() }));
+            stays.push(last.unwrap_or(Stay { queue, tasks: Vec::new(), end: None }));
         }
         Ok((stays, all.iter().filter(|task| !shown.contains(task)).count()))
     }
@@ -218,18 +253,20 @@ impl Walk<'_> {
         let mut last_error = edge.1.filter(|_| edge.0 == Link::OnFailure);
         for (index, stay) in stays.iter().enumerate() {
             let later = &stays[index + 1..];
-            let (presence, link) = match (later.len(), &present) {
-                (0, Some(it)) => (Presence::Present(Box::new(it.clone())), Link::DeadLetter),
-                (0, None) if self.links.unlocated.contains(&id) => {
-                    (Presence::Unknown, Link::DeadLetter)
-                }
-                (0, None) => (Presence::Gone, Link::DeadLetter),
-                (1, _) if is_dead => (Presence::DeadLettered, Link::DeadLetter),
-                _ => (Presence::Moved, Link::Moved),
-            };
+            let presence = stay.end.clone().unwrap_or_else(|| match (later.len(), &present) {
+                (0, Some(it)) => Presence::Present(Box::new(it.clone())),
+                (0, None) if self.links.unlocated.contains(&id) => Presence::Unknown,
+                (0, None) => Presence::Gone,
+                (1, _) if is_dead => Presence::DeadLettered,
+                _ => Presence::Moved,
+            });
+            let has_moved = matches!(presence, Presence::Moved | Presence::Redriven(_));
+            let link = if has_moved { Link::Moved } else { Link::DeadLetter };
             let at = self.add(Subject::Message(stay.queue.clone(), id, presence), edge, false);
             self.steps[at].omitted = std::mem::take(&mut omitted);
-            let pushed = self.pushes(&stay.queue, id, at)?;
+            // A queue keeps the status of the latest pushes only.
+            let is_latest = later.iter().all(|it| it.queue != stay.queue);
+            let pushed = if is_latest { self.pushes(&stay.queue, id, at)? } else { None };
             has_failed_push |= pushed == Some(PushState::Failed);
             let returns = later.iter().any(|it| it.queue == stay.queue && !it.tasks.is_empty());
             let (is_processed, error) = self.deliveries(id, stay, at, returns)?;
@@ -317,8 +354,11 @@ impl Walk<'_> {
     fn group(&mut self, id: TaskGroupId, name: Box<str>, edge: Edge) -> Result<(), Fault> {
         use MemberState::{Cancelled, Complete, Failed, Pending};
         let (at, view) = (self.steps.len(), self.links.view);
+        self.listed.insert(Node::Group(id, name.clone()), at);
         let (mut members, mut callbacks) = (Vec::new(), Vec::new());
-        if let Some(Node::Task(task)) = self.on_path_after(&Node::Group(id, name.clone())) {
+        let next = self.on_path_after(&Node::Group(id, name.clone()));
+        let mut retry = next.clone().filter(|next| matches!(next, Node::Group(..)));
+        if let Some(Node::Task(task)) = next {
             match self.links.task(task)?.and_then(|row| row.flow.group?.member) {
                 Some(index) => members.push((index, task)),
                 None => callbacks.push(Node::Task(task)),
@@ -335,7 +375,8 @@ impl Walk<'_> {
             }
             callbacks.extend(row.callback.clone().map(|to| self.links.handed(to)));
             let (total, is_failed) = (row.counts.total(), row.state == GroupState::Failed);
-            self.add(Subject::Group(Box::new(row)), edge, is_failed);
+            retry = retry.or(row.retry.by.clone().map(|by| Node::Group(by.id, by.name)));
+            self.add(Subject::Group(Box::new(row)), edge, is_failed && retry.is_none());
             self.steps[at].omitted = (total as usize).saturating_sub(members.len());
         } else {
             self.add(Subject::ExpiredGroup(name), edge, false);
@@ -344,18 +385,33 @@ impl Walk<'_> {
         for (_, task) in members {
             self.visit(Node::Task(task), (Link::Member, Some(at)))?;
         }
-        callbacks.into_iter().try_for_each(|node| self.visit(node, (Link::Callback, Some(at))))
+        callbacks.into_iter().try_for_each(|node| self.visit(node, (Link::Callback, Some(at))))?;
+        retry.map_or(Ok(()), |node| self.visit(node, (Link::Retry, Some(at))))
     }
 }
 
-fn has_error(row: &TaskRow) -> bool {
+pub(super) fn has_error(row: &TaskRow) -> bool {
     matches!(row.state, TaskState::Ended(End::Error | End::TimedOut))
 }
 
 /// The last stay, which is a new one unless it is already in `queue`.
 fn enter(stays: &mut Vec<Stay>, queue: QueueName) -> &mut Stay {
-    if stays.last().is_none_or(|stay| stay.queue != queue) {
-        stays.push(Stay { queue, tasks: Vec::new() });
+    if stays.last().is_none_or(|stay| stay.queue != queue || stay.end.is_some()) {
+        stays.push(Stay { queue, tasks: Vec::new(), end: None });
     }
     stays.last_mut().expect("one was just added")
+}
+
+/// Adds the stays that ended before a redrive, unless it is among the `seen` first ones.
+fn enter_redrive(stays: &mut Vec<Stay>, seen: &mut u32, provenance: Option<&Provenance>) {
+    let redrive = provenance.and_then(|it| it.redrive.as_deref());
+    let Some(redrive) = redrive.filter(|it| it.number > *seen) else { return };
+    *seen = redrive.number;
+    // The dead-letter queue may have had a worker too.
+    let dead = stays.pop_if(|stay| stay.queue == redrive.from);
+    if let Some(queue) = &redrive.failed_in {
+        enter(stays, queue.clone()).end = Some(Presence::DeadLettered);
+    }
+    stays.extend(dead);
+    enter(stays, redrive.from.clone()).end = Some(Presence::Redriven(redrive.at));
 }

@@ -1,0 +1,68 @@
+//! Moves a code's waiting and delayed tasks to its newest revision. From cluster version 4.
+//!
+//! Invariant: a move writes the code's row and its counters per revision, and no task. So tasks keep
+//! their ids, due times and places, and the cost does not depend on their number.
+
+use bessemer_model::work::CodeRef;
+use bessemer_model::{Effect, ProjectId, Quota, WorkOutcome};
+use bessemer_seam::kv::Table;
+
+use crate::apply::work::OpenCode;
+use crate::code::defaults;
+use crate::code::put::newest;
+use crate::fault::{Fault, Refusal};
+use crate::read_backlog::pins;
+use crate::state::State;
+use crate::tables::code;
+use crate::tables::code_move::Move;
+
+pub(crate) fn apply(
+    state: &mut State,
+    project: &ProjectId,
+    code: &CodeRef,
+) -> Result<WorkOutcome, Refusal> {
+    let (mut code, quota) = check(state, project, code)?;
+    let moved = change(state, &mut code, &quota)?;
+    state.save_code(&code)?;
+    Ok(tell(moved))
+}
+
+fn check(state: &State, project: &ProjectId, code: &CodeRef) -> Result<(OpenCode, Quota), Refusal> {
+    let project = state.project(project)?;
+    Ok((state.code_meant(&project, code)?, state.quota(&project)))
+}
+
+/// The caller saves the code.
+pub(super) fn change(state: &mut State, code: &mut OpenCode, quota: &Quota) -> Result<Move, Fault> {
+    let (revision, mut tasks) = (code.row.revision, 0);
+    let mut older = pins(&state.rows, code.id, &code.row)?;
+    let own = older.remove(&revision).unwrap_or_default();
+    let mut count = |revision, tasks: u64| match code::needed_key(code.id, revision) {
+        key if tasks == 0 => state.rows.delete(Table::Row, key),
+        key => state.rows.put(Table::Row, key, tasks.to_be_bytes().to_vec()),
+    };
+    for (number, pins) in older.into_iter().filter(|(_, pins)| pins.waiting > 0) {
+        count(number, pins.running);
+        tasks += pins.waiting;
+    }
+    if tasks > 0 {
+        count(revision, own.running + own.waiting + tasks);
+        // They may fit runners that their old revision did not.
+        state.effects.add(Effect::TasksWaiting);
+    }
+    let target = newest(state, code)?;
+    let moved = Move {
+        revision,
+        tasks,
+        timeout: defaults::timeout(state, &target, quota.inherited_timeout())?,
+        memory_mib: target.settings.defaults.memory_mib.unwrap_or(0),
+        retries: target.settings.retries,
+        retry_delay: target.settings.retry_delay,
+    };
+    code.row.moved = Some(moved);
+    Ok(moved)
+}
+
+fn tell(Move { revision, tasks, .. }: Move) -> WorkOutcome {
+    WorkOutcome::TasksMoved { revision, tasks }
+}

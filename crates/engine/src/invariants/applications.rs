@@ -1,0 +1,35 @@
+//! Invariants of application histories.
+
+use bessemer_model::work::deployment::DEPLOYMENTS_KEPT;
+use bessemer_seam::kv::Table;
+
+use super::Rule;
+use super::checker::Checker;
+use crate::tables::application::ApplicationRow;
+use crate::tables::deployment::{self, DeploymentRow};
+use crate::tables::{garbage, number_at};
+
+const RULE: Rule = Rule::Deployments;
+
+pub(super) fn check(checker: &mut Checker<'_>) {
+    checker.each(Table::Row, b"A", |checker, key, value| {
+        let project = number_at(key, 1)?;
+        // The sweep deletes an application before its history.
+        if checker.row(&garbage::project_key(project)).is_some() {
+            checker.allow(Table::Row, key);
+        } else if key.get(9) == Some(&b'a') {
+            let (app, mut all) = (ApplicationRow::decode(value)?, Vec::new());
+            checker.each(Table::Row, &deployment::prefix(project, &app.name), |checker, _, row| {
+                let row = DeploymentRow::decode(row)?;
+                checker.require(RULE, Table::Row, &deployment::key(project, &app.name, row.number));
+                all.push(row);
+                Ok(())
+            });
+            checker.ensure(all.len() <= DEPLOYMENTS_KEPT, RULE, key, "has too many deployments");
+            let has_target = app.rollback_to == 0
+                || all.iter().any(|row| row.number == app.rollback_to && row.report.complete);
+            checker.ensure(has_target, RULE, key, "lacks the target of its rollback");
+        }
+        Ok(())
+    });
+}

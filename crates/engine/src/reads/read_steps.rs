@@ -1,0 +1,58 @@
+//! Reads of durable steps.
+
+use bessemer_model::work::step::{JOURNAL_PAGE_BYTES, Step};
+use bessemer_model::{ProjectId, TaskId};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::read_work::{number_of, task_of};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{journal, read};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StepPage {
+    /// The first task of the run.
+    pub run: TaskId,
+    /// In the order of their creation.
+    pub steps: Vec<Step>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<u32>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StepUsage {
+    pub suspended: u64,
+    /// Of the journals of unfinished runs.
+    pub bytes: u64,
+}
+
+/// Up to `count` steps of the task's run, from the index `from`. `None` if the task is missing.
+pub fn steps(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    task: TaskId,
+    from: u32,
+    count: usize,
+) -> Result<Option<StepPage>, Fault> {
+    let Some(row) = task_of(view, project, task)? else { return Ok(None) };
+    let mut page = StepPage { run: row.run(task), steps: Vec::new(), next: None };
+    let Some(journal) = journal::find(view, page.run)? else { return Ok(Some(page)) };
+    let mut bytes = 0;
+    for index in from..journal.steps {
+        if page.steps.len() >= count || bytes >= JOURNAL_PAGE_BYTES {
+            page.next = Some(index);
+            break;
+        }
+        let step = journal::step_at(view, journal.number, index)?;
+        bytes += step.bytes();
+        page.steps.push(step);
+    }
+    Ok(Some(page))
+}
+
+/// Zero for a missing project.
+pub fn usage(view: &dyn KvRead, project: &ProjectId) -> Result<StepUsage, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(StepUsage::default()) };
+    let row = read(view, Table::Row, &usage::key(project), WorkUsage::decode)?.unwrap_or_default();
+    Ok(StepUsage { suspended: row.suspended, bytes: row.step_bytes })
+}

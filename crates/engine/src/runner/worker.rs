@@ -1,0 +1,81 @@
+//! What is particular to a project's workers when they join and get tasks.
+//!
+//! Invariants: a worker gets only tasks of its project's functions that it has, and no other runner
+//! gets those. A name never passes between a worker and another runner.
+
+use bessemer_model::limits::{CODES_MAX, WORKERS_MAX};
+use bessemer_model::rejection::Quotum;
+use bessemer_model::work::worker::WorkerOffer;
+use bessemer_model::{Rejection, RunnerId};
+use bessemer_seam::kv::Table;
+
+use crate::fault::{Fault, Refusal};
+use crate::pool::restriction;
+use crate::read_workers;
+use crate::runner::join::Offer;
+use crate::state::State;
+use crate::tables::code::CodeRow;
+use crate::tables::runner::{self, RunnerRow};
+
+/// Checks the join of any runner, whose row is `known`.
+pub(super) fn check(
+    state: &State,
+    id: &RunnerId,
+    known: Option<&RunnerRow>,
+    offer: &Offer,
+) -> Result<(), Refusal> {
+    if known.is_some_and(|known| known.worker().is_some() != offer.worker().is_some()) {
+        let why = format!("The name {id} belongs to another kind of runner. Choose another name");
+        return Err(Rejection::setting(why).into());
+    }
+    let Some(WorkerOffer { project, functions, .. }) = offer.worker() else { return Ok(()) };
+    let is_valid =
+        id.as_worker().is_some_and(|(_, name)| *id == RunnerId::of_worker(*project, name))
+            && functions.len() as u64 <= CODES_MAX
+            && functions.is_sorted_by(|a, b| a < b)
+            && offer.capabilities.as_ref().is_some_and(|it| it.egress.is_none() && !it.containers);
+    if !is_valid {
+        return Err(Rejection::setting("The worker's name or capabilities are invalid").into());
+    }
+    if known.is_none() && read_workers::of_project(&state.rows, *project)?.len() >= WORKERS_MAX {
+        return Err(
+            Rejection::OverQuota { what: Quotum::Workers, limit: WORKERS_MAX as u64 }.into()
+        );
+    }
+    // A later restriction of one pool must not end the lease of a running worker.
+    if known.is_none() {
+        offer.pools.iter().try_for_each(|pool| restriction::check(state, *project, pool))?;
+    }
+    if offer.slots > 0 {
+        read_workers::check_egress(&state.rows, *project)??;
+    }
+    Ok(())
+}
+
+/// Whether a worker's join relies on a list of functions that is not stored.
+pub(super) fn lacks_functions(known: Option<&RunnerRow>, offer: &Offer) -> bool {
+    let stored = known.and_then(RunnerRow::worker).map(|it| it.digest);
+    offer.worker().is_some_and(|it| it.functions.is_empty() && stored != Some(it.digest))
+}
+
+/// Moves a worker's functions from its offer to their own row, which renewals do not rewrite.
+pub(super) fn store_functions(state: &mut State, id: &RunnerId, offer: &mut Offer) {
+    let worker = offer.capabilities.as_mut().and_then(|it| it.worker.as_mut());
+    if let Some(worker) = worker.filter(|it| !it.functions.is_empty()) {
+        let value = runner::encode_functions(&std::mem::take(&mut worker.functions));
+        state.rows.put(Table::Row, runner::functions_key(id), value);
+    }
+}
+
+/// Whether the runner is of the kind that the code package needs, and has the function.
+pub(super) fn admit(
+    state: &State,
+    id: &RunnerId,
+    runner: &RunnerRow,
+    code: &CodeRow,
+) -> Result<bool, Fault> {
+    let Some(worker) = runner.worker() else { return Ok(!code.on_workers) };
+    Ok(code.on_workers
+        && worker.project == code.project
+        && read_workers::has_function(&state.rows, id, &read_workers::function_id(&code.name))?)
+}

@@ -1,0 +1,91 @@
+//! Submits a code package's `on_abort` for a task that ends without a response of its handler.
+//!
+//! Invariants: that happens in the entry that ends the task, and never for a task that `on_abort`
+//! created. The new task takes the place of the old one, so it is exempt from the quotas.
+
+use bessemer_model::work::{End, HANDLER_ERROR, NewTask, Ran, TaskOptions};
+use bessemer_model::{ClusterVersion, Millis, TaskId};
+use bessemer_seam::kv::Table;
+
+use crate::apply::work::OpenCode;
+use crate::fault::Fault;
+use crate::json;
+use crate::state::State;
+use crate::tables::code::{RevisionRow, revision_key};
+use crate::tables::read;
+use crate::tables::task::{HandedTo, TaskRow};
+use crate::task::life::begin;
+use crate::task::submit::fresh;
+use crate::task::{chain, expiry};
+
+/// Ends a runner's message for a handler that could not be loaded.
+const AT_STARTUP: &str = " (at startup)";
+
+/// Why the handler of a task that is about to end has not responded; `None` if it has.
+pub(super) fn reason(row: &TaskRow, ran: &Ran) -> Option<&'static str> {
+    let has_raised = ran.message.starts_with(HANDLER_ERROR) && !ran.message.ends_with(AT_STARTUP);
+    Some(match ran.end {
+        End::Complete => return None,
+        End::Error | End::Cancelled if has_raised => return None,
+        End::Error if row.newest().is_some_and(|attempt| attempt.lost.is_some()) => "lost",
+        End::Error => "crash",
+        End::TimedOut => "timeout",
+        End::Cancelled if expiry::applies(row) => "expired",
+        End::Cancelled => "cancelled",
+    })
+}
+
+/// For a task that has ended without a retry. The caller saves the task.
+pub(super) fn submit(
+    state: &mut State,
+    code: &OpenCode,
+    (id, row): (TaskId, &mut TaskRow),
+    reason: &str,
+) -> Result<(), Fault> {
+    if !state.is_at_least(ClusterVersion::V4) || row.flow.handles_abort {
+        return Ok(());
+    }
+    let number = if row.flow.is_unpinned { code.row.revision } else { row.revision };
+    let revision =
+        read(&state.rows, Table::Row, &revision_key(code.id, number), RevisionRow::decode)?;
+    let Some((name, project)) = revision.and_then(|it| it.settings.on_abort.zip(it.project)) else {
+        return Ok(());
+    };
+    let Some(project) = state.find_project(&project)?.filter(|it| it.row.number == row.project)
+    else {
+        return Ok(());
+    };
+    let Some(mut target) = state.named_code(row.project, &name)? else {
+        chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
+        return Ok(());
+    };
+    assert_ne!(target.id, code.id, "an upload cannot name itself in on_abort");
+    let task = NewTask {
+        code: name,
+        payload: payload(id, row, reason).into_bytes(),
+        priority: Some(row.priority),
+        timeout: state.quota(&project).inherited_timeout(),
+        delay: Millis::ZERO,
+        pool: row.pool.clone(),
+        label: row.label.clone(),
+        trace: row.trace.clone(),
+        options: TaskOptions::default(),
+    };
+    let mut new = fresh(state, &target, task)?;
+    (new.parent, new.flow.handles_abort) = (Some(id), true);
+    let created = begin(state, &mut target, new)?;
+    row.handed_to.get_or_insert(HandedTo::Task(created));
+    state.save_code(&target)
+}
+
+fn payload(id: TaskId, row: &TaskRow, reason: &str) -> String {
+    let started = row.attempts.iter().any(|attempt| attempt.started_at.is_some());
+    json::object([
+        ("task", json::string(&id.to_string())),
+        ("code", json::string(row.code_name.as_str())),
+        ("reference", json::string(&row.flow.reference)),
+        ("reason", json::string(reason)),
+        ("message", json::string(&row.message)),
+        ("started", started.to_string()),
+    ])
+}

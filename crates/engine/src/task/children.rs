@@ -1,0 +1,107 @@
+//! Records what a task creates with its token. Needs cluster version 4.
+//!
+//! Every child names its parent. The parent's row lists the first children of each kind, and later
+//! ones that fail, so no index has to be written or swept.
+//! Invariant: a row lists at most `LISTED_MAX` children of each kind, each of them once.
+
+use std::mem::discriminant;
+
+use bessemer_model::{ClusterVersion, TaskId};
+use bessemer_seam::kv::Table;
+
+use crate::fault::Fault;
+use crate::read_task_groups::{GroupRow, with_id};
+use crate::state::State;
+use crate::tables::lineage::{Child, Children};
+use crate::tables::task::{self, TaskRow};
+
+/// Children of each kind that are listed when they are created.
+const FIRST_MAX: usize = 10;
+const LISTED_MAX: usize = 20;
+
+/// The task whose token sent the current request.
+pub(crate) fn parent(state: &State) -> Option<TaskId> {
+    state.attempt.filter(|_| state.is_at_least(ClusterVersion::V4)).map(|attempt| attempt.task)
+}
+
+/// Records what the current request has created.
+pub(crate) fn created(
+    state: &mut State,
+    new: impl IntoIterator<Item = Child>,
+) -> Result<(), Fault> {
+    update(state, parent(state), |children, _| {
+        for child in new {
+            if !list(children, child, FIRST_MAX) {
+                children.omitted = children.omitted.saturating_add(1);
+            }
+        }
+    })
+}
+
+/// Records an existing group that the current request creates again, as a retried task does.
+pub(crate) fn reused(state: &mut State, group: &GroupRow) -> Result<(), Fault> {
+    update(state, parent(state), |children, row| {
+        if row.flow.group.as_ref().is_none_or(|own| own.id != group.id) {
+            list(children, Child::Group(group.id), FIRST_MAX);
+        }
+    })
+}
+
+/// Called for a task that has failed and has no automatic retry.
+pub(crate) fn task_failed(state: &mut State, id: TaskId, row: &TaskRow) -> Result<(), Fault> {
+    match &row.flow.group {
+        Some(link) => with_id(&state.rows, link.id)?.map_or(Ok(()), |it| group_failed(state, &it)),
+        None => failed(state, row.flow.started_by, Child::Task(row.original.unwrap_or(id))),
+    }
+}
+
+pub(crate) fn group_failed(state: &mut State, group: &GroupRow) -> Result<(), Fault> {
+    // A retry is found through the group that it retries.
+    failed(state, group.started_by.filter(|_| group.retry.of.is_none()), Child::Group(group.id))
+}
+
+fn failed(state: &mut State, parent: Option<TaskId>, child: Child) -> Result<(), Fault> {
+    update(state, parent, |children, _| {
+        if list(children, child, LISTED_MAX) {
+            children.omitted = children.omitted.saturating_sub(1);
+        }
+    })
+}
+
+/// Returns whether the child was added.
+fn list(children: &mut Children, child: Child, count_max: usize) -> bool {
+    let fits = count_of_kind(children, &child) < count_max && !children.listed.contains(&child);
+    children.listed.extend(fits.then_some(child));
+    fits
+}
+
+fn count_of_kind(children: &Children, child: &Child) -> usize {
+    children.listed.iter().filter(|other| discriminant(*other) == discriminant(child)).count()
+}
+
+/// Whether the module's invariant holds.
+#[cfg(feature = "invariants")]
+pub(crate) fn is_valid(children: &Children) -> bool {
+    children.listed.iter().enumerate().all(|(at, child)| {
+        count_of_kind(children, child) <= LISTED_MAX && !children.listed[..at].contains(child)
+    })
+}
+
+/// Does nothing if the parent has left the history.
+fn update(
+    state: &mut State,
+    parent: Option<TaskId>,
+    change: impl FnOnce(&mut Children, &TaskRow),
+) -> Result<(), Fault> {
+    let Some(id) = parent else { return Ok(()) };
+    let Some(mut row) = state.find_task(id)? else { return Ok(()) };
+    let mut children = row.flow.children.take().unwrap_or_default();
+    let before = (children.listed.len(), children.omitted);
+    change(&mut children, &row);
+    if before != (children.listed.len(), children.omitted) {
+        row.flow.children = Some(children);
+        // Not `save_task`, which would wake the clients that wait for the parent.
+        state.rows.put(Table::Row, task::key(id), row.encode());
+    }
+    Ok(())
+}
