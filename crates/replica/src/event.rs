@@ -4,8 +4,8 @@
 //! first, then looks at the state, then awaits the listener: nothing is missed in between.
 //! Invariant: tasks are woken in the order in which they began to wait (no random choice).
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
@@ -14,64 +14,96 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-#[derive(Default)]
-struct Inner {
-    /// Grows with each `notify`.
-    generation: u64,
-    next_listener: u64,
-    wakers: BTreeMap<u64, Waker>,
-}
-
 /// Something that happens again and again.
 #[derive(Default)]
 pub(crate) struct Event {
-    inner: Mutex<Inner>,
+    /// Grows with each `notify`, under the lock of `waiting`.
+    generation: AtomicU64,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    last_number: u64,
+    /// By listener, in ascending order.
+    wakers: Vec<(u64, Waker)>,
+}
+
+impl Waiting {
+    fn remove(&mut self, number: u64) {
+        if let Ok(place) = self.wakers.binary_search_by_key(&number, |(number, _)| *number) {
+            self.wakers.remove(place);
+        }
+    }
 }
 
 impl Event {
     /// Wakes everyone who listens now.
     pub fn notify(&self) {
-        let wakers = {
-            let mut inner = lock(&self.inner);
-            inner.generation += 1;
-            std::mem::take(&mut inner.wakers)
-        };
-        for waker in wakers.into_values() {
-            waker.wake();
-        }
+        let mut waiting = lock(&self.waiting);
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        // The usual single listener costs no allocation.
+        let Some(last) = waiting.wakers.pop() else { return };
+        let earlier: Vec<_> = waiting.wakers.drain(..).map(|(_, waker)| waker).collect();
+        drop(waiting);
+        earlier.into_iter().for_each(Waker::wake);
+        last.1.wake();
     }
 
     /// A future that completes with the first `notify` after this call.
     pub fn listen(&self) -> Listener<'_> {
-        let mut inner = lock(&self.inner);
-        inner.next_listener += 1;
-        Listener { event: self, seen: inner.generation, number: inner.next_listener }
+        Listener { event: self, seen: self.generation.load(Ordering::SeqCst), registered: None }
     }
 }
 
-/// Waits for one `notify`. Cancel-safe.
+/// Waits for one `notify`. Cancel-safe. Only its first poll takes a lock.
 pub(crate) struct Listener<'a> {
     event: &'a Event,
     seen: u64,
-    number: u64,
+    /// Its item in `Waiting::wakers`, until it is notified.
+    registered: Option<(u64, Waker)>,
+}
+
+impl Listener<'_> {
+    fn is_notified(&self) -> bool {
+        self.event.generation.load(Ordering::SeqCst) > self.seen
+    }
 }
 
 impl Future for Listener<'_> {
     type Output = ();
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let mut inner = lock(&self.event.inner);
-        if inner.generation > self.seen {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_notified() {
             return Poll::Ready(());
         }
-        inner.wakers.insert(self.number, cx.waker().clone());
+        if self.registered.as_ref().is_some_and(|(_, waker)| waker.will_wake(cx.waker())) {
+            return Poll::Pending;
+        }
+        let event = self.event;
+        let mut waiting = lock(&event.waiting);
+        if self.is_notified() {
+            return Poll::Ready(());
+        }
+        if let Some((number, _)) = &self.registered {
+            waiting.remove(*number);
+        }
+        waiting.last_number += 1;
+        let item = (waiting.last_number, cx.waker().clone());
+        waiting.wakers.push(item.clone());
+        drop(waiting);
+        self.registered = Some(item);
         Poll::Pending
     }
 }
 
 impl Drop for Listener<'_> {
     fn drop(&mut self) {
-        lock(&self.event.inner).wakers.remove(&self.number);
+        if let Some((number, _)) = &self.registered
+            && !self.is_notified()
+        {
+            lock(&self.event.waiting).remove(*number);
+        }
     }
 }
 
@@ -84,12 +116,12 @@ pub(crate) struct Latch {
 
 impl Latch {
     pub fn set(&self) {
-        self.set.store(true, std::sync::atomic::Ordering::SeqCst);
+        self.set.store(true, Ordering::SeqCst);
         self.event.notify();
     }
 
     pub fn is_set(&self) -> bool {
-        self.set.load(std::sync::atomic::Ordering::SeqCst)
+        self.set.load(Ordering::SeqCst)
     }
 
     /// Completes once the flag is set.
@@ -150,7 +182,7 @@ mod tests {
         let mut listener = event.listen();
         assert_eq!((&mut listener).now_or_never(), None);
         drop(listener);
-        assert!(lock(&event.inner).wakers.is_empty());
+        assert!(lock(&event.waiting).wakers.is_empty());
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! `session.rs` to every log → `state_machine.rs` applied on every node → back to `proposer.rs`,
 //! where the node that owns the lane answers the caller.
 
+mod alarm;
 mod applied;
 mod bytes;
 mod cluster;
@@ -34,6 +35,7 @@ pub use options::{ELECTION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS, ReplicaOptions};
 pub use raft::log_store::LogStore;
 pub use raft::state_machine::{SnapshotBuilder, StateMachine};
 pub use raft::types::{EntryData, PeerNode, Types};
+pub use raft::watch_channel::WatchChannel;
 pub use replica::{Replica, ReplicaMetrics, StartError, open_storage};
 pub use snapshots::snapshot::{SnapshotData, TransferCounts};
 pub use world::World;

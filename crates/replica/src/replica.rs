@@ -21,7 +21,7 @@ use bessemer_seam::consensus::{
     ClusterStatus, Consensus, EffectFilter, EffectStream, Member, MembershipChange, MembershipError,
 };
 use bessemer_seam::cpu::Step;
-use bessemer_seam::health::{GroupReport, KeySource, MemberCheck, PolicySetting};
+use bessemer_seam::health::{GroupReport, KeySource, MemberCheck, NodeProblems, PolicySetting};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
@@ -46,12 +46,12 @@ use crate::event::{Latch, lock, within};
 use crate::exclusive::Exclusive;
 use crate::fatal::Fatal;
 use crate::net::link::Pool;
-use crate::net::peers::{CONDEMNED, PeerMemory};
+use crate::net::peers::PeerMemory;
 use crate::options::ReplicaOptions;
 use crate::proposals::intake::Intake;
 use crate::proposals::proposer::{Messages, Proposer, Ticket};
 use crate::raft::codec::log_index;
-use crate::raft::log_store::{LogStore, last_index};
+use crate::raft::log_store::{LogStore, check_state_reaches, last_index};
 use crate::raft::network::Factory;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::PeerNode;
@@ -106,6 +106,10 @@ pub struct ReplicaMetrics {
     pub transfers: TransferCounts,
     /// A majority answered this leader lately; false on others.
     pub serving: bool,
+    /// This node is out of service because its state differs from the cluster's.
+    pub diverged: bool,
+    /// Samples of peers' hash chains that this node compared with its own since it started.
+    pub comparisons: u64,
 }
 
 /// One node's replica of one group. A cheap handle; clones share it.
@@ -202,6 +206,8 @@ impl<W: World> Replica<W> {
             log_bytes_held: log.entry_bytes,
             transfers: shared.retention.counts(),
             serving: crate::proposals::lane::serving(shared),
+            diverged: shared.peers.has_diverged(),
+            comparisons: shared.comparisons.count.load(Ordering::Relaxed),
         }
     }
 
@@ -328,6 +334,8 @@ async fn prepare<W: World>(
     let group_log = log.group(options.group);
     let log_bytes = group_log.state().entry_bytes;
     let applied = book.applied();
+    check_state_reaches(applied, &group_log)
+        .map_err(|error| StartError::new("opening the state", error))?;
     let current = current.filter(|current| reaches_log(current.index(), applied, &group_log));
     let shared = Shared {
         net: world.net(),
@@ -345,12 +353,15 @@ async fn prepare<W: World>(
         effects: EffectHub::default(),
         expiries: Default::default(),
         reads: Reads::default(),
+        commits: Default::default(),
         pool: Pool::default(),
         peers,
         addresses: Addresses::default(),
         health: HealthTracker::default(),
         key_source: Default::default(),
+        problems: Default::default(),
         directory: Directory::default(),
+        comparisons: Default::default(),
         steering: Steering::default(),
         clock_off_ms: AtomicU64::new(0),
         retention: Retention::new(current, applied, log_bytes, options.log_bytes_keep),
@@ -401,6 +412,7 @@ fn spawn_tasks<W: World>(shared: &Arc<Shared<W>>) {
     tasks.spawn(crate::cluster::watch::roles(shared.clone()));
     tasks.spawn(crate::cluster::watch::pings(shared.clone()));
     tasks.spawn(crate::cluster::probes::run(shared.clone()));
+    tasks.spawn(crate::cluster::divergence::run(shared.clone()));
     tasks.spawn(health::monitor(shared.clone()));
     tasks.spawn(Step::Propose.during(Box::pin(crate::proposals::intake::run(shared.clone()))));
     tasks.spawn(Step::Propose.during(Box::pin(crate::proposals::lane::run(shared.clone()))));
@@ -557,8 +569,10 @@ impl<W: World> Consensus for Replica<W> {
     }
 
     fn runner_effects(&self, runner: &RunnerId) -> Box<dyn EffectStream> {
-        let own = Effect::RunnerChanged { runner: runner.clone() };
-        Box::new(self.shared.effects.subscribe(move |effect| *effect == own))
+        let own = runner.clone();
+        Box::new(self.shared.effects.subscribe(
+            move |effect| matches!(effect, Effect::RunnerChanged { runner, .. } if *runner == own),
+        ))
     }
 
     fn status(&self) -> ClusterStatus {
@@ -616,14 +630,26 @@ impl<W: World> Consensus for Replica<W> {
         crate::cluster::probes::policies(&self.shared)
     }
 
+    fn publish_problems(&self, problems: NodeProblems) {
+        *lock(&self.shared.problems) = Some(problems);
+    }
+
+    fn problems(&self) -> BTreeMap<NodeId, NodeProblems> {
+        crate::cluster::probes::problems(&self.shared)
+    }
+
     fn origin(&self) -> String {
         self.shared.peers.lineage.label()
     }
 
     fn warnings(&self) -> Vec<String> {
         let refused = self.shared.peers.lineage.warnings(self.shared.runtime.elapsed());
-        let rejected = self.shared.peers.condemned().then(|| CONDEMNED.to_owned());
-        [Vec::from_iter(rejected), refused, addresses::warnings(&self.shared)].concat()
+        let peers = &self.shared.peers;
+        let excluded = match peers.condemned() {
+            true => vec![peers.verdict().to_owned()],
+            false => self.groups.iter().flat_map(|group| group.comparisons.warnings()).collect(),
+        };
+        [excluded, refused, addresses::warnings(&self.shared)].concat()
     }
 
     fn change_membership(

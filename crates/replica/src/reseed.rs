@@ -20,11 +20,12 @@ use openraft::EntryPayload;
 use crate::applied::book::{ROW_APPLIED, ROW_MEMBERSHIP, ROW_NODES_SEEN, ROW_PEERS, ROW_SNAPSHOTS};
 use crate::fatal::whole;
 use crate::net::origin::{Origin, ROW_ORIGIN, put_origin};
-use crate::net::peers::{PeerMemory, ROW_ADMITTED};
+use crate::net::peers::{PeerMemory, ROW_ADMITTED, ROW_DIVERGED};
 use crate::raft::codec::{
     decode, decode_record, encode, get_log_id, get_stored_membership, get_vote, log_index,
     put_log_id, put_stored_membership, put_vote,
 };
+use crate::raft::log_store::check_state_reaches;
 use crate::raft::types::{Entry, LeaderId, LogId, Membership, PeerNode, StoredMembership, Vote};
 
 /// The log is read, and the state written, in pieces of this size.
@@ -108,6 +109,7 @@ pub fn restore<K: Kv>(states: &[K], seed: &Seed, now: Millis) -> io::Result<Seed
 /// Reads what a stopped node has of `group`. `data` is its directory's id. Changes nothing.
 pub fn inspect<K: Kv, D: LogDisk>(kv: &K, log: &GroupLog<D>, data: DataId) -> io::Result<Survivor> {
     let applied = open(kv, log.id())?.applied();
+    check_state_reaches(applied.index, log)?;
     let (mut last, mut log_time) = (applied_id(kv)?, applied.log_time);
     let mut membership = match row(kv, ROW_MEMBERSHIP)? {
         Some(bytes) => {
@@ -128,6 +130,9 @@ pub fn inspect<K: Kv, D: LogDisk>(kv: &K, log: &GroupLog<D>, data: DataId) -> io
         Ok(())
     })?;
     let peers = PeerMemory::default();
+    if let Some(bytes) = row(kv, ROW_DIVERGED)? {
+        peers.load_diverged(&bytes, data);
+    }
     if let Some(bytes) = row(kv, ROW_ADMITTED)? {
         peers.load_admitted(&bytes, data)?;
     }
@@ -143,7 +148,7 @@ pub fn inspect<K: Kv, D: LogDisk>(kv: &K, log: &GroupLog<D>, data: DataId) -> io
         last: last.map_or(LogIndex(0), |id| log_index(id.index)),
         log_time,
         members: membership.nodes().map(member).collect(),
-        was_refused: peers.condemned(),
+        was_refused: peers.condemned() && !peers.has_diverged(),
     })
 }
 
@@ -283,7 +288,7 @@ fn reseed<K: Kv>(
     peers.add_ever_members(&origin.lost);
 
     let mut stale = WriteBatch::default();
-    for key in [ROW_SNAPSHOTS, ROW_PEERS, ROW_ADMITTED] {
+    for key in [ROW_SNAPSHOTS, ROW_PEERS, ROW_ADMITTED, ROW_DIVERGED] {
         stale.delete(Table::Meta, key);
     }
     kv.write(stale)?;

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bessemer_log::{GroupLog, Log};
-use bessemer_seam::health::KeySource;
+use bessemer_seam::health::{KeySource, NodeProblems};
 use bessemer_seam::runtime::SharedRuntime;
 use openraft::Raft;
 
@@ -17,6 +17,7 @@ use crate::applied::progress::Progress;
 use crate::applied::reads::Reads;
 use crate::cluster::addresses::Addresses;
 use crate::cluster::disk::Disks;
+use crate::cluster::divergence::Comparisons;
 use crate::cluster::health::HealthTracker;
 use crate::cluster::probes::Directory;
 use crate::cluster::role::RoleCell;
@@ -29,6 +30,7 @@ use crate::net::peers::PeerMemory;
 use crate::options::ReplicaOptions;
 use crate::proposals::intake::Intake;
 use crate::proposals::proposer::Proposer;
+use crate::raft::commits::Commits;
 use crate::raft::log_store::last_index;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
@@ -65,6 +67,8 @@ pub(crate) struct Shared<W: World> {
     /// Written by the apply worker; read by metrics.
     pub expiries: Expiries,
     pub reads: Reads,
+    /// Written by the apply worker and the peer server; read by replication sessions.
+    pub commits: Commits,
     /// Connections to peers that nobody uses at the moment.
     pub pool: Pool<W>,
     /// What is remembered of peers: written by handshakes and the leader, kept by the worker.
@@ -75,8 +79,12 @@ pub(crate) struct Shared<W: World> {
     pub health: HealthTracker,
     /// Set by the service; read for this node's reports.
     pub key_source: OnceLock<KeySource>,
+    /// Written by `Consensus::publish_problems`; read by peers.
+    pub problems: Mutex<Option<NodeProblems>>,
     /// What peers last reported: written by the polling tasks.
     pub directory: Directory,
+    /// Written by the task that compares hash chains; read by status and metrics.
+    pub comparisons: Comparisons,
     /// Log time: fed by pings, used by the intake.
     pub steering: Steering,
     /// How far this node's wall clock is from the voters' median, in milliseconds.

@@ -5,9 +5,11 @@
 //! Invariants: a frame is never longer than `MESSAGE_BYTES_MAX`, at either end; a stream holds at
 //! most twice `SEND_MESSAGES_MAX` messages and `SEND_BYTES_MAX` bytes not yet given to the kernel.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bessemer_model::NodeId;
@@ -188,11 +190,13 @@ impl NetSender for TcpSender {
             return Err(oversize(message.len()));
         }
         let bytes = u32::try_from(message.len()).map_err(|_| oversize(message.len()))?;
-        let room = Arc::clone(&self.room);
         let closed = || io::Error::new(io::ErrorKind::BrokenPipe, "the peer stream is closed");
-        let room = tokio::select! {
-            room = room.acquire_many_owned(bytes) => room.map_err(|_| closed())?,
-            () = self.queue.closed() => return Err(closed()),
+        let room = match self.room.clone().try_acquire_many_owned(bytes) {
+            Ok(room) => room,
+            Err(_) => tokio::select! {
+                room = self.room.clone().acquire_many_owned(bytes) => room.map_err(|_| closed())?,
+                () = self.queue.closed() => return Err(closed()),
+            },
         };
         let queued = Queued { length: bytes.to_be_bytes(), message, _room: room };
         self.queue.send(queued).await.map_err(|_| closed())
@@ -222,6 +226,11 @@ async fn write_all(
 }
 
 async fn in_time<T>(write: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    // Most writes complete at once, and need no timer.
+    let mut write = std::pin::pin!(write);
+    if let Poll::Ready(result) = poll_fn(|cx| Poll::Ready(write.as_mut().poll(cx))).await {
+        return result;
+    }
     match timeout(WRITE_WAIT, write).await {
         Ok(result) => result,
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out writing to the peer")),

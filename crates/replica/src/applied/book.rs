@@ -17,6 +17,7 @@ use bessemer_seam::kv::{EachPair, KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 use openraft::EntryPayload;
 
+use crate::applied::chains::RecentChains;
 use crate::applied::staged::StagedKv;
 use crate::fatal::whole;
 use crate::net::peers::PeerMemory;
@@ -42,6 +43,7 @@ const BACKLOG_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Book<W: World> {
     engine: Engine<StagedKv<KvOf<W>>>,
     last_applied: Option<LogId>,
+    pub chains: RecentChains,
     membership: StoredMembership,
     membership_changed: bool,
     /// The group has begun: reads find its secret in the map alone, so it is written at once.
@@ -70,8 +72,11 @@ impl<W: World> Book<W> {
             None => StoredMembership::default(),
         };
         let applied = engine.applied().index;
+        let mut chains = RecentChains::default();
+        chains.record(applied, &engine.applied().chain);
         Ok(Book {
             engine,
+            chains,
             last_applied,
             membership,
             membership_changed: false,
@@ -90,6 +95,10 @@ impl<W: World> Book<W> {
 
     pub fn applied(&self) -> LogIndex {
         self.engine.applied().index
+    }
+
+    pub fn last_applied(&self) -> Option<LogId> {
+        self.last_applied
     }
 
     /// How far views of the map reach.
@@ -141,6 +150,7 @@ impl<W: World> Book<W> {
             }
         };
         self.last_applied = Some(entry.log_id);
+        self.chains.record(index, &self.engine.applied().chain);
         Ok(told)
     }
 

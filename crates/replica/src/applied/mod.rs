@@ -1,6 +1,7 @@
 //! The applied state: writing it to the store, reading it, and its effects.
 
 pub(crate) mod book;
+pub(crate) mod chains;
 pub(crate) mod effects;
 pub(crate) mod expiries;
 pub(crate) mod progress;

@@ -10,11 +10,17 @@ use bessemer_model::{ClusterState, LogIndex, Millis};
 use futures_channel::oneshot;
 
 use crate::event::{Event, lock};
+use crate::raft::types::LogId;
+
+/// The ticker finds later timers by itself: it reads the state several times in this span.
+const DUE_SOON: Millis = Millis(2_000);
 
 /// What is known after a commit to the state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Applied {
     pub index: LogIndex,
+    /// The entry at `index`; `None` before the first.
+    pub id: Option<LogId>,
     pub chain: [u8; 32],
     pub log_time: Millis,
     /// Earliest unsettled timer, in log time.
@@ -31,6 +37,11 @@ impl Applied {
     pub fn stamp_floor(&self) -> Millis {
         self.log_time.after(self.cluster.rewound)
     }
+
+    fn needs_ticker(&self) -> bool {
+        let is_due_soon = self.next_due.is_some_and(|due| due <= self.log_time.after(DUE_SOON));
+        is_due_soon || self.garbage_left || !self.initialized
+    }
 }
 
 #[derive(Default)]
@@ -43,8 +54,8 @@ struct Inner {
 #[derive(Default)]
 pub(crate) struct Progress {
     inner: Mutex<Inner>,
-    /// Notified after each change.
-    pub changed: Event,
+    /// Notified after a change that may need a command of the leader.
+    pub needs_ticker: Event,
 }
 
 impl Progress {
@@ -64,7 +75,9 @@ impl Progress {
             // The one who waited may have given up.
             let _ = waiter.send(());
         }
-        self.changed.notify();
+        if applied.needs_ticker() {
+            self.needs_ticker.notify();
+        }
     }
 
     /// Completes once the entry at `index` is applied here. Cancel-safe.

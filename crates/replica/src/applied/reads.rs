@@ -101,8 +101,10 @@ async fn round<W: World>(shared: &Arc<Shared<W>>) -> Option<LogIndex> {
     }
     let leader = role.leader.filter(|_| !role.leader_address.is_empty())?;
     let limit = Duration::from_millis(shared.options.call_timeout_ms);
+    let applied = shared.progress.get().index;
     match call(shared, leader, &role.leader_address, &Message::ReadIndex, limit).await {
-        Ok(Message::ReadIndexAnswer { index }) => index.map(LogIndex),
+        // A leader that lacks what this node had applied does not vouch for its state.
+        Ok(Message::ReadIndexAnswer { index }) => index.map(LogIndex).filter(|at| *at >= applied),
         Ok(_) => None,
         Err(error) => {
             tracing::debug!(%leader, %error, "the leader did not confirm a read");

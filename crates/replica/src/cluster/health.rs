@@ -223,8 +223,12 @@ fn sample<W: World>(shared: &Shared<W>, role: &Role) {
     // `NoLeader` is what a member reported during the election that this node has just won.
     let unavailable =
         others.filter(|one| !matches!(one.health, Health::Healthy | Health::NoLeader));
-    let unavailable = unavailable.map(|one| one.node).collect();
-    lock(&shared.health.0).unavailable = unavailable;
+    let unavailable: Vec<NodeId> = unavailable.map(|one| one.node).collect();
+    if unavailable != shared.health.unavailable() {
+        lock(&shared.health.0).unavailable = unavailable;
+        // The placer passes the list on to the engine.
+        shared.effects.publish(&[bessemer_model::Effect::TasksWaiting]);
+    }
 }
 
 /// What has been logged, so that each change is logged once.

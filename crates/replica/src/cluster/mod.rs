@@ -2,6 +2,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod disk;
+pub(crate) mod divergence;
 pub(crate) mod follow;
 pub(crate) mod health;
 pub(crate) mod membership;

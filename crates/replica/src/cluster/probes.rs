@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_model::{ClusterVersion, NodeId};
-use bessemer_seam::health::{MemberCheck, PolicySetting, Program};
+use bessemer_seam::health::{MemberCheck, NodeProblems, PolicySetting, Program};
 use bessemer_seam::net::Channel;
 use futures_util::future::{join_all, select};
 
@@ -27,6 +27,7 @@ use crate::world::World;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Used for a leader that did not confirm its quorum: this node's readiness depends on it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const PROBLEMS_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a peer that sent no report is not asked for one.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// A peer has no reports if it closed this many streams in a row on the request. One may be chance.
@@ -60,6 +61,8 @@ struct Peer {
     healthy_at: Option<Duration>,
     /// `None` while it is unreachable, or if its program reports none.
     policy: Option<Vec<PolicySetting>>,
+    /// Kept while it is unreachable.
+    problems: NodeProblems,
 }
 
 /// What the members last responded. Has an entry for each peer that is being polled.
@@ -93,6 +96,13 @@ pub(crate) fn policies<W: World>(shared: &Shared<W>) -> BTreeMap<NodeId, Vec<Pol
     known.chain([(shared.options.node, shared.options.policy.clone())]).collect()
 }
 
+/// See `Consensus::problems`.
+pub(crate) fn problems<W: World>(shared: &Shared<W>) -> BTreeMap<NodeId, NodeProblems> {
+    let own = lock(&shared.problems).clone().map(|own| (shared.options.node, own));
+    let peers = lock(&shared.directory.0);
+    peers.iter().map(|(id, peer)| (*id, peer.problems.clone())).chain(own).collect()
+}
+
 /// Keeps one polling task per peer, as long as the replica runs.
 pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     loop {
@@ -119,6 +129,7 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
 /// Polls `peer` until it is no longer a member.
 async fn poll<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
     let mut open: Option<Probe<W>> = None;
+    let mut problems_due = Duration::ZERO;
     loop {
         let role_changed = shared.role.changed.listen();
         let address = membership_of(shared).get_node(&peer.0).map(|at| at.peer_address.clone());
@@ -139,6 +150,13 @@ async fn poll<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
         // A policy changes only with a restart, which ends the stream.
         if is_new && !shared.options.policy.is_empty() {
             refresh_policy(shared, peer, &mut open).await;
+        }
+        if is_healthy
+            && lock(&shared.problems).is_some()
+            && shared.runtime.elapsed() >= problems_due
+        {
+            refresh_problems(shared, peer, &mut open).await;
+            problems_due = shared.runtime.elapsed() + PROBLEMS_INTERVAL;
         }
         let role = shared.role.get();
         let is_urgent = !is_healthy
@@ -162,6 +180,20 @@ async fn refresh_policy<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut O
     }
     if let Some(known) = lock(&shared.directory.0).get_mut(&peer) {
         known.policy = policy;
+    }
+}
+
+/// Closes the stream if the request fails.
+async fn refresh_problems<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut Option<Probe<W>>) {
+    let Some(probe) = open else { return };
+    if program_of(probe.report.as_deref()).cluster_version_max < ClusterVersion::V4 {
+        return;
+    }
+    match ask(shared, &mut probe.link, &Message::ProblemsRequest).await {
+        Ok(Message::Problems(problems)) => {
+            lock(&shared.directory.0).entry(peer).and_modify(|known| known.problems = problems);
+        }
+        _ => *open = None,
     }
 }
 

@@ -1,10 +1,13 @@
-//! The bytes of a `Report`, and of a node's policy.
+//! The bytes of a `Report`, of a node's policy and problems, and of a sample of its hash chain.
 //!
 //! Invariant: each report has one encoding. A report with more fields needs a new message kind.
 
 use bessemer_model::{ClusterVersion, KeyId, LogIndex, Millis, NodeId};
-use bessemer_seam::health::{DiskSpace, Health, MemberReport, PolicySetting, Program};
+use bessemer_seam::health::{
+    DiskSpace, Health, MemberReport, NodeProblems, PolicySetting, Program,
+};
 
+use crate::applied::chains::ChainSample;
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::cluster::reports::Report;
 
@@ -60,6 +63,27 @@ pub(crate) fn get_policy(r: &mut Reader<'_>) -> Result<Vec<PolicySetting>, Decod
     (0..r.count(SETTING_BYTES_MIN)?)
         .map(|_| Ok(PolicySetting { key: r.text()?, pool: r.text()?, value: r.text()? }))
         .collect()
+}
+
+pub(crate) fn put_problems(w: &mut Writer, kind: u8, problems: &NodeProblems) {
+    w.u8(kind);
+    w.text(&problems.certificates);
+    w.text(&problems.backup);
+}
+
+pub(crate) fn get_problems(r: &mut Reader<'_>) -> Result<NodeProblems, DecodeError> {
+    Ok(NodeProblems { certificates: r.text()?, backup: r.text()? })
+}
+
+pub(crate) fn put_chain(w: &mut Writer, sample: Option<ChainSample>) {
+    put_option(w, sample, |w, sample| {
+        w.u64(sample.index.0);
+        w.u64(sample.hash);
+    });
+}
+
+pub(crate) fn get_chain(r: &mut Reader<'_>) -> Result<Option<ChainSample>, DecodeError> {
+    get_option(r, |r| Ok(ChainSample { index: LogIndex(r.u64()?), hash: r.u64()? }))
 }
 
 fn get_member(r: &mut Reader<'_>) -> Result<MemberReport, DecodeError> {

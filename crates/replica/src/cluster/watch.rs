@@ -66,7 +66,7 @@ fn lead<W: World>(shared: &Shared<W>) {
     let floor = shared.progress.get().stamp_floor();
     shared.steering.lead(me, &voters, floor, shared.runtime.elapsed());
     shared.intake.open();
-    shared.progress.changed.notify();
+    shared.progress.needs_ticker.notify();
 }
 
 fn role_of<W: World>(shared: &Shared<W>, metrics: &RaftServerMetrics<Types<W::Rt>>) -> Role {

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bessemer_model::{BootCount, DataId, NodeId};
+use bessemer_seam::health::{DIVERGED, REJECTED_BY_PEER};
 use bessemer_seam::kv::{Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::state_store::StateStore;
@@ -28,6 +29,13 @@ use crate::world::World;
 
 /// Meta row of the state, written by `keep` alone.
 pub(crate) const ROW_ADMITTED: &str = "raft/admitted";
+/// Says why `ROW_ADMITTED` keeps this node out; releases up to 0.3.0 read only that row.
+pub(crate) const ROW_DIVERGED: &str = "raft/diverged";
+
+/// The value of `ROW_DIVERGED` names the directory, so it has no effect in a snapshot.
+pub(crate) fn diverged_row(own: DataId) -> Vec<u8> {
+    own.0.to_be_bytes().to_vec()
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Memory {
@@ -84,6 +92,8 @@ pub(crate) struct PeerMemory {
     pub lineage: Lineage,
     /// This node's disk lost data: it takes no part any more, in any group.
     condemned: Arc<AtomicBool>,
+    /// It is condemned because its state differs from the cluster's.
+    diverged: Arc<AtomicBool>,
     /// Held while `ROW_ADMITTED` is written, so that an older one never follows a newer.
     keeping: Mutex<()>,
     /// Taken before a blocking thread, so that handshakes use only one while the store is stalled.
@@ -94,7 +104,7 @@ impl PeerMemory {
     /// The memory of another group on this node: what condemns it in one does so in all.
     pub fn beside(&self) -> PeerMemory {
         let (condemned, lineage) = (self.condemned.clone(), self.lineage.clone());
-        PeerMemory { condemned, lineage, ..PeerMemory::default() }
+        PeerMemory { condemned, diverged: self.diverged.clone(), lineage, ..PeerMemory::default() }
     }
 
     /// What `peer` must hold when it is asked from now on.
@@ -143,6 +153,19 @@ impl PeerMemory {
     /// Whether this node was told that its disk lost data.
     pub fn condemned(&self) -> bool {
         self.condemned.load(Ordering::SeqCst)
+    }
+
+    pub fn has_diverged(&self) -> bool {
+        self.diverged.load(Ordering::SeqCst)
+    }
+
+    pub fn load_diverged(&self, bytes: &[u8], own: DataId) {
+        self.diverged.fetch_or(bytes == diverged_row(own), Ordering::SeqCst);
+    }
+
+    /// Why this node is condemned, with the remedy.
+    pub fn verdict(&self) -> &'static str {
+        if self.has_diverged() { DIVERGED } else { REJECTED_BY_PEER }
     }
 
     /// This node's disk lost data. True the first time.
@@ -269,7 +292,7 @@ impl PeerMemory {
         r.end()?;
         lock(&self.inner).learn(peers);
         if condemned != DataId(0) && condemned == own && self.condemn() {
-            tracing::error!("{CONDEMNED}");
+            tracing::error!("{}", self.verdict());
         }
         Ok(())
     }
@@ -302,6 +325,9 @@ impl PeerMemory {
         let admitted = lock(&self.inner).admitted();
         let mut batch = WriteBatch::default();
         batch.put(Table::Meta, ROW_ADMITTED, self.admitted(own));
+        if self.has_diverged() {
+            batch.put(Table::Meta, ROW_DIVERGED, diverged_row(own));
+        }
         kv.write(batch)?;
         kv.flush()?;
         lock(&self.inner).kept = admitted;
@@ -370,21 +396,32 @@ pub(crate) async fn keep<W: World>(shared: &Arc<Shared<W>>) -> io::Result<()> {
     kept.inspect_err(|error| shared.fatal.report(format_args!("recording a peer: {error}")))
 }
 
-/// What the operator is told of a node whose disk lost data.
-pub(crate) const CONDEMNED: &str = bessemer_seam::health::REJECTED_BY_PEER;
-
-/// A peer has shown that this node's disk lost data. What it has under way ends with the process;
-/// when it starts again it keeps away from all peers. Done by a task of its own: the caller may be
-/// cancelled.
+/// A peer has shown that this node's disk lost data.
 pub(crate) fn condemn<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
-    if !shared.peers.condemn() {
-        return;
+    if shared.peers.condemn() {
+        tracing::error!(%peer, "{REJECTED_BY_PEER}");
+        leave(shared);
     }
+}
+
+/// This node's state differs from the cluster's.
+pub(crate) fn quarantine<W: World>(shared: &Arc<Shared<W>>, evidence: &str) {
+    if shared.peers.condemn() {
+        shared.peers.diverged.store(true, Ordering::SeqCst);
+        tracing::error!(group = %shared.options.group, evidence, "{DIVERGED}");
+        leave(shared);
+    }
+}
+
+/// Stores the verdict and stops the process, which ends all that is in flight. After a restart the
+/// node contacts no peer. Runs as a task of its own, because the caller may be cancelled.
+fn leave<W: World>(shared: &Arc<Shared<W>>) {
     let owned = shared.clone();
     shared.runtime.spawn(Box::pin(async move {
-        let kept = keep(&owned).await;
-        tracing::error!(%peer, ?kept, "{CONDEMNED}");
-        owned.fatal.report(CONDEMNED);
+        // A failure is fatal too.
+        if keep(&owned).await.is_ok() {
+            owned.fatal.report(owned.peers.verdict());
+        }
     }));
 }
 

@@ -4,20 +4,25 @@
 //! Invariants: at most `accepted_streams_max` streams at once; a stream without a message for
 //! `accepted_idle_ms_max` is closed; answers on one stream are in the order of the questions.
 
+use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_model::NodeId;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::net::{Channel, Net, NetReceiver, NetSender};
+use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
 };
 
-use crate::event::{unless, within};
+use crate::alarm::Alarm;
+use crate::cluster::divergence::check_leader;
+use crate::event::{lock, unless, within};
 use crate::net::link::{Link, first_hello, greet, receive, timed_out, unexpected};
 use crate::net::peers::condemn;
 use crate::net::wire::{Message, Refusal};
@@ -99,14 +104,23 @@ async fn serve<W: World>(
     }
 }
 
+/// For each request that openraft has not answered, oldest first: whether the leader expects a
+/// response. openraft's pipeline bounds it.
+type Expected = Arc<Mutex<VecDeque<bool>>>;
+
 /// Entries from a leader: pipelined through openraft, answered in order.
 async fn serve_append<W: World>(shared: &Arc<Shared<W>>, link: Link<W>) -> io::Result<()> {
     let Link { mut sender, receiver, group } = link;
-    let requests = requests(shared.clone(), receiver);
-    let mut answers = std::pin::pin!(shared.raft().stream_append(requests));
+    let expected = Expected::default();
+    let requests = requests(shared.clone(), receiver, expected.clone());
+    let mut answers = pin!(shared.raft().stream_append(requests));
     while let Some(answer) = answers.next().await {
         let message = append_answer::<W>(answer.map_err(io::Error::other)?);
-        sender.send(message.encode(group)).await?;
+        // A refused `Commit` ends the stream, and the leader's next request learns why.
+        let is_expected = lock(&expected).pop_front().expect("each answer has its request");
+        if is_expected {
+            sender.send(message.encode(group)).await?;
+        }
     }
     Ok(())
 }
@@ -136,32 +150,47 @@ async fn transfer_source<W: World>(
 fn requests<W: World>(
     shared: Arc<Shared<W>>,
     receiver: ReceiverOf<W>,
+    expected: Expected,
 ) -> impl Stream<Item = AppendEntriesRequest<Types<W::Rt>>> + Send + 'static {
-    futures_util::stream::unfold((shared, receiver), |(shared, mut receiver)| async move {
-        let idle = Duration::from_millis(shared.options.accepted_idle_ms_max);
-        let next = within(&*shared.runtime, idle, next_request(&shared, &mut receiver));
-        let request = unless(&shared.stop, next).await??.ok()?;
-        Some((request, (shared, receiver)))
-    })
+    let idle = Duration::from_millis(shared.options.accepted_idle_ms_max);
+    let state = (shared.clone(), receiver, expected, Alarm::default());
+    let requests = futures_util::stream::unfold(state, move |mut state| async move {
+        let request = {
+            let (shared, receiver, expected, alarm) = &mut state;
+            let next = pin!(next_request(shared, receiver, expected));
+            let timeout = pin!(alarm.sleep(&*shared.runtime, idle));
+            let Either::Left((Ok(request), _)) = select(next, timeout).await else { return None };
+            request
+        };
+        Some((request, state))
+    });
+    requests.take_until(async move { shared.stop.wait().await })
 }
 
 async fn next_request<W: World, R: NetReceiver>(
-    shared: &Shared<W>,
+    shared: &Arc<Shared<W>>,
     receiver: &mut R,
+    expected: &Expected,
 ) -> io::Result<AppendEntriesRequest<Types<W::Rt>>> {
     // A leader that catches this node up sends faster than a slow device writes.
     while !shared.log.has_room() {
         shared.runtime.sleep(Duration::from_millis(ROOM_LOOK_MS)).await;
     }
-    let message = receive(receiver, shared.options.group).await?;
+    let mut message = receive(receiver, shared.options.group).await?;
+    lock(expected).push_back(!matches!(message, Message::Commit { .. }));
+    if let Message::Commit { vote, prev, commit } = message {
+        message = Message::Append { vote, prev, commit, entries: Vec::new() };
+    }
     append_request(shared, message)
 }
 
 fn append_request<W: World>(
-    shared: &Shared<W>,
+    shared: &Arc<Shared<W>>,
     message: Message,
 ) -> io::Result<AppendEntriesRequest<Types<W::Rt>>> {
-    if let Message::Append { vote, commit, .. } = &message {
+    if let Message::Append { vote, prev, commit, entries } = &message {
+        let ids = prev.iter().copied().chain(entries.iter().map(|entry| entry.log_id));
+        check_leader(shared, vote, *commit, ids)?;
         shared.health.append_received(vote, commit.as_ref(), shared.runtime.elapsed());
     }
     match message {
@@ -250,8 +279,15 @@ async fn answer<W: World>(
             crate::cluster::reports::own(shared).ok_or_else(|| unexpected(&question))?,
         ),
         Message::PolicyRequest => Message::Policy(shared.options.policy.clone()),
+        Message::ProblemsRequest => {
+            Message::Problems(lock(&shared.problems).clone().unwrap_or_default())
+        }
+        Message::ChainRequest { index } => Message::Chain(lock(&shared.book).chains.up_to(index)),
         Message::ReadIndex => {
+            // The follower catches up during the quorum round.
+            shared.commits.read(from, shared.progress.get().index);
             let index = crate::applied::reads::leader_index(shared).await;
+            shared.commits.read(from, index.unwrap_or_default());
             Message::ReadIndexAnswer { index: index.map(|index| index.0) }
         }
         other => {

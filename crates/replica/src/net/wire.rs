@@ -6,13 +6,17 @@
 
 use std::sync::Arc;
 
-use bessemer_model::{BootCount, DataId, GroupId, NodeId, ProjectId};
-use bessemer_seam::health::PolicySetting;
+use bessemer_model::{BootCount, DataId, GroupId, LogIndex, NodeId, ProjectId};
+use bessemer_seam::health::{NodeProblems, PolicySetting};
 use bessemer_seam::state_store::SnapshotFile;
 use bytes::Bytes;
 
+use crate::applied::chains::ChainSample;
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::cluster::report_codec::{get_policy, get_report, put_policy, put_report};
+use crate::cluster::report_codec::{
+    get_chain, get_policy, get_problems, get_report, put_chain, put_policy, put_problems,
+    put_report,
+};
 use crate::cluster::reports::Report;
 use crate::raft::codec::{
     RECORD_HEADER_BYTES, decode_record, encode_record, get_log_id, get_option_log_id,
@@ -81,6 +85,13 @@ pub enum Message {
         commit: Option<LogId>,
         entries: Vec<Entry>,
     },
+    /// An `Append` without entries that gets no response. Only from cluster version 4 on; an older
+    /// program closes the stream.
+    Commit {
+        vote: Vote,
+        prev: Option<LogId>,
+        commit: Option<LogId>,
+    },
     /// All up to this entry is durable at the follower.
     Appended {
         last: Option<LogId>,
@@ -145,6 +156,15 @@ pub enum Message {
     /// Only for a peer that supports cluster version 3; others close the stream.
     PolicyRequest,
     Policy(Vec<PolicySetting>),
+    /// Only for a peer that supports cluster version 4; others close the stream.
+    ChainRequest {
+        index: LogIndex,
+    },
+    /// At the requested index, or at the applied one if that is lower.
+    Chain(Option<ChainSample>),
+    /// Only for a peer that supports cluster version 4; others close the stream.
+    ProblemsRequest,
+    Problems(NodeProblems),
     SnapshotOffer {
         vote: Vote,
         meta: SnapshotMeta,
@@ -198,12 +218,17 @@ mod kind {
     pub const TRANSFER_REQUEST: u8 = 29;
     pub const POLICY_REQUEST: u8 = 30;
     pub const POLICY: u8 = 31;
+    pub const CHAIN_REQUEST: u8 = 32;
+    pub const CHAIN: u8 = 33;
+    pub const COMMIT: u8 = 34;
+    pub const PROBLEMS_REQUEST: u8 = 35;
+    pub const PROBLEMS: u8 = 36;
 }
 
 impl Message {
     /// The bytes of this message for `group`.
     pub fn encode(&self, group: GroupId) -> Vec<u8> {
-        let mut w = Writer::with_capacity(64);
+        let mut w = Writer::with_capacity(96);
         w.u8(PROTOCOL);
         w.u16(group.0);
         match self {
@@ -217,6 +242,12 @@ impl Message {
             }
             Message::Append { vote, prev, commit, entries } => {
                 put_append(&mut w, vote, prev, commit, entries);
+            }
+            Message::Commit { vote, prev, commit } => {
+                w.u8(kind::COMMIT);
+                put_vote(&mut w, vote);
+                put_option_log_id(&mut w, prev.as_ref());
+                put_option_log_id(&mut w, commit.as_ref());
             }
             Message::Appended { last } => {
                 w.u8(kind::APPENDED);
@@ -269,6 +300,16 @@ impl Message {
                 w.u8(kind::POLICY);
                 put_policy(&mut w, policy);
             }
+            Message::ChainRequest { index } => {
+                w.u8(kind::CHAIN_REQUEST);
+                w.u64(index.0);
+            }
+            Message::Chain(sample) => {
+                w.u8(kind::CHAIN);
+                put_chain(&mut w, *sample);
+            }
+            Message::ProblemsRequest => w.u8(kind::PROBLEMS_REQUEST),
+            Message::Problems(problems) => put_problems(&mut w, kind::PROBLEMS, problems),
             Message::ReportRequest => w.u8(kind::REPORT_REQUEST),
             Message::Report(report) => {
                 w.u8(kind::REPORT);
@@ -361,6 +402,11 @@ impl Message {
             kind::ADMITTED => Message::Admitted,
             kind::REFUSED => Message::Refused(get_refusal(&mut r)?),
             kind::APPEND => get_append(&mut r, bytes)?,
+            kind::COMMIT => Message::Commit {
+                vote: get_vote(&mut r)?,
+                prev: get_option_log_id(&mut r)?,
+                commit: get_option_log_id(&mut r)?,
+            },
             kind::APPENDED => Message::Appended { last: get_option_log_id(&mut r)? },
             kind::CONFLICT => Message::Conflict { at: get_log_id(&mut r)? },
             kind::HIGHER_VOTE => Message::HigherVote { vote: get_vote(&mut r)? },
@@ -382,6 +428,10 @@ impl Message {
             kind::REPORT => Message::Report(Arc::new(get_report(&mut r)?)),
             kind::POLICY_REQUEST => Message::PolicyRequest,
             kind::POLICY => Message::Policy(get_policy(&mut r)?),
+            kind::PROBLEMS_REQUEST => Message::ProblemsRequest,
+            kind::PROBLEMS => Message::Problems(get_problems(&mut r)?),
+            kind::CHAIN_REQUEST => Message::ChainRequest { index: LogIndex(r.u64()?) },
+            kind::CHAIN => Message::Chain(get_chain(&mut r)?),
             kind::TRANSFER_REQUEST => Message::TransferRequest { to: NodeId(r.u64()?) },
             kind::BALLOT..=kind::TRANSFER_ANSWER => get_election(kind, &mut r)?,
             kind::SNAPSHOT_CHUNK => {

@@ -116,6 +116,15 @@ fn samples() -> Vec<Message> {
             pool: "p".into(),
             value: "v".into(),
         }]),
+        Message::ChainRequest { index: LogIndex(9) },
+        Message::Chain(None),
+        Message::Chain(Some(ChainSample { index: LogIndex(8), hash: 77 })),
+        Message::Commit { vote, prev: Some(id(5)), commit: Some(id(4)) },
+        Message::ProblemsRequest,
+        Message::Problems(bessemer_seam::health::NodeProblems {
+            certificates: "c".into(),
+            backup: "b".into(),
+        }),
     ]
 }
 

@@ -27,11 +27,11 @@ pub(crate) async fn serve<W: World>(
         return link.send(&Message::NotLeader).await;
     };
     let mut last: Option<LaneSeq> = None;
+    let mut ended = std::pin::pin!(shared.intake.ended(generation));
     loop {
         let message = {
-            let ended = std::pin::pin!(shared.intake.ended(generation));
             let receive = std::pin::pin!(link.receive());
-            match select(ended, receive).await {
+            match select(ended.as_mut(), receive).await {
                 Either::Left(_) => None,
                 Either::Right((message, _)) => Some(message?),
             }
@@ -40,6 +40,7 @@ pub(crate) async fn serve<W: World>(
         let Message::Part { bytes } = message else { return Err(unexpected(&message)) };
         let lane = check(&bytes, from, last)?;
         last = Some(lane);
+        shared.commits.forwarded(lane);
         if !shared.intake.push(generation, bytes).await {
             return link.send(&Message::NotLeader).await;
         }

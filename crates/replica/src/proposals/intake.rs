@@ -23,6 +23,7 @@ use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::type_config::alias::OneshotReceiverOf;
 
+use crate::alarm::Alarm;
 use crate::event::{Event, lock, unless};
 use crate::proposals::proposer::GATHER_BYTES;
 use crate::raft::types::{EntryData, Types};
@@ -48,6 +49,8 @@ pub(crate) struct Intake {
     arrived: Event,
     /// Parts left, or the leadership changed.
     room: Event,
+    /// The leadership changed.
+    turned: Event,
     /// Entries proposed so far, and parts in them: for metrics.
     pub entries: AtomicUsize,
     pub parts: AtomicUsize,
@@ -99,6 +102,7 @@ impl Intake {
         }
         self.arrived.notify();
         self.room.notify();
+        self.turned.notify();
     }
 
     /// The leadership parts may be handed in under now.
@@ -109,7 +113,7 @@ impl Intake {
     /// Completes when the leadership `generation` is over.
     pub async fn ended(&self, generation: u64) {
         loop {
-            let listener = self.room.listen();
+            let listener = self.turned.listen();
             if self.generation() != Some(generation) {
                 return;
             }
@@ -175,37 +179,39 @@ type InFlight<W> = VecDeque<(u64, OneshotReceiverOf<C<W>, ClientWriteResult<C<W>
 
 /// Turns parts into entries as long as the replica lives.
 pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
+    unless(&shared.stop, propose_all(&shared)).await;
+}
+
+async fn propose_all<W: World>(shared: &Arc<Shared<W>>) {
+    let mut alarm = Alarm::default();
     let mut in_flight: InFlight<W> = VecDeque::new();
     loop {
         let listener = shared.intake.arrived.listen();
-        if shared.intake.gathers() {
+        let has_slot = in_flight.len() < shared.options.entries_in_flight_max;
+        if has_slot && shared.intake.gathers() {
             W::after_others().await;
         }
         let has_room = shared.log.has_room();
-        if has_room && in_flight.len() < shared.options.entries_in_flight_max {
+        if has_room && has_slot {
             let (generation, parts) = shared.intake.take(shared.options.entry_bytes_max);
             if !parts.is_empty() {
-                let proposed = propose(&shared, parts).await;
+                let proposed = propose(shared, parts).await;
                 in_flight.extend(proposed.map(|receiver| (generation, receiver)));
                 continue;
             }
         }
         // Nobody tells when the log's device has caught up.
         let look = Duration::from_millis(if has_room { IDLE_LOOK_MS } else { ROOM_LOOK_MS });
-        let listener = select(listener, shared.runtime.sleep(look));
-        let ended = match in_flight.front_mut() {
-            None => unless(&shared.stop, listener).await.map(|_| None),
-            Some((_, first)) => match unless(&shared.stop, select(first, listener)).await {
-                None => None,
-                Some(Either::Left((result, _))) => Some(Some(result)),
-                Some(Either::Right(_)) => Some(None),
-            },
+        let look = std::pin::pin!(alarm.sleep(&*shared.runtime, look));
+        let listener = select(listener, look);
+        let Some((_, first)) = in_flight.front_mut() else {
+            listener.await;
+            continue;
         };
-        let Some(ended) = ended else { return };
-        if let Some(result) = ended {
+        if let Either::Left((result, _)) = select(first, listener).await {
             let generation = in_flight.pop_front().map(|(generation, _)| generation);
             if let Ok(Err(error)) = result {
-                refused(&shared, generation, &error);
+                refused(shared, generation, &error);
             }
         }
     }

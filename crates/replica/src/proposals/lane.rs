@@ -12,6 +12,7 @@ use bessemer_seam::net::{Channel, NetReceiver, NetSender};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 
+use crate::alarm::Alarm;
 use crate::cluster::health::receives_replication;
 use crate::cluster::role::Role;
 use crate::event::{unless, within};
@@ -85,25 +86,26 @@ pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
         retry_at: Duration::ZERO,
         shared: shared.clone(),
     };
-    loop {
-        let listener = shared.proposer.event.listen();
-        let due = shared.proposer.admit_paced(lane.now());
-        if unless(&shared.stop, lane.work()).await.is_none() {
-            return;
-        }
-        let look_ms = if shared.proposer.busy() { LOOK_MS } else { IDLE_LOOK_MS };
-        let until_due = due.map_or(Duration::MAX, |due| due.saturating_sub(lane.now()));
-        let look = Duration::from_millis(look_ms).min(until_due);
-        let pause = select(listener, shared.runtime.sleep(look));
-        match unless(&shared.stop, lane.pause(pause)).await {
-            None => return,
-            Some(true) => {}
-            Some(false) => lane.lose(),
-        }
-    }
+    unless(&shared.stop, lane.run()).await;
 }
 
 impl<W: World> Lane<W> {
+    async fn run(&mut self) {
+        let (shared, mut alarm) = (self.shared.clone(), Alarm::default());
+        loop {
+            let listener = shared.proposer.event.listen();
+            let due = shared.proposer.admit_paced(self.now());
+            self.work().await;
+            let look_ms = if shared.proposer.busy() { LOOK_MS } else { IDLE_LOOK_MS };
+            let until_due = due.map_or(Duration::MAX, |due| due.saturating_sub(self.now()));
+            let look = Duration::from_millis(look_ms).min(until_due);
+            let look = std::pin::pin!(alarm.sleep(&*shared.runtime, look));
+            if !self.pause(select(listener, look)).await {
+                self.lose();
+            }
+        }
+    }
+
     fn now(&self) -> Duration {
         self.shared.runtime.elapsed()
     }
@@ -190,7 +192,7 @@ impl<W: World> Lane<W> {
             tracing::debug!("resending this node's outstanding batches");
             self.silences = (self.silences * 2).min(SILENCE_TIMES_MAX);
             self.way = Way::None;
-        } else if !self.shared.proposer.busy() {
+        } else if self.shared.proposer.is_settled() {
             self.silences = 1;
         }
     }

@@ -398,6 +398,11 @@ impl Proposer {
         !state.open.is_empty() && state.open_bytes < GATHER_BYTES
     }
 
+    /// Whether every part that has a number is applied here.
+    pub fn is_settled(&self) -> bool {
+        lock(&self.state).outstanding.is_empty()
+    }
+
     /// True while requests wait for a place or parts to be applied.
     pub fn busy(&self) -> bool {
         let state = lock(&self.state);
@@ -427,6 +432,8 @@ impl Proposer {
                     PartResult::Duplicate | PartResult::OldBoot { .. } => {}
                 }
             }
+            // Otherwise the lane task has nothing to send.
+            any &= state.gap || state.open_requests > 0;
         }
         for (answers, results) in answered {
             let Some(answers) = answers else { continue };

@@ -31,7 +31,7 @@ struct Proposed {
 pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
     let mut last: Option<Proposed> = None;
     loop {
-        let listener = shared.progress.changed.listen();
+        let listener = shared.progress.needs_ticker.listen();
         let pause = match unless(&shared.stop, look(&shared, &mut last)).await {
             Some(pause) => pause,
             None => return,

@@ -11,7 +11,7 @@ use openraft::EntryPayload;
 
 use crate::applied::book::{ROW_APPLIED, ROW_MEMBERSHIP, ROW_NODES_SEEN, ROW_PEERS, ROW_SNAPSHOTS};
 use crate::net::origin::{Origin, ROW_ORIGIN, get_origin, put_origin};
-use crate::net::peers::{PeerMemory, ROW_ADMITTED};
+use crate::net::peers::{PeerMemory, ROW_ADMITTED, ROW_DIVERGED, diverged_row};
 use crate::net::wire::Hello;
 use crate::raft::codec::{
     decode, decode_record, encode, encode_record, get_log_id, get_stored_membership, get_vote,
@@ -80,6 +80,7 @@ fn samples() -> BTreeMap<&'static str, Vec<u8>> {
         (ROW_PEERS, peers.peers_known()),
         (ROW_NODES_SEEN, peers.nodes_seen(&membership)),
         (ROW_ADMITTED, peers.admitted(OWN_DATA)),
+        (ROW_DIVERGED, diverged_row(OWN_DATA)),
     ])
 }
 
@@ -104,6 +105,13 @@ fn reencode(kind: &str, bytes: &[u8]) -> Vec<u8> {
         ROW_NODES_SEEN => peers.load_nodes_seen(bytes).map(|()| peers.nodes_known()).unwrap(),
         ROW_ADMITTED => {
             peers.load_admitted(bytes, OWN_DATA).map(|()| peers.admitted(OWN_DATA)).unwrap()
+        }
+        ROW_DIVERGED => {
+            peers.load_diverged(bytes, DataId(1));
+            assert!(!peers.has_diverged(), "it came with a snapshot");
+            peers.load_diverged(bytes, OWN_DATA);
+            assert!(peers.has_diverged());
+            diverged_row(OWN_DATA)
         }
         other => panic!("a sample of an unknown kind: {other}"),
     }

@@ -10,6 +10,7 @@ use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 
 use bessemer_log::{GroupLog, LogError};
+use bessemer_model::LogIndex;
 use bessemer_seam::log_disk::LogDisk;
 use bessemer_seam::mutants::{self, Mutant};
 use futures_channel::oneshot;
@@ -67,6 +68,23 @@ fn purged_log_id<D: LogDisk>(log: &GroupLog<D>) -> io::Result<Option<LogId>> {
 pub(crate) fn last_index<D: LogDisk>(log: &GroupLog<D>) -> u64 {
     let state = log.state();
     state.last.or(state.purged.map(|(index, _)| index)).unwrap_or(0)
+}
+
+/// Refuses a state that ends at `applied`, before the entries that the log still has.
+pub(crate) fn check_state_reaches<D: LogDisk>(
+    applied: LogIndex,
+    log: &GroupLog<D>,
+) -> io::Result<()> {
+    match log.state().purged {
+        Some((purged, _)) if applied.0 < purged => Err(io::Error::other(format!(
+            "the state directory of group {} is missing or outdated: it ends at entry {applied}, and \
+             the log starts after entry {purged}. Mount its disk if it has its own, or else replace \
+             this node under a new node id (bessemer cluster replace). Without other nodes, restore \
+             a backup",
+            log.id()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 impl<Rt, D: LogDisk> LogStore<Rt, D> {

@@ -1,6 +1,7 @@
 //! The openraft integration: its types and configuration, log store, state machine and network.
 
 pub(crate) mod codec;
+pub(crate) mod commits;
 #[cfg(test)]
 pub(crate) mod compat_tests;
 pub(crate) mod config;
@@ -9,3 +10,4 @@ pub(crate) mod network;
 pub(crate) mod session;
 pub(crate) mod state_machine;
 pub(crate) mod types;
+pub(crate) mod watch_channel;

@@ -3,26 +3,37 @@
 //! Not here: what to send (openraft), the far end (`server.rs`).
 //! Invariants: the stream goes back to its client only when every request sent was answered; no late answer
 //! counts for a request that was sent after it may have been given.
+//!
+//! openraft follows each commit with a request without entries. The response to it would add nothing
+//! to the one for the entries before it: no progress, no read and no lease. So it is sent as a
+//! `Commit`, which has no response, and only if the follower needs it (`commits.rs`).
 
 use std::collections::VecDeque;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
+use bessemer_model::{ClusterVersion, LogIndex};
 use bessemer_seam::net::NetSender;
+use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
-use openraft::OptionalSend;
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft::{EntryPayload, OptionalSend};
 
+use crate::alarm::Alarm;
 use crate::event::lock;
 use crate::net::link::{Link, receive, timed_out};
 use crate::net::wire::Message;
+use crate::raft::codec::log_index;
 use crate::raft::network::{PeerClient, append_message, append_result, unreachable};
-use crate::raft::types::{LogId, Types};
+use crate::raft::types::{Entry, LogId, Types};
 use crate::world::{ReceiverOf, SenderOf, World};
+
+/// The commit of a larger entry is sent without waiting for the leader to apply it.
+const SMALL_ENTRY_BYTES_MAX: usize = 512;
 
 type C<W> = Types<<W as World>::Rt>;
 type Answer<W> = Result<AppendResult<C<W>>, RPCError<C<W>>>;
@@ -64,6 +75,7 @@ struct Session<'s, W: World> {
     sender: Option<SenderOf<W>>,
     sent: Arc<Sent>,
     last_answer_ms: u64,
+    alarm: Alarm,
 }
 
 enum Step {
@@ -92,6 +104,7 @@ where
         sender: None,
         sent,
         last_answer_ms: 0,
+        alarm: Alarm::default(),
     };
     futures_util::stream::unfold(Some(session), |session| async move {
         let mut session = session?;
@@ -104,27 +117,54 @@ where
     })
 }
 
-fn write<W, S>(
-    client: &PeerClient<W>,
-    mut to: SenderOf<W>,
-    mut input: S,
-    sent: Arc<Sent>,
-) -> Writer<W>
+fn write<W, S>(client: &PeerClient<W>, mut to: SenderOf<W>, input: S, sent: Arc<Sent>) -> Writer<W>
 where
     W: World,
     S: Stream<Item = AppendEntriesRequest<C<W>>> + OptionalSend + Unpin + 'static,
 {
-    let group = client.shared.options.group;
-    let runtime = client.shared.runtime.clone();
+    let (shared, peer, group) = (client.shared.clone(), client.peer, client.shared.options.group);
+    let index = |id: Option<LogId>| id.map_or(LogIndex(0), |id| log_index(id.index));
     Box::pin(async move {
-        while let Some(request) = input.next().await {
-            let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-            let at_ms = runtime.elapsed().as_millis() as u64;
-            lock(&sent.0).push_back(Request { last, at_ms });
-            to.send(append_message::<W>(request).encode(group)).await?;
+        // Of what this session has sent: the last entry, the last large one, and the last commit.
+        let [mut last_entry, mut last_large, mut last_commit] = [None::<LogId>; 3];
+        let mut input = input.fuse();
+        let mut next = input.next().await;
+        while let Some(request) = next.take() {
+            let (vote, prev, commit) = (request.vote, request.prev_log_id, request.leader_commit);
+            let is_commit = request.entries.is_empty()
+                && last_entry.is_some()
+                && prev == last_entry
+                && shared.progress.get().cluster.version >= ClusterVersion::V4;
+            if is_commit && last_large <= last_commit {
+                let needed = pin!(shared.commits.needed(peer, index(last_commit)));
+                if let Either::Right((Some(later), _)) = select(needed, input.next()).await {
+                    next = Some(later);
+                    continue;
+                }
+            }
+            let message = if is_commit {
+                Message::Commit { vote, prev, commit }.encode(group)
+            } else {
+                let ids = |entry: &Entry| entry.log_id;
+                let last = request.entries.last().map(ids);
+                last_entry = last.or(last_entry);
+                last_large =
+                    request.entries.iter().rfind(|one| is_large(one)).map(ids).or(last_large);
+                let at_ms = shared.runtime.elapsed().as_millis() as u64;
+                lock(&sent.0).push_back(Request { last: last.or(prev), at_ms });
+                append_message::<W>(request).encode(group)
+            };
+            last_commit = commit;
+            to.send(message).await?;
+            next = input.next().await;
         }
         Ok(to)
     })
+}
+
+fn is_large(entry: &Entry) -> bool {
+    let EntryPayload::Normal(data) = &entry.payload else { return false };
+    data.batch().len() > SMALL_ENTRY_BYTES_MAX
 }
 
 impl<W: World> Session<'_, W> {
@@ -192,9 +232,9 @@ impl<W: World> Session<'_, W> {
     async fn step(&mut self) -> Step {
         let shared = self.client.shared.clone();
         let idle = Duration::from_millis(shared.options.stream_idle_ms_max);
-        let mut look = shared.runtime.sleep(idle);
+        let mut look = pin!(self.alarm.sleep(&*shared.runtime, idle));
         let (writer, sender) = (&mut self.writer, &mut self.sender);
-        let mut answer = std::pin::pin!(receive(&mut self.receiver, shared.options.group));
+        let mut answer = pin!(receive(&mut self.receiver, shared.options.group));
         std::future::poll_fn(move |cx| {
             // What is there already is older than what would be sent now.
             if let Poll::Ready(message) = answer.as_mut().poll(cx) {

@@ -23,7 +23,7 @@ use crate::applied::staged::StagedKv;
 use crate::event::lock;
 use crate::fatal::whole;
 use crate::net::origin::{Origin, ROW_ORIGIN};
-use crate::net::peers::ROW_ADMITTED;
+use crate::net::peers::{ROW_ADMITTED, ROW_DIVERGED};
 use crate::proposals::rate_limits;
 use crate::raft::codec::log_index;
 use crate::raft::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
@@ -69,6 +69,9 @@ impl<W: World> StateMachine<W> {
         if let Some(bytes) = self.meta(ROW_PEERS)? {
             peers.load(&bytes)?;
         }
+        if let Some(bytes) = self.meta(ROW_DIVERGED)? {
+            peers.load_diverged(&bytes, self.shared.options.data);
+        }
         if let Some(bytes) = self.meta(ROW_ADMITTED)? {
             peers.load_admitted(&bytes, self.shared.options.data)?;
         }
@@ -99,6 +102,7 @@ impl<W: World> StateMachine<W> {
         let (engine, applied) = (book.engine(), book.engine().applied());
         let applied = Applied {
             index: applied.index,
+            id: book.last_applied(),
             chain: applied.chain,
             log_time: applied.log_time,
             next_due: engine.next_due(),
@@ -122,6 +126,7 @@ impl<W: World> StateMachine<W> {
         });
         drop(book);
         let told = applied.map_err(|fault| self.fatal("applying an entry", fault))?;
+        self.shared.commits.applied(index, told.as_ref());
         if let (EntryPayload::Normal(data), Some(told)) = (&entry.payload, told) {
             self.bytes += data.batch().len();
             self.shared.world.applied(self.shared.options.group, index, data.batch(), &told);

@@ -15,6 +15,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::state_store::{SnapshotFile, Staging, StateStore};
 use openraft::AsyncRuntime;
 
+use crate::cluster::divergence::check_leader;
 use crate::event::within;
 use crate::net::link::{Link, timed_out, unexpected};
 use crate::net::wire::{Message, Refusal};
@@ -43,6 +44,7 @@ pub(crate) async fn serve<W: World>(shared: &Arc<Shared<W>>, mut link: Link<W>) 
         let Message::SnapshotOffer { vote, meta, label, files } = message? else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a snapshot"));
         };
+        check_leader(shared, &vote, meta.last_log_id, None)?;
         receive(shared, &mut link, Offer { vote, meta, label, files }).await?;
     }
 }

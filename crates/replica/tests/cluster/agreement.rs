@@ -92,7 +92,11 @@ async fn effects_are_seen_on_every_node() {
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     cluster.converge().await;
-    let mut streams: Vec<_> = (1..=3).map(|node| cluster.replica(node).effects(|_| true)).collect();
+    let mut streams: Vec<_> = (1..=3)
+        .map(|node| {
+            cluster.replica(node).effects(|effect| matches!(effect, Effect::MessagesReady { .. }))
+        })
+        .collect();
     propose(cluster.replica(2), post("q", "x")).await.unwrap();
     for stream in &mut streams {
         let ready =
@@ -197,7 +201,8 @@ async fn log_time_passes_when_nobody_asks() {
     let before = cluster.replica(leader).log_time();
     propose(cluster.replica(leader), delayed).await.unwrap();
     assert!(drain(cluster.replica(leader), "q").await.is_empty());
-    let mut effects = cluster.replica(leader).effects(|_| true);
+    let mut effects =
+        cluster.replica(leader).effects(|effect| matches!(effect, Effect::MessagesReady { .. }));
     let ready = tokio::time::timeout(PATIENCE, effects.next()).await.unwrap();
     assert!(matches!(ready, Some(Effects::Some(_))), "{ready:?}");
     let passed = cluster.replica(leader).log_time().0 - before.0;

@@ -7,6 +7,7 @@ mod health;
 mod limits;
 mod load;
 mod membership;
+mod messages;
 mod net;
 mod nodes;
 mod snapshots;

@@ -49,6 +49,7 @@ struct Hub {
     refused: Option<Which>,
     streams: Vec<Stream>,
     connects: BTreeMap<u8, usize>,
+    replicated: BTreeMap<(NodeId, u8), usize>,
 }
 
 /// All nodes' network.
@@ -105,6 +106,11 @@ impl MemoryHub {
         self.cut(which);
     }
 
+    /// Messages on append streams since the last call, by follower and kind.
+    pub fn take_replicated(&self) -> BTreeMap<(NodeId, u8), usize> {
+        std::mem::take(&mut self.hub.lock().unwrap().replicated)
+    }
+
     /// How many streams of a kind were opened so far.
     pub fn connects(&self, channel: Channel) -> usize {
         self.hub.lock().unwrap().connects.get(&(channel as u8)).copied().unwrap_or(0)
@@ -121,7 +127,9 @@ pub struct MemoryNet {
 pub struct Sender {
     to: mpsc::Sender<Vec<u8>>,
     fate: Arc<Fate>,
-    bytes: Arc<AtomicUsize>,
+    hub: MemoryHub,
+    /// Set on an append stream.
+    follower: Option<NodeId>,
 }
 
 pub struct Receiver {
@@ -160,7 +168,8 @@ impl Net for MemoryNet {
         };
         let (there, here_from) = mpsc::channel(64);
         let (here, there_from) = mpsc::channel(64);
-        let sender = |to| Sender { to, fate: fate.clone(), bytes: self.hub.bytes.clone() };
+        let follower = (channel == Channel::Append).then_some(peer);
+        let sender = |to| Sender { to, fate: fate.clone(), hub: self.hub.clone(), follower };
         let receiver = |from| Receiver { from, fate: fate.clone() };
         let accepted = (channel, sender(there), receiver(there_from));
         listener.send(accepted).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
@@ -181,7 +190,11 @@ impl NetSender for Sender {
     async fn send(&mut self, message: Vec<u8>) -> io::Result<()> {
         assert!(message.len() <= MESSAGE_BYTES_MAX, "{} bytes in one message", message.len());
         self.fate.error()?;
-        self.bytes.fetch_add(message.len(), Ordering::Relaxed);
+        if let Some(follower) = self.follower {
+            let mut hub = self.hub.hub.lock().unwrap();
+            *hub.replicated.entry((follower, message[3])).or_default() += 1;
+        }
+        self.hub.bytes.fetch_add(message.len(), Ordering::Relaxed);
         tokio::select! {
             sent = self.to.send(message) => sent.map_err(|_| io::ErrorKind::BrokenPipe.into()),
             () = self.fate.notify.notified() => Err(io::ErrorKind::ConnectionReset.into()),
