@@ -2,30 +2,29 @@
 //!
 //! Not here: who may be a runner.
 
+mod held;
 mod warm_plan;
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use bessemer_engine::{Fault, read_egress, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Capabilities, Event, Grant, HeldTask, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan,
+    Capabilities, Event, Grant, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan,
     WarmVersion,
 };
 use bessemer_model::{
-    AttemptId, ClusterVersion, Effect, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId,
-    WorkCommand, WorkOutcome,
+    AttemptId, ClusterVersion, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_seam::BoxFuture;
-use bessemer_seam::consensus::{Consensus, EffectStream, Effects};
+use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream, PackageFile};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
-use futures_util::future::{Either, select};
 
 use crate::PATIENCE;
 use crate::events::{add_event, interpret};
@@ -35,9 +34,6 @@ use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
 use crate::spans::add_trace;
 use crate::task_tokens::TaskTokens;
-
-/// How often a runner is told what it has when nothing seems to change: hints may be lost.
-const PERIOD: Duration = Duration::from_secs(1);
 
 /// One group's desk on one node.
 #[derive(Clone)]
@@ -184,12 +180,16 @@ impl Dispatcher for Desk {
             }
             let is_recorded = has_version_2();
             let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
-            let has_version_3 = self.group.cluster().version >= ClusterVersion::V3;
+            let version = self.group.cluster().version;
+            let has_version_3 = version >= ClusterVersion::V3;
             let capabilities = capabilities.map(|known| Capabilities {
                 handlers: known.handlers && has_version_3,
                 memory: known.memory.filter(|_| has_version_3),
                 stopping: known.stopping && has_version_3,
                 transient: known.transient && has_version_3,
+                lambda_compat: known.lambda_compat && version >= ClusterVersion::V4,
+                concurrent_instances: known.concurrent_instances && version >= ClusterVersion::V4,
+                threads: if known.worker.is_some() { known.threads } else { 0 },
                 ..known
             });
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
@@ -205,8 +205,7 @@ impl Dispatcher for Desk {
             if matches!(
                 answer,
                 Ok(Outcome::Work(WorkOutcome::RunnerJoined { incarnation: Some(_) }))
-            ) && !has_version_3
-                && self.group.cluster().version >= ClusterVersion::V3
+            ) && self.group.cluster().version > version.max(ClusterVersion::V2)
             {
                 // Otherwise its capabilities would be incomplete until its next join.
                 return self.join(offer).await;
@@ -236,8 +235,7 @@ impl Dispatcher for Desk {
     }
 
     fn held(&self, runner: RunnerId) -> Box<dyn HeldStream> {
-        let effects = self.group.runner_effects(&runner);
-        Box::new(Held { desk: self.clone(), runner, effects, period: None })
+        self.held_lists(runner, true)
     }
 
     fn job(&self, task: TaskId, number: u32) -> BoxFuture<'_, Option<Job>> {
@@ -275,35 +273,6 @@ impl Dispatcher for Desk {
                 }
             }
             Ok(all)
-        })
-    }
-}
-
-struct Held {
-    desk: Desk,
-    runner: RunnerId,
-    effects: Box<dyn EffectStream>,
-    /// Over when it is told again, whatever it heard. `None` until it was told anything.
-    period: Option<BoxFuture<'static, ()>>,
-}
-
-impl HeldStream for Held {
-    fn next(&mut self) -> BoxFuture<'_, Option<Vec<HeldTask>>> {
-        Box::pin(async move {
-            while let Some(period) = &mut self.period {
-                let concerns = |effect: &Effect| matches!(effect, Effect::RunnerChanged { runner } if *runner == self.runner);
-                match select(self.effects.next(), period).await {
-                    Either::Left((None, _)) => return None,
-                    Either::Left((Some(Effects::Some(effects)), _)) => {
-                        if effects.iter().any(concerns) {
-                            break;
-                        }
-                    }
-                    Either::Left((Some(Effects::Lagged), _)) | Either::Right(((), _)) => break,
-                }
-            }
-            self.period = Some(self.desk.runtime.sleep(PERIOD));
-            self.desk.read(|rows| read_work::held(rows, &self.runner).map(Some))
         })
     }
 }

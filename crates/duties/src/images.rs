@@ -6,28 +6,35 @@
 use std::sync::Arc;
 
 use bessemer_engine::read_work::RunnerView;
-use bessemer_model::work::{ImageFit, Requirements};
+use bessemer_model::work::{Capabilities, ImageFit, Requirements};
 use bessemer_model::{ClusterState, ClusterVersion, PoolName, RunnerId};
 
 /// The live runners of a group, and its fallback setting.
 pub struct ImagePolicy {
     runners: Vec<RunnerView>,
     fallback: bool,
-    /// The cluster version allows tasks that need `Capabilities::handlers`.
-    allows_handlers: bool,
+    /// Decides which capabilities a task can need.
+    version: ClusterVersion,
 }
 
 impl ImagePolicy {
     pub fn new(runners: &[RunnerView], cluster: &ClusterState) -> ImagePolicy {
-        let runners = runners.iter().filter(|runner| !runner.lost).cloned().collect();
-        let allows_handlers = cluster.version >= ClusterVersion::V3;
-        ImagePolicy { runners, fallback: cluster.image_fallback, allows_handlers }
+        let runners = runners
+            .iter()
+            .filter(|runner| !runner.lost && runner.worker().is_none())
+            .cloned()
+            .collect();
+        ImagePolicy { runners, fallback: cluster.image_fallback, version: cluster.version }
     }
 
     /// Whether requirements can keep a task from any runner. If not, they need not be read.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
-        if all().any(|known| known.is_none_or(|known| self.allows_handlers && !known.handlers)) {
+        let is_old = |known: &Capabilities| {
+            (self.version >= ClusterVersion::V3 && !known.handlers)
+                || (self.version >= ClusterVersion::V4 && !known.lambda_compat)
+        };
+        if all().any(|known| known.is_none_or(is_old)) {
             return true;
         }
         if !self.fallback {

@@ -34,6 +34,7 @@ pub enum Owner<'a> {
     Secret { project: &'a ProjectId, name: &'a str },
     Login { project: &'a ProjectId, registry: &'a str, user: &'a str },
     AccessKey { project: &'a ProjectId, id: &'a str },
+    Subscription { project: &'a ProjectId, name: &'a str },
 }
 
 impl Owner<'_> {
@@ -42,6 +43,7 @@ impl Owner<'_> {
             Owner::Secret { project, name } => ["secret", project.as_str(), name, ""],
             Owner::Login { project, registry, user } => ["login", project.as_str(), registry, user],
             Owner::AccessKey { project, id } => ["access key", project.as_str(), id, ""],
+            Owner::Subscription { project, name } => ["subscription", project.as_str(), name, ""],
         };
         let mut hasher = blake3::Hasher::new();
         for part in parts {

@@ -22,6 +22,7 @@ mod session_key;
 mod spans;
 pub mod sqs;
 mod task_tokens;
+mod workers;
 
 pub use desk::Desk;
 #[cfg(any(test, feature = "fuzz"))]

@@ -55,6 +55,7 @@ impl Messages {
                     before: None,
                     only: only.clone(),
                     memory_mib: queue.memory_mib,
+                    sharing: queue.sharing.clone(),
                 });
                 messages.insert(id, (queue.project.clone(), queue.queue.clone()));
             }
@@ -73,6 +74,7 @@ impl Messages {
                     queue: queue.clone(),
                     runner: one.runner,
                     incarnation: one.incarnation,
+                    slot: one.slot,
                 }),
             }
         }

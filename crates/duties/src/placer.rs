@@ -12,12 +12,12 @@ use std::time::Duration;
 use bessemer_engine::Fault;
 use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startable, warm_revision};
 use bessemer_engine::read_work::{self, RunnerView};
-use bessemer_engine::{read_pools, read_queues, read_smoke};
+use bessemer_engine::{read_pools, read_queues, read_smoke, read_waiting, read_workers};
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{Assignment, MessageSlot, MessageTask};
 use bessemer_model::{
-    CodeId, Command, Effect, Millis, Outcome, ProjectId, Request, RunnerId, WorkCommand,
-    WorkOutcome,
+    ClusterVersion, CodeId, Command, Effect, Millis, NodeId, Outcome, ProjectId, Request, RunnerId,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
@@ -32,6 +32,7 @@ use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
 use crate::memory::{self, Claims};
 use crate::messages::Messages;
+use crate::workers;
 
 /// How often it looks when it hears nothing: hints may be lost.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -140,10 +141,14 @@ impl Placer {
             if !is_leader && !is_periodic {
                 return Ok(());
             }
-            let mut runners = self.group.find(read_work::runners)?;
+            let mut runners = self.group.find(read_workers::with_runners)?;
             let silent = self.listen(&runners);
             if !is_leader {
                 return Ok(());
+            }
+            if !runners.is_empty() && self.enable_refill(&status.unavailable).await? {
+                // That entry may have assigned tasks.
+                continue;
             }
             for (runner, joins) in silent {
                 let lose = WorkCommand::LoseRunner { runner: runner.clone(), joins };
@@ -174,12 +179,16 @@ impl Placer {
                 self.heard.get(&runner.id).is_none_or(|heard| now <= heard.at + silence_max)
             });
             let begin = self.are_first();
-            let (view, codes, messages) = self.picture(&runners, &images)?;
+            let (mut workers, runners): (Vec<_>, Vec<_>) =
+                runners.into_iter().partition(|runner| runner.worker().is_some());
+            workers.retain(|worker| !worker.lost && worker.vacancies() > 0);
+            let (view, codes, messages) = self.picture(&runners, &workers, &images)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {
                 round.look(begins, ends);
             }
             // Without slots nobody looks; else each code and queue is looked at once.
-            let is_last = view.runners.is_empty() || rounds.iter().all(|round| round.over);
+            let is_last = (view.runners.is_empty() && workers.is_empty())
+                || rounds.iter().all(|round| round.over);
             let (placed, claims) = bessemer_placement::place(&view, PLACES_COUNT_MAX);
             if [begin, self.are_first()] != [[true; 2]; 2] {
                 self.claims.keep(&view, &codes, claims, now);
@@ -193,6 +202,18 @@ impl Placer {
                 return Ok(());
             }
         }
+    }
+
+    /// Lets the engine assign by itself, and keeps its list of unavailable nodes current. Returns
+    /// whether that changed anything. After a failure, the next round tries again.
+    async fn enable_refill(&self, unavailable: &[NodeId]) -> Result<bool, Fault> {
+        if self.group.cluster().version < ClusterVersion::V4
+            || self.group.find(read_waiting::unavailable_nodes)?.as_deref() == Some(unavailable)
+        {
+            return Ok(false);
+        }
+        let command = WorkCommand::EnableRefill { unavailable: unavailable.to_vec() };
+        Ok(self.propose(command).await.is_some())
     }
 
     /// Deletes a project that a killed `doctor --smoke` left, whose tasks could wait forever.
@@ -292,22 +313,26 @@ impl Placer {
     fn picture(
         &mut self,
         views: &[RunnerView],
+        free_workers: &[RunnerView],
         images: &ImagePolicy,
     ) -> Result<(View, Vec<CodeId>, Messages), Fault> {
         let full = mutants::on(Mutant::SlotsNotCounted);
-        let runners: Vec<Runner> = views
-            .iter()
-            .filter(|runner| !runner.lost)
+        let vacancies = |it: &RunnerView| if full { it.slots } else { it.vacancies() };
+        let vacant = views.iter().filter(|runner| !runner.lost && vacancies(runner) > 0);
+        let mut runners: Vec<Runner> = vacant
+            .clone()
             .map(|runner| Runner {
                 free: if full { runner.slots } else { runner.slots.saturating_sub(runner.used) },
                 memory_free_mib: memory::free_mib(runner),
                 id: runner.id.clone(),
                 incarnation: runner.incarnation,
                 pools: runner.pools.clone(),
+                shared: runner.shared.clone(),
+                threads: runner.threads(),
             })
-            .filter(|runner: &Runner| runner.free > 0)
             .collect();
-        let free: usize = runners.iter().map(|runner| runner.free as usize).sum();
+        let free: usize = vacant.map(|runner| vacancies(runner) as usize).sum();
+        let free = free.max(free_workers.iter().map(|it| it.vacancies() as usize).sum());
         if free == 0 {
             return Ok(Default::default());
         }
@@ -342,6 +367,7 @@ impl Placer {
         self.first_queue = next;
         projects.extend(queues.iter().map(|queue| project(queue.competitor)));
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
+        runners.extend(self.group.find(|rows| workers::restrict(rows, free_workers, &mut codes))?);
         self.group.find(|rows| memory::restrict(rows, views, &mut codes))?;
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
@@ -351,6 +377,13 @@ impl Placer {
         let now = self.group.log_time();
         let with_affinity = |(id, code)| (id, Code { warm_on: self.affinity.runners(id), ..code });
         let (ids, mut codes): (Vec<_>, Vec<_>) = codes.into_iter().map(with_affinity).unzip();
+        // The engine's own assignments are not in `affinity`.
+        for (id, code) in ids.iter().zip(&mut codes).filter(|(_, code)| !code.tasks.is_empty()) {
+            let all = views.iter().map(|runner| &runner.id);
+            code.warm_on
+                .extend(self.group.find(|rows| read_waiting::warm_runners(rows, *id, all, now))?);
+            code.warm_on.sort_unstable();
+        }
         for number in projects.keys() {
             let holders = self.group.find(|rows| by_egress(rows, views, *number))?;
             let own = codes.iter_mut().filter(|code| holders.is_some() && code.project == *number);
@@ -388,7 +421,7 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
     let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
     let restricts = images.restricts();
     for task in tasks {
-        let WaitingTask { id, revision, priority, pool, in_line_since, before, runner, memory_mib } =
+        let WaitingTask { id, revision, priority, pool, in_line_since, before, memory_mib, .. } =
             task;
         let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
             None => None,
@@ -397,8 +430,18 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
                 .insert(images.only(&pool, &read_work::requirements(rows, code, revision)?))
                 .clone(),
         };
-        let only = both(&only, &runner.map(|runner| [runner].into()));
-        waiting.push(Waiting { id, priority, pool, in_line_since, before, only, memory_mib });
+        let only = both(&only, &task.runner.map(|runner| [runner].into()));
+        let sharing = task.sharing;
+        waiting.push(Waiting {
+            id,
+            priority,
+            pool,
+            in_line_since,
+            before,
+            only,
+            memory_mib,
+            sharing,
+        });
     }
     Ok(Code {
         project: project.number,

@@ -8,15 +8,16 @@
 //! to the one that had it before only when no other is free, since that may not be able to run it. What a
 //! project has reserved of a pool is left to it, and on the pool's first runners: there its containers wait, and
 //! others do not take its processors. A runner that probably has a warm instance for the task is preferred
-//! to an emptier one.
+//! to an emptier one. Tasks that share an instance use one slot (`shared.rs`).
 
 mod memory;
+mod shared;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bessemer_model::work::{Assignment, Priority, Standing};
+use bessemer_model::work::{Assignment, Priority, SharedSlots, Sharing, Standing};
 use bessemer_model::{Millis, PoolName, RunnerId, TaskId};
 
 pub use memory::Claim;
@@ -42,9 +43,9 @@ pub struct View {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Project {
-    /// Tasks that runners have.
+    /// Slots that its tasks use.
     pub running: u64,
-    /// Tasks that may begin beside them; `None` for any number.
+    /// Further slots that it may use; `None` for any number.
     pub room: Option<u64>,
     /// More than 0: one of twice the weight runs twice as many, while both have tasks that wait.
     pub weight: u32,
@@ -77,6 +78,14 @@ pub struct Waiting {
     pub only: Option<Arc<[RunnerId]>>,
     /// What it declares; 0 for nothing. `only` must exclude the runners that it can never fit.
     pub memory_mib: u32,
+    /// `None` if it runs alone.
+    pub sharing: Option<Sharing>,
+}
+
+impl Waiting {
+    fn was_on(&self, runner: &Runner) -> bool {
+        self.before.as_ref() == Some(&runner.id)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -88,6 +97,16 @@ pub struct Runner {
     pub memory_free_mib: u32,
     /// Whose tasks it takes.
     pub pools: Vec<PoolName>,
+    pub shared: SharedSlots,
+    /// As `Capabilities::threads_of`.
+    pub threads: u32,
+}
+
+impl Runner {
+    fn serves(&self, task: &Waiting) -> bool {
+        self.pools.contains(&task.pool)
+            && task.only.as_ref().is_none_or(|only| only.contains(&self.id))
+    }
 }
 
 impl Project {
@@ -108,6 +127,9 @@ type Preference = (bool, bool, u64, Reverse<usize>);
 enum Step {
     Start(usize),
     Claim(usize),
+    /// A place in the shared slot with this number.
+    Join(usize, u32),
+    ClaimSlots(Vec<Claim>),
 }
 
 /// What is left while tasks are placed one after the other.
@@ -118,6 +140,10 @@ struct Board<'a> {
     projects: BTreeMap<u64, Project>,
     runners: Vec<(&'a Runner, u32)>,
     memory: Memory<'a>,
+    /// In the order of `runners`.
+    shared: Vec<SharedSlots>,
+    /// Those of the view, then the new ones.
+    claims: Vec<Claim>,
     pools: BTreeMap<PoolName, Standing>,
 }
 
@@ -127,13 +153,14 @@ struct Line<'a> {
     tasks: Vec<&'a Waiting>,
     warm_on: &'a [RunnerId],
     lacks_memory: bool,
+    has_claimed_slots: bool,
 }
 
 /// Up to `count_max` assignments, in the order in which they are to be made. None is left out for which
-/// there is a slot and memory, unless there are more. Also gives the claims of tasks that lack memory.
+/// there is a slot and memory, unless there are more. Also gives the claims of tasks that lack either.
 pub fn place(view: &View, count_max: usize) -> (Vec<Assignment>, Vec<Claim>) {
     let mut board = Board::new(view);
-    let (mut placed, mut claims) = (Vec::new(), Vec::new());
+    let mut placed = Vec::new();
     while placed.len() < count_max
         && let Some((rank, line, place, step)) = board.next()
     {
@@ -142,10 +169,15 @@ pub fn place(view: &View, count_max: usize) -> (Vec<Assignment>, Vec<Claim>) {
         board.codes[line].lacks_memory = false;
         match step {
             Step::Start(slot) => placed.push(board.start(board.codes[line].project, task, slot)),
-            Step::Claim(slot) => claims.push(board.memory.claim(slot, rank)),
+            Step::Claim(slot) => board.claims.push(board.memory.claim(slot, rank)),
+            Step::Join(index, number) => placed.push(board.join(task, index, number)),
+            Step::ClaimSlots(claims) => {
+                board.codes[line].has_claimed_slots = true;
+                board.claims.extend(claims);
+            }
         }
     }
-    (placed, claims)
+    (placed, board.claims.split_off(view.claims.len()))
 }
 
 impl<'a> Board<'a> {
@@ -156,6 +188,7 @@ impl<'a> Board<'a> {
             tasks: code.tasks.iter().collect(),
             warm_on: &code.warm_on,
             lacks_memory: code.lacks_memory,
+            has_claimed_slots: false,
         };
         // A task may have ended after the runners were looked at: its slot is not to be taken on another one.
         let mut pools = view.pools.clone();
@@ -169,14 +202,15 @@ impl<'a> Board<'a> {
             projects: view.projects.clone(),
             runners: view.runners.iter().map(|runner| (runner, runner.free)).collect(),
             memory: Memory::new(view),
+            shared: view.runners.iter().map(|runner| runner.shared.clone()).collect(),
+            claims: view.claims.clone(),
             pools,
         }
     }
 
     /// The task that goes first, by the index of its line and its index there.
     fn next(&self) -> Option<(Rank, usize, usize, Step)> {
-        let may_begin = |code: &Line| code.room > 0 && self.projects[&code.project].room != Some(0);
-        let startable = self.codes.iter().enumerate().filter(|(_, code)| may_begin(code));
+        let startable = self.codes.iter().enumerate().filter(|(_, code)| code.room > 0);
         let waiting = startable.flat_map(|(line, code)| {
             code.tasks
                 .iter()
@@ -201,6 +235,35 @@ impl<'a> Board<'a> {
     }
 
     fn step_for(&self, task: &Waiting, line: &Line, rank: Rank) -> Option<Step> {
+        let has_room = self.projects[&line.project].room != Some(0);
+        let free = has_room.then(|| self.free_slot_for(task, line, rank)).flatten();
+        let prefers_free = |free: usize, shared: usize| {
+            let ((free, slots), shared) = (self.runners[free], self.runners[shared].0);
+            match (task.was_on(free), task.was_on(shared)) {
+                (false, true) => true,
+                (true, false) => false,
+                _ => task.sharing.as_ref().is_some_and(|it| {
+                    // The runner with the free slot has no shared one to join.
+                    let lacks_shared = free.shared.vacancies() == 0 && slots == free.free;
+                    it.prefers_free(shared.threads, slots)
+                        || (lacks_shared && it.spreads(shared.threads))
+                }),
+            }
+        };
+        match (free, self.shared_slot_for(task, rank)) {
+            (Some(Step::Start(free)), Some((shared, _))) if prefers_free(free, shared) => {
+                Some(Step::Start(free))
+            }
+            (_, Some((index, number))) => Some(Step::Join(index, number)),
+            (None, None) if !line.has_claimed_slots => {
+                let claims = self.slot_claims(task, line.project, rank);
+                (!claims.is_empty()).then_some(Step::ClaimSlots(claims))
+            }
+            (free, None) => free,
+        }
+    }
+
+    fn free_slot_for(&self, task: &Waiting, line: &Line, rank: Rank) -> Option<Step> {
         let open = || {
             self.slots_for(task, line)
                 .filter(move |(.., Reverse(slot))| self.memory.is_open(*slot, task, rank))
@@ -217,6 +280,9 @@ impl<'a> Board<'a> {
         self.memory.take(slot, task);
         let (runner, free) = &mut self.runners[slot];
         *free -= 1;
+        if let Some(sharing) = &task.sharing {
+            self.shared[slot].open(sharing, runner.threads, task.memory_mib, self.now);
+        }
         if let [pool] = &runner.pools[..]
             && let Some(standing) = self.pools.get_mut(pool)
         {
@@ -226,7 +292,16 @@ impl<'a> Board<'a> {
         project.running += 1;
         project.room = project.room.map(|room| room - 1);
         let (runner, incarnation) = (runner.id.clone(), runner.incarnation);
-        Assignment { task: task.id, runner, incarnation }
+        Assignment { task: task.id, runner, incarnation, slot: None }
+    }
+
+    fn join(&mut self, task: &Waiting, index: usize, number: u32) -> Assignment {
+        self.shared[index].join(number);
+        let Runner { id, incarnation, .. } = self.runners[index].0;
+        // The engine knows no claims. Without any it chooses better, because its view is newer.
+        let is_claimed = self.claims.iter().any(|it| it.slot.is_some() && it.runner == *id);
+        let slot = is_claimed.then_some(number);
+        Assignment { task: task.id, runner: id.clone(), incarnation: *incarnation, slot }
     }
 
     /// The runners that have a slot for the task.
@@ -244,7 +319,7 @@ impl<'a> Board<'a> {
             let free = u64::from(*free);
             let kept = if keeps(runner) { to_keep.min(free) } else { 0 };
             to_keep -= kept;
-            let is_new = task.before.as_ref() != Some(&runner.id);
+            let is_new = !task.was_on(runner);
             let is_warm = free > kept && line.warm_on.binary_search(&runner.id).is_ok();
             let rank = (is_new, is_warm, free - kept, Reverse(place));
             task.only.as_ref().is_none_or(|only| only.contains(&runner.id)).then_some(rank)
@@ -280,6 +355,7 @@ mod tests {
             before: None,
             only: None,
             memory_mib: 0,
+            sharing: None,
         }
     }
 
@@ -295,7 +371,8 @@ mod tests {
 
     pub(crate) fn runner(id: &str, free: u32) -> Runner {
         let pools = vec![PoolName::new("default")];
-        Runner { id: RunnerId::new(id), incarnation: 1, free, memory_free_mib: 0, pools }
+        let (id, shared) = (RunnerId::new(id), SharedSlots::default());
+        Runner { id, incarnation: 1, free, memory_free_mib: 0, pools, shared, threads: 0 }
     }
 
     /// Tasks in the order in which they are placed, with their runners.

@@ -6,13 +6,16 @@
 
 use bessemer_model::{Millis, RunnerId, TaskId};
 
+use crate::shared::SlotClaim;
 use crate::{PROMOTED_AFTER, Rank, Runner, View, Waiting};
 
-/// A runner's free memory is kept for a waiting task.
+/// A runner's free memory, or one of its shared slots, is kept for a waiting task.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    runner: RunnerId,
-    rank: Rank,
+    pub(crate) runner: RunnerId,
+    pub(crate) rank: Rank,
+    /// `None` for memory.
+    pub(crate) slot: Option<SlotClaim>,
 }
 
 impl Claim {
@@ -37,7 +40,8 @@ pub(crate) struct Memory<'a> {
 impl<'a> Memory<'a> {
     pub fn new(view: &'a View) -> Memory<'a> {
         let first = |runner: &Runner| {
-            view.claims.iter().filter(|it| it.runner == runner.id).map(|it| it.rank).min()
+            let own = view.claims.iter().filter(|it| it.runner == runner.id && it.slot.is_none());
+            own.map(|it| it.rank).min()
         };
         Memory {
             runners: &view.runners,
@@ -61,7 +65,7 @@ impl<'a> Memory<'a> {
 
     pub fn claim(&mut self, runner: usize, rank: Rank) -> Claim {
         self.claimed_by[runner] = Some(rank);
-        Claim { runner: self.runners[runner].id.clone(), rank }
+        Claim { runner: self.runners[runner].id.clone(), rank, slot: None }
     }
 }
 

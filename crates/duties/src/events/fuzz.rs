@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_model::ids::MESSAGE_ID_MIN;
 use bessemer_model::limits::RESPONSE_HEADERS_BYTES_MAX;
-use bessemer_model::route::QUERY_VARIABLE;
+use bessemer_model::route::{EventFormat, QUERY_VARIABLE};
 use bessemer_model::work::response::HEADERS;
 use bessemer_model::work::{CodeSettings, Job, TaskResult, Variables};
 use bessemer_model::{CodeName, MessageId, Millis, ProjectId, TaskId};
@@ -51,8 +51,15 @@ pub fn batch_response(bytes: &[u8]) -> Option<u8> {
 ///
 /// The response has a final status and only allowed headers, each of one line.
 pub fn http_response(bytes: &[u8]) -> Option<u8> {
+    for format in EventFormat::ALL {
+        response_in(bytes, Some(format));
+    }
+    response_in(bytes, None)
+}
+
+fn response_in(bytes: &[u8], format: Option<EventFormat>) -> Option<u8> {
     let mut result = TaskResult { body: bytes.to_vec(), ..TaskResult::default() };
-    http::interpret(&mut result).ok()?;
+    http::interpret(&mut result, format).ok()?;
     if result.body == bytes {
         return None;
     }

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_model::limits::RESPONSE_HEADERS_BYTES_MAX;
-use bessemer_model::route::{CLIENT_VARIABLE, METHOD_VARIABLE, PATH_VARIABLE, QUERY_VARIABLE};
+use bessemer_model::limits::{RESPONSE_HEADERS_BYTES_MAX, RESULT_BYTES_MAX};
+use bessemer_model::route::{
+    CLIENT_VARIABLE, EventFormat, METHOD_VARIABLE, PARAMETERS_VARIABLE, PATH_VARIABLE,
+    QUERY_VARIABLE, ROUTE_VARIABLE,
+};
 use bessemer_model::work::response::{allowed_header, is_content_type, is_header_value};
 use bessemer_model::work::{Job, TaskResult, Variables};
 use bessemer_model::{Millis, ProjectId};
@@ -15,6 +18,7 @@ use super::utc;
 use crate::sqs::{Account, as_text};
 
 const DEFAULT: &str = "$default";
+const JSON: &str = "application/json";
 
 pub(super) fn event(
     job: &Job,
@@ -24,11 +28,21 @@ pub(super) fn event(
     account: Account<'_>,
 ) -> Value {
     let (path, query) = (find(variables, PATH_VARIABLE), find(variables, QUERY_VARIABLE));
-    let (host, text) = (find(&job.headers, "host"), as_text(&job.payload));
+    let (host, format) = (find(&job.headers, "host"), EventFormat::of_task(variables));
+    let text = match format {
+        None => as_text(&job.payload),
+        Some(_) => str::from_utf8(&job.payload)
+            .ok()
+            .filter(|text| text.is_empty() || is_text_type(find(&job.headers, "content-type"))),
+    };
+    let route_key = match (format, find(variables, ROUTE_VARIABLE)) {
+        (Some(EventFormat::HttpApi), route) if route != "ANY /*" => route,
+        _ => DEFAULT,
+    };
     let client = Some(find(variables, CLIENT_VARIABLE)).filter(|ip| !ip.is_empty());
     let mut event = json!({
         "version": "2.0",
-        "routeKey": DEFAULT,
+        "routeKey": route_key,
         "rawPath": path,
         "rawQueryString": query,
         "isBase64Encoded": text.is_none(),
@@ -38,7 +52,7 @@ pub(super) fn event(
             "domainName": host,
             "domainPrefix": host.split('.').next(),
             "requestId": job.task.to_string(),
-            "routeKey": DEFAULT,
+            "routeKey": route_key,
             "stage": DEFAULT,
             "time": utc(at).format("%d/%b/%Y:%H:%M:%S +0000").to_string(),
             "timeEpoch": at.0,
@@ -53,6 +67,15 @@ pub(super) fn event(
         },
     });
     event["headers"] = job.headers.iter().map(|(name, value)| (&**name, &**value)).collect();
+    if let Some(client) = format.and(client) {
+        event["headers"]["x-forwarded-for"] = match find(&job.headers, "x-forwarded-for") {
+            "" => client.into(),
+            earlier => format!("{earlier}, {client}").into(),
+        };
+    }
+    if let Ok(parameters) = serde_json::from_str(find(variables, PARAMETERS_VARIABLE)) {
+        event["pathParameters"] = parameters;
+    }
     let mut parameters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         parameters.entry(name).or_default().push(value);
@@ -67,23 +90,37 @@ pub(super) fn event(
     event
 }
 
+/// AWS encodes a body of any other type as base64, even a form.
+fn is_text_type(content_type: &str) -> bool {
+    let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    media_type.starts_with("text/")
+        || matches!(media_type.rsplit(['/', '+']).next(), Some("json" | "xml" | "javascript"))
+}
+
 /// Empty if it is missing.
 fn find<'a>(pairs: &'a Variables, name: &str) -> &'a str {
     pairs.iter().find(|(known, _)| **known == *name).map_or("", |(_, value)| value)
 }
 
 /// Replaces a result that has a `statusCode` with the response that it describes. An error fails
-/// the task.
-pub(super) fn interpret(result: &mut TaskResult) -> Result<(), String> {
-    let returned: Value = serde_json::from_slice(&result.body).unwrap_or_default();
+/// the task. With a format, a returned string loses its quotes.
+pub(super) fn interpret(
+    result: &mut TaskResult,
+    format: Option<EventFormat>,
+) -> Result<(), String> {
+    let returned = super::lenient::parse(&result.body).unwrap_or_default();
     if returned.get("statusCode").is_some() {
-        *result = response(&returned).map_err(|why| format!("The HTTP response has {why}"))?;
+        *result =
+            response(&returned, format).map_err(|why| format!("The HTTP response has {why}"))?;
+    } else if let (Some(_), Value::String(text)) = (format, returned) {
+        let (body, content_type) = (text.into_bytes(), JSON.into());
+        *result = TaskResult { body, status: 200, content_type, ..TaskResult::default() };
     }
     Ok(())
 }
 
 /// The error continues a sentence. It quotes nothing, since results are not masked.
-fn response(returned: &Value) -> Result<TaskResult, String> {
+fn response(returned: &Value, format: Option<EventFormat>) -> Result<TaskResult, String> {
     let status = scalar(&returned["statusCode"]).and_then(|text| text.parse::<u16>().ok());
     let status = status.filter(|status| (200..=599).contains(status));
     let status = status.ok_or("a statusCode that is not a whole number from 200 to 599")?;
@@ -93,9 +130,24 @@ fn response(returned: &Value) -> Result<TaskResult, String> {
             STANDARD.decode(text).map_err(|_| "isBase64Encoded, but a body that is not base64")?
         }
         Value::String(text) => text.clone().into_bytes(),
-        _ => return Err("a body that is not a string. Encode it, for example as JSON".into()),
+        other if format == Some(EventFormat::FunctionUrl) => other.to_string().into_bytes(),
+        _ => {
+            let why = "a body that is not a string. Encode it, for example as JSON, or give the \
+                       route the event format function_url";
+            return Err(why.into());
+        }
     };
-    let mut result = TaskResult { body, status, ..TaskResult::default() };
+    // Numbers such as `1e9` grow when they are encoded again.
+    if body.len() > RESULT_BYTES_MAX {
+        return Err(format!("a body of more than {} KiB", RESULT_BYTES_MAX >> 10));
+    }
+    let content_type = match format {
+        None => "",
+        Some(EventFormat::HttpApi) => "text/plain; charset=utf-8",
+        Some(EventFormat::FunctionUrl) => JSON,
+    };
+    let mut result =
+        TaskResult { body, status, content_type: content_type.into(), ..TaskResult::default() };
     let headers = match &returned["headers"] {
         Value::Null => return Ok(result),
         Value::Object(headers) => headers,
@@ -133,7 +185,7 @@ mod tests {
 
     fn read(returned: &Value) -> Result<TaskResult, String> {
         let mut result = TaskResult { body: returned.to_string().into(), ..TaskResult::default() };
-        interpret(&mut result).map(|()| result)
+        interpret(&mut result, None).map(|()| result)
     }
 
     #[test]

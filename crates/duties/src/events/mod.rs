@@ -8,6 +8,7 @@
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod http;
+mod lenient;
 mod queue;
 mod reports;
 

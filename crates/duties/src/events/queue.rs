@@ -106,7 +106,7 @@ pub(super) fn failures(
     if body.trim_ascii().is_empty() {
         return Ok(BTreeMap::new());
     }
-    let response: Value = serde_json::from_slice(body).map_err(|_| "is not JSON")?;
+    let response = super::lenient::parse(body).map_err(|_| "is not JSON")?;
     let items = match &response["batchItemFailures"] {
         Value::Array(items) if !items.is_empty() => items,
         Value::Array(_) | Value::Null => return Ok(BTreeMap::new()),

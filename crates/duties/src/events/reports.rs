@@ -4,7 +4,7 @@
 //! would ack the messages that a worker listed as failed.
 
 use bessemer_engine::read_trigger::{ResultKind, result_kind};
-use bessemer_model::limits::{BATCHED_MESSAGES_MAX, TASK_MESSAGE_BYTES_MAX};
+use bessemer_model::limits::{BATCHED_MESSAGES_MAX, RESULT_V3_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::work::{End, Event, Ran, Report};
 use bessemer_model::{ClusterVersion, Failure, TaskId};
 use bessemer_seam::consensus::Consensus;
@@ -14,6 +14,8 @@ use crate::PATIENCE;
 
 const NEEDS_UPGRADE: &str =
     "Response headers need cluster version 3. Remove them, or run `bessemer cluster upgrade`";
+const RESULT_NEEDS_UPGRADE: &str = "A result of more than 256 KiB needs cluster version 4. Return \
+                                    less, or run `bessemer cluster upgrade`";
 const HINT_IGNORED: &str = " (the retry hint was ignored; it needs cluster version 3)";
 
 /// Returns the reports in their order, split into commands that each settle a bounded number of
@@ -35,12 +37,16 @@ pub(crate) async fn interpret(
                     messages += batch.len();
                     (ran.end == End::Complete).then(|| queue::interpret(ran, &batch))
                 }
-                ResultKind::Http => ran.result.as_deref_mut().map(http::interpret),
+                ResultKind::Http(format) => {
+                    let result = ran.result.as_deref_mut().filter(|it| !it.is_error(ran.end));
+                    result.map(|result| http::interpret(result, format))
+                }
                 ResultKind::Plain => None,
             };
             if let Some(Err(why)) = outcome {
                 fail(ran, &why);
             }
+            drop_unsupported_result(group, ran).await?;
         }
         command.push(report);
     }
@@ -76,6 +82,21 @@ async fn drop_unsupported(group: &dyn Consensus, ran: &mut Ran) -> Result<(), Fa
         let room = TASK_MESSAGE_BYTES_MAX - HINT_IGNORED.len();
         let end = (0..=room).rfind(|end| ran.message.is_char_boundary(*end)).unwrap_or(0);
         ran.message = format!("{}{HINT_IGNORED}", &ran.message[..end]).into();
+    }
+    Ok(())
+}
+
+/// Before cluster version 4, a large result would get the whole command rejected, and an exception
+/// would be served as a result.
+async fn drop_unsupported_result(group: &dyn Consensus, ran: &mut Ran) -> Result<(), Failure> {
+    let is_supported = || group.cluster().version >= ClusterVersion::V4;
+    let Some(result) = ran.result.as_ref().filter(|_| !is_supported()) else { return Ok(()) };
+    if result.body.len() > RESULT_V3_BYTES_MAX || result.is_error(ran.end) {
+        group.barrier(PATIENCE).await?;
+        if !is_supported() {
+            ran.result = None;
+            fail(ran, RESULT_NEEDS_UPGRADE);
+        }
     }
     Ok(())
 }

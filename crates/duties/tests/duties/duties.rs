@@ -35,7 +35,7 @@ impl World {
         World::on(TestNode::new())
     }
 
-    fn on(node: Arc<TestNode>) -> World {
+    pub fn on(node: Arc<TestNode>) -> World {
         let project = node.create_project("p", Quota::default());
         let runtime = TestRuntime::shared();
         tokio::spawn(place(node.clone(), runtime.clone()));
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    fn submit(&self, count: usize) -> Vec<TaskId> {
+    pub fn submit(&self, count: usize) -> Vec<TaskId> {
         match self.ask(WorkCommand::SubmitTasks { tasks: vec![World::task(); count] }) {
             WorkOutcome::Submitted { ids } => ids,
             other => panic!("{other:?}"),
@@ -121,7 +121,7 @@ impl World {
 
     /// Waits until the runner has so many tasks.
     pub async fn held(&self, runner: &str, count: usize) -> Vec<HeldTask> {
-        let mut stream = self.desk.held(RunnerId::new(runner));
+        let mut stream = self.desk.held_lists(RunnerId::new(runner), false);
         let found = async {
             loop {
                 let held = stream.next().await.expect("the node lives");
@@ -390,6 +390,7 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
     set_lease(10);
     assert_eq!(world.desk.join(offer).await.unwrap().lease, Millis::from_secs(10));
     tokio::time::sleep(Duration::from_secs(20)).await;
+    world.node.pass(20_000);
     world.submit(1);
     tokio::time::sleep(Duration::from_secs(42)).await;
     assert_eq!(world.held("silent", 1).await.len(), 1, "it keeps its task, and gets no other");

@@ -2,5 +2,7 @@
 
 mod duties;
 mod jobs;
+mod joins;
 mod memory;
+mod results;
 mod warm_plans;
