@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bessemer_client_core::{Error, Outcome, Runner, RunnerLists};
 use bessemer_model::limits::{PACKAGE_BYTES_CEILING, PACKAGE_PART_BYTES};
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
-use bessemer_model::{Failure, NotDone, PackageId, RunnerId, TaskId};
+use bessemer_model::{CodeName, Failure, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_wire_core::v1::{
-    GetJobRequest, GetWarmPlanRequest, RunnerHeldRequest, RunnerHeldResponse, RunnerPackageRequest,
-    RunnerStart,
+    GetJobRequest, GetWarmPlanRequest, RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest,
+    RunnerJoinResponse, RunnerPackageRequest, RunnerStart, WorkerFunctions,
 };
 use tokio::sync::watch;
 
@@ -38,13 +38,71 @@ pub struct Remote {
     failures: AtomicU32,
     jobs: Jobs,
     packages: Packages,
+    /// Set for a worker.
+    functions: Option<WorkerFunctions>,
+    join_error: watch::Sender<Option<Error>>,
 }
 
 impl Remote {
     /// For the runner of this id, in the group of this number.
     pub fn new(calls: Runner, group: u32, runner: RunnerId, packages: Packages) -> Remote {
         let (boot, failures) = (watch::Sender::new(None), AtomicU32::new(0));
-        Remote { calls, group, runner, boot, failures, jobs: Jobs::default(), packages }
+        Remote {
+            calls,
+            group,
+            runner,
+            boot,
+            failures,
+            jobs: Jobs::default(),
+            packages,
+            functions: None,
+            join_error: watch::Sender::new(None),
+        }
+    }
+
+    /// Joins as a worker of the token's project, which has these functions.
+    pub fn for_worker(self, functions: Vec<CodeName>) -> Remote {
+        let names: Vec<String> = functions.iter().map(ToString::to_string).collect();
+        let mut hasher = blake3::Hasher::new();
+        for name in &names {
+            hasher.update(&name.len().to_be_bytes()).update(name.as_bytes());
+        }
+        let digest = hasher.finalize().as_bytes().to_vec().into();
+        Remote { functions: Some(WorkerFunctions { digest, names }), ..self }
+    }
+
+    /// Why the latest join failed; `None` if it succeeded, and before the first. Changes with each.
+    pub fn join_error(&self) -> watch::Receiver<Option<Error>> {
+        self.join_error.subscribe()
+    }
+
+    /// Sends the names of a worker's functions only if the node asks for them.
+    async fn renew_lease(&self, mut join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
+        let Some(functions) = &self.functions else { return self.calls.renew_lease(join).await };
+        join.functions =
+            Some(WorkerFunctions { digest: functions.digest.clone(), names: Vec::new() });
+        let joined = self.calls.renew_lease(join.clone()).await?;
+        if !joined.needs_functions {
+            return Ok(joined);
+        }
+        join.functions = Some(functions.clone());
+        let joined = self.calls.renew_lease(join).await?;
+        if joined.needs_functions {
+            let detail = "A worker needs at least one function".to_owned();
+            return Err(Error {
+                code: "SettingInvalid".to_owned(),
+                detail,
+                outcome: Outcome::Refused,
+            });
+        }
+        if !joined.uncovered_functions.is_empty() {
+            tracing::warn!(
+                functions = joined.uncovered_functions.join(", "),
+                "the token lacks the permission `work` for some functions; this worker gets none \
+                 of their tasks"
+            );
+        }
+        Ok(joined)
     }
 
     fn start(&self, boot: u64) -> RunnerStart {
@@ -130,7 +188,7 @@ impl Dispatcher for Remote {
             // Once it has joined, it takes the place of no later one; nor does one that leaves.
             let again = known.is_some() || leaves;
             let start = known.unwrap_or_else(|| self.start(boot));
-            let joined = self.calls.renew_lease(shapes::join_of(offer, start, again)).await;
+            let joined = self.renew_lease(shapes::join_of(offer, start, again)).await;
             if joined.is_ok() && !leaves {
                 self.boot.send_if_modified(|known| {
                     let is_first = known.is_none();
@@ -139,6 +197,7 @@ impl Dispatcher for Remote {
                 });
             }
             self.tell(&joined);
+            self.join_error.send_replace(joined.as_ref().err().cloned());
             shapes::grant(joined.map_err(|error| failure(&error))?).map_err(|error| {
                 tracing::error!(%error, "cannot read the egress plan; upgrade this runner");
                 Failure::Unknown
@@ -155,9 +214,10 @@ impl Dispatcher for Remote {
             // Nobody is there any more to tell.
             let Some(boot) = boot else { return pending().await };
             let start = Some(RunnerStart { boot, ..start });
-            next(calls.held(RunnerHeldRequest { start, with_jobs: true })).await
+            next(calls.held(RunnerHeldRequest { start, with_jobs: true, allow_partial: true }))
+                .await
         });
-        Box::new(Held { coming, jobs: self.jobs.clone() })
+        Box::new(Held { coming, jobs: self.jobs.clone(), is_partial: false })
     }
 
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
@@ -221,10 +281,11 @@ impl Jobs {
 
     /// Keeps the jobs of a list, and returns its tasks.
     fn receive(&self, mut list: RunnerHeldResponse) -> Vec<HeldTask> {
+        let is_partial = list.partial;
         let (new, tasks) = (std::mem::take(&mut list.jobs), shapes::list(list));
         let attempt_of = |id| tasks.iter().find(|held| held.task == id).map(|held| held.attempt);
         let mut jobs = self.lock();
-        jobs.retain(|(task, attempt), _| attempt_of(*task) == Some(*attempt));
+        jobs.retain(|(task, attempt), _| is_partial || attempt_of(*task) == Some(*attempt));
         // An unreadable one is requested again, and its error is logged then.
         let new = new.into_iter().filter_map(|job| shapes::job(job).ok());
         jobs.extend(new.filter_map(|job| Some(((job.task, attempt_of(job.task)?), job))));
@@ -236,6 +297,7 @@ struct Held {
     /// The next list, under way whether or not somebody waits for it.
     coming: Coming,
     jobs: Jobs,
+    is_partial: bool,
 }
 
 type Coming = BoxFuture<'static, (RunnerHeldResponse, RunnerLists)>;
@@ -249,7 +311,12 @@ impl HeldStream for Held {
         Box::pin(async move {
             let (list, lists) = (&mut self.coming).await;
             self.coming = next(lists);
+            self.is_partial = list.partial;
             Some(self.jobs.receive(list))
         })
+    }
+
+    fn is_partial(&self) -> bool {
+        self.is_partial
     }
 }

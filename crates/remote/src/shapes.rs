@@ -9,11 +9,12 @@ use std::sync::Arc;
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
     Capabilities, CodeSettings, End, Event, Grant, HeldTask, Job, JobProblem, Login, Offer,
-    Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive, TaskCredential, TaskDefaults,
-    TaskLimits, TaskResult, Took,
+    Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive, SharedSlot, TaskCredential,
+    TaskDefaults, TaskLimits, TaskResult, Took,
 };
 use bessemer_model::{
-    Attribute, CodeName, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId, TaskId,
+    Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
+    TaskId,
 };
 use bessemer_wire_core::v1;
 use bessemer_wire_core::v1::attempt_report;
@@ -46,6 +47,11 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             memory,
             stopping,
             transient,
+            lambda_compat,
+            concurrent_instances,
+            threads,
+            // A node derives it from the token.
+            worker: _,
         } = known;
         let stacks = stacks.into_iter().map(Into::into).collect();
         v1::RunnerCapabilities {
@@ -58,13 +64,32 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             task_memory_mib_max: memory.and_then(|memory| memory.task_mib_max),
             stopping,
             transient,
+            lambda_compat,
+            concurrent_instances,
+            threads,
         }
     });
-    v1::RunnerJoinRequest { start: Some(start), again, boot, slots, pools, capabilities }
+    v1::RunnerJoinRequest {
+        start: Some(start),
+        again,
+        boot,
+        slots,
+        pools,
+        capabilities,
+        functions: None,
+    }
 }
 
 pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unreadable> {
-    let v1::RunnerJoinRequest { start: _, again: _, boot, slots, pools, capabilities } = join;
+    let v1::RunnerJoinRequest {
+        start: _,
+        again: _,
+        boot,
+        slots,
+        pools,
+        capabilities,
+        functions: _,
+    } = join;
     if pools.len() > RUNNER_POOLS_MAX {
         return Err(Unreadable("pools"));
     }
@@ -80,6 +105,9 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             task_memory_mib_max: task_mib_max,
             stopping,
             transient,
+            lambda_compat,
+            concurrent_instances,
+            threads,
         } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
@@ -89,10 +117,14 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             stacks,
             egress,
             version: program_version.into(),
+            worker: None,
             handlers,
             memory,
             stopping,
             transient,
+            lambda_compat,
+            concurrent_instances,
+            threads,
         })
     });
     Ok(Offer { runner, boot, slots, pools, capabilities: capabilities.transpose()? })
@@ -100,11 +132,11 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
 
 pub fn grant_of(Grant { incarnation, lease, egress }: Grant) -> v1::RunnerJoinResponse {
     let egress = egress.as_deref().map(egress::plan_of);
-    v1::RunnerJoinResponse { incarnation, lease_ms: lease.0, egress }
+    v1::RunnerJoinResponse { incarnation, lease_ms: lease.0, egress, ..Default::default() }
 }
 
 pub fn grant(joined: v1::RunnerJoinResponse) -> Result<Grant, Unreadable> {
-    let v1::RunnerJoinResponse { incarnation, lease_ms, egress } = joined;
+    let v1::RunnerJoinResponse { incarnation, lease_ms, egress, .. } = joined;
     let lease = if lease_ms == 0 { RUNNER_LEASE } else { Millis(lease_ms) };
     Ok(Grant { incarnation, lease, egress: egress.map(egress::plan).transpose()?.map(Arc::new) })
 }
@@ -114,7 +146,7 @@ pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
         let HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted } = task;
         v1::HeldTask { task, attempt, incarnation, cancelled, evicted }
     };
-    v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect(), jobs: Vec::new() }
+    v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect(), ..Default::default() }
 }
 
 pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
@@ -145,6 +177,7 @@ pub fn job_of(job: Job) -> v1::Job {
         secrets,
         credential,
         problem,
+        shared,
         warm,
     } = job;
     let login = login.map(|Login { user, password }| v1::JobLogin {
@@ -172,6 +205,7 @@ pub fn job_of(job: Job) -> v1::Job {
         credential: credential.map(|TaskCredential { project, token, for_iron }| {
             v1::JobCredential { project: project.to_string(), token: token.0.into(), for_iron }
         }),
+        shared: shared.map(|it| v1::SharedSlot { number: it.number, concurrency: it.concurrency }),
         warm: warm.map(|warm| warm::job_of(*warm)),
         problem: problem.map(|problem| match problem {
             JobProblem::Task(message) => v1::JobProblem { message, is_of_node: false },
@@ -201,6 +235,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         secrets,
         credential,
         problem,
+        shared,
         warm,
     } = job;
     let login = login.map(|v1::JobLogin { user, password }| Login {
@@ -235,6 +270,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
                 for_iron,
             }
         }),
+        shared: shared.map(|it| SharedSlot { number: it.number, concurrency: it.concurrency }),
         warm: warm.map(warm::job).transpose()?.map(Box::new),
         problem: problem.map(|v1::JobProblem { message, is_of_node }| match is_of_node {
             true => JobProblem::Node(message),
@@ -282,6 +318,11 @@ fn task_result(result: v1::AttemptResult) -> Result<TaskResult, Unreadable> {
     })
 }
 
+/// A runner only compares permissions, and one of 0.3.0 reads no other form than `ACTION:PATTERN`.
+fn permission_of(one: &Permission) -> String {
+    format!("{}:{}{}", one.action.name(), if one.is_application { r"\@" } else { "" }, one.pattern)
+}
+
 fn settings_of(settings: CodeSettings) -> v1::JobSettings {
     let CodeSettings {
         image,
@@ -302,6 +343,10 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         warm,
         handler,
         warm_min,
+        lambda_compat,
+        on_workers,
+        at_most_once,
+        instance_concurrency,
         allow,
         defaults,
         // The job has their values.
@@ -309,10 +354,13 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         // The cluster hands over.
         on_success: _,
         on_failure: _,
+        on_abort: _,
         limits: _,
         // The cluster schedules retries.
         retry_delay_max: _,
         git_commit: _,
+        runs_latest: _,
+        moves_waiting: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -333,8 +381,12 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         warm,
         handler: handler.into(),
         warm_min,
+        lambda_compat,
+        on_workers,
+        at_most_once,
+        instance_concurrency,
         memory_mib: defaults.memory_mib,
-        allow: allow.iter().filter(|_| warm).map(ToString::to_string).collect(),
+        allow: allow.iter().filter(|_| warm).map(permission_of).collect(),
     }
 }
 
@@ -358,6 +410,10 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         warm,
         handler,
         warm_min,
+        lambda_compat,
+        on_workers,
+        at_most_once,
+        instance_concurrency,
         memory_mib,
         allow,
     } = settings;
@@ -384,11 +440,18 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         warm,
         handler: handler.into(),
         warm_min,
+        lambda_compat,
+        on_workers,
+        at_most_once,
+        instance_concurrency,
         defaults: TaskDefaults { memory_mib, ..TaskDefaults::NONE },
         secrets: Vec::new(),
         allow: allow.collect::<Result<_, _>>()?,
         on_success: None,
         on_failure: None,
+        on_abort: None,
+        runs_latest: false,
+        moves_waiting: false,
         limits: Default::default(),
     })
 }
@@ -507,134 +570,4 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn runner() -> RunnerId {
-        RunnerId::new("a")
-    }
-
-    fn start() -> v1::RunnerStart {
-        v1::RunnerStart { group: 1, runner: "a".into(), boot: 7 }
-    }
-
-    #[test]
-    fn what_is_offered_and_held_reads_back_as_it_was() {
-        let pools = ["default", "gpu"].map(PoolName::new).into();
-        let capabilities = Some(Capabilities {
-            containers: true,
-            stacks: vec!["ruby".into()],
-            egress: Some(Default::default()),
-            version: "1.2.3".into(),
-            handlers: true,
-            memory: Some(RunnerMemory { total_mib: 900, task_mib_max: Some(300) }),
-            stopping: true,
-            transient: true,
-        });
-        let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
-        assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
-        let held = |cancelled| HeldTask {
-            task: TaskId(1),
-            attempt: 2,
-            incarnation: 3,
-            cancelled,
-            evicted: !cancelled,
-        };
-        let tasks = vec![held(true), held(false)];
-        assert_eq!(list(list_of(tasks.clone())), tasks);
-    }
-
-    #[test]
-    fn a_job_reads_back_as_it_was() {
-        let full = CodeSettings {
-            image: "image".into(),
-            command: "command".into(),
-            runtime: "sh".into(),
-            file_name: "a.sh".into(),
-            old_flags: true,
-            package: Some(PackageId(4)),
-            config: "config".into(),
-            env: vec![("A".into(), "b".into())],
-            concurrency_max: Some(5),
-            retries: 6,
-            retry_delay: Millis(7),
-            priority: Priority::High,
-            reuse: true,
-            stack: "ruby-2.1".into(),
-            writable_root: true,
-            defaults: TaskDefaults { memory_mib: Some(20), ..TaskDefaults::NONE },
-            ..CodeSettings::default()
-        };
-        for settings in [full, CodeSettings::default()] {
-            let given = Job {
-                project: 8,
-                task: TaskId(1),
-                code: CodeName::new("code"),
-                revision: 2,
-                settings,
-                payload: b"\xff".into(),
-                timeout: Millis(3),
-                may_defer_start: true,
-                planned_stops: 7,
-                limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
-                login: Some(Login { user: "user".into(), password: "password".into() }),
-                schedule: Some(ScheduleId(9)),
-                headers: vec![("x-event".into(), "push".into())],
-                attributes: vec![Attribute::text("kind", "order")],
-                secrets: vec![("KEY".into(), Sensitive("value".into()))],
-                credential: Some(TaskCredential {
-                    project: ProjectId::new("p"),
-                    token: Sensitive("token".into()),
-                    for_iron: true,
-                }),
-                problem: Some(JobProblem::Node("why".into())),
-                warm: None,
-                package_digest: None,
-            };
-            assert_eq!(job(job_of(given.clone())), Ok(given));
-        }
-        assert_eq!(job(v1::Job::default()), Err(Unreadable("settings")));
-    }
-
-    #[test]
-    fn reports_read_back_as_they_were() {
-        let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
-        let took = Took { code, create, release, run, is_cold_start: true };
-        let result = TaskResult {
-            body: vec![255],
-            status: 201,
-            content_type: "a/b".into(),
-            headers: vec![("etag".into(), "1".into())],
-            ..TaskResult::default()
-        };
-        let ran = |end| {
-            let result = (end != End::Cancelled).then(|| Box::new(result.clone()));
-            let retry = match end {
-                End::Error => Some(RetryHint::Never),
-                End::TimedOut => Some(RetryHint::After(Millis::ZERO)),
-                End::Complete | End::Cancelled => None,
-            };
-            Event::Ended(Ran { end, message: "message".into(), took, result, retry })
-        };
-        let events = vec![
-            Event::Preparing,
-            Event::Awaiting("message".into()),
-            Event::Pinned("app:1@sha256:0f".into()),
-            Event::Running(took),
-            Event::Logged { from: 1, bytes: b"log".into() },
-            ran(End::Complete),
-            ran(End::Error),
-            ran(End::TimedOut),
-            ran(End::Cancelled),
-            Event::Lost,
-        ];
-        let of =
-            |event| Report { task: TaskId(1), attempt: 2, runner: runner(), incarnation: 3, event };
-        let given: Vec<Report> = events.into_iter().map(of).collect();
-        let told = reports_of(given.clone(), Some(start())).reports;
-        assert_eq!(reports(&runner(), told), Ok(given));
-        let unknown = v1::AttemptReport::default();
-        assert_eq!(reports(&runner(), vec![unknown.clone()]), Err(Unreadable("event")));
-        assert_eq!(reports(&runner(), vec![unknown; 101]), Err(Unreadable("reports")));
-    }
-}
+mod tests;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bessemer_model::PackageId;
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::text::abridged;
 use bessemer_model::work::failure::with_log;
 use bessemer_model::work::{End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, Ran, Took};
+use bessemer_model::{Millis, PackageId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
 use bessemer_seam::mutants::{self, Mutant};
@@ -26,6 +26,8 @@ use crate::runner::Shared;
 
 /// A worker that ends within this time has its start reported together with its end.
 const START_DEFERRAL: Duration = Duration::from_millis(20);
+/// The same in a shared slot of a busy runner, where most tasks wait for something.
+const BUSY_START_DEFERRAL: Duration = Duration::from_secs(1);
 /// How often its user is told what a task waits for.
 const AWAITING_PERIOD: Duration = Duration::from_secs(2);
 /// How long a machine keeps a task that it cannot run, at first: else it would draw all there are. Twice as long after
@@ -39,8 +41,10 @@ pub(crate) struct Attempt {
     shared: Arc<Shared>,
     held: HeldTask,
     orders: Arc<Orders>,
-    /// As in its job.
-    may_defer_start: bool,
+    /// Set if its job allows a deferred start report.
+    start_deferral: Option<Duration>,
+    /// The most attempts in its slot.
+    concurrency: u32,
     /// Its number without the planned stops before it, once its job is known.
     counted: u32,
     reporter: Reporter,
@@ -58,7 +62,8 @@ impl Attempt {
             counted: held.attempt,
             held,
             orders,
-            may_defer_start: false,
+            start_deferral: None,
+            concurrency: 1,
             reporter,
             awaited: AtomicBool::new(false),
             project: None,
@@ -66,14 +71,17 @@ impl Attempt {
     }
 
     /// Runs it to its end, which is told, unless it is nobody's business any more.
-    pub async fn run(mut self) {
+    pub async fn run(mut self, is_busy: bool) {
         let began = self.shared.runtime.elapsed();
         // One that is gone is not lost by this; one that cannot be read here may run elsewhere.
         let Some(job) = self.shared.dispatcher.job(self.held.task, self.held.attempt).await else {
             return self.pass_on().await;
         };
         self.reporter.set_job(&job);
-        self.may_defer_start = job.may_defer_start;
+        self.concurrency = job.shared.map_or(1, |slot| slot.concurrency);
+        let deferral =
+            if is_busy && job.shared.is_some() { BUSY_START_DEFERRAL } else { START_DEFERRAL };
+        self.start_deferral = job.may_defer_start.then_some(deferral);
         self.counted = self.held.attempt.saturating_sub(job.planned_stops);
         let attempt = Arc::new(Attempt { project: Some(job.project), ..self });
         let preparing: BoxFuture<'static, _> = {
@@ -100,7 +108,7 @@ impl Attempt {
                 return self.end_without_place(Finish { end: End::Error, why }, took).await;
             }
         };
-        let mut live = Live::new(&self.shared, &self.reporter);
+        let mut live = Live::new(&self.shared, &self.reporter, self.concurrency);
         let finish = self.work(&mut *place, &mut live, took).await;
         self.close(place, live, finish, took).await;
     }
@@ -137,7 +145,8 @@ impl Attempt {
         if mutants::on(Mutant::FoundBeginsAgain) {
             place.start(self.orders.newest().until).await;
         }
-        let (mut live, took) = (Live::new(&self.shared, &self.reporter), Took::default());
+        let (mut live, took) =
+            (Live::new(&self.shared, &self.reporter, self.concurrency), Took::default());
         let finish = self.accompany(&mut *place, &mut live, took, told).await;
         self.close(place, live, finish, took).await;
     }
@@ -151,6 +160,16 @@ impl Attempt {
 
     /// Leaves it to others at once.
     pub async fn give_back(self) {
+        self.tell_lost().await;
+    }
+
+    /// Gives back an attempt of an earlier start of the runner that left no trace. It may have
+    /// started unreported, and `Lost` alone would let an `at_most_once` task run again.
+    pub async fn report_missing(self) {
+        let job = self.shared.dispatcher.job(self.held.task, self.held.attempt).await;
+        if job.is_none_or(|job| job.settings.at_most_once) {
+            self.reporter.defer_start(Took::default());
+        }
         self.tell_lost().await;
     }
 
@@ -178,7 +197,9 @@ impl Attempt {
         if finish.is_some() || self.orders.newest().wish != Wish::Gone {
             let (told, log) = (live.end().await, place.log().await);
             let Times { release, run, .. } = place.times();
-            let took = Took { release: ms(release), run: ms(run), ..took };
+            // Rounded up: 0 means unmeasured, and the estimate for that includes a cold start.
+            let run = Millis(run.as_nanos().div_ceil(1_000_000) as u64);
+            let took = Took { release: ms(release), run, ..took };
             let last = match finish {
                 Some(finish) => {
                     let (mut finish, result) = finish.with_result(&mut *place).await;
@@ -279,9 +300,9 @@ impl Attempt {
         let pinned = place.pinned().map(|image| Event::Pinned(image.into()));
         let mut events: Vec<Event> = pinned.into_iter().chain(awaits_no_more).collect();
         let mut watching = pin!(self.watch_over(place, live, told));
-        if self.may_defer_start && events.is_empty() {
+        if let Some(deferral) = self.start_deferral.filter(|_| events.is_empty()) {
             self.reporter.defer_start(took);
-            let deferral = self.shared.runtime.sleep(START_DEFERRAL);
+            let deferral = self.shared.runtime.sleep(deferral);
             if let Either::Left((finish, _)) = select(watching.as_mut(), deferral).await {
                 return finish;
             }
@@ -302,12 +323,20 @@ impl Attempt {
             let newest = {
                 let next = pin!(self.next(told, live));
                 match select(place.ended(), next).await {
+                    Either::Left((None, _))
+                        if self.concurrency > 1 && self.shared.runtime.elapsed() < told.until =>
+                    {
+                        let HeldTask { task, attempt, .. } = self.held;
+                        tracing::warn!(%task, attempt, "task lost with its shared instance");
+                        return None;
+                    }
                     Either::Left((None, _)) => {
                         tracing::warn!(
                             task = %self.held.task,
                             attempt = self.held.attempt,
-                            "task stopped because the runner's lease expired; it will run again. \
-                             To outlast longer quorum losses: bessemer cluster settings --lease-ms"
+                            "task stopped because the runner's lease expired; it will run \
+                             again, unless it has at_most_once. To outlast longer quorum losses: \
+                             bessemer cluster settings --lease-ms"
                         );
                         return None;
                     }

@@ -25,6 +25,8 @@ const TELL_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) struct Live<'a> {
     shared: &'a Shared,
     reporter: &'a Reporter,
+    /// The most attempts that divide the log rate of its slot.
+    concurrency: u32,
     /// Bytes that were told, or skipped.
     told: u64,
     /// Bytes that may be told now: grows with time, up to one part.
@@ -36,10 +38,11 @@ pub(crate) struct Live<'a> {
 }
 
 impl<'a> Live<'a> {
-    pub fn new(shared: &'a Shared, reporter: &'a Reporter) -> Live<'a> {
+    pub fn new(shared: &'a Shared, reporter: &'a Reporter, concurrency: u32) -> Live<'a> {
         Live {
             shared,
             reporter,
+            concurrency,
             told: 0,
             allowed: LOG_PART_BYTES_MAX,
             allowed_at: shared.runtime.elapsed(),
@@ -71,8 +74,8 @@ impl<'a> Live<'a> {
     }
 
     fn allow(&mut self) {
-        let slots = self.shared.offer.slots.max(1) as usize;
-        let per_second = LOG_BYTES_PER_SECOND.min(RUNNER_LOG_BYTES_PER_SECOND / slots);
+        let attempts = self.shared.offer.slots.saturating_mul(self.concurrency).max(1) as usize;
+        let per_second = LOG_BYTES_PER_SECOND.min(RUNNER_LOG_BYTES_PER_SECOND / attempts);
         let now = self.shared.runtime.elapsed();
         let passed_ms = now.saturating_sub(self.allowed_at).as_millis() as usize;
         let more = per_second.saturating_mul(passed_ms) / 1000;

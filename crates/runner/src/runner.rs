@@ -1,7 +1,7 @@
 //! The runner's loop: says that it lives, hears what it has, starts and ends attempts accordingly.
 //!
 //! Not here: the life of one attempt (`attempt.rs`).
-//! Invariants: an attempt stays known until a list without it has come: so none begins twice. What a runner
+//! Invariants: an attempt stays known until a complete list lacks it: so none begins twice. What a runner
 //!   finds of an earlier start is nobody's until the first list after a join: so nothing runs on that is
 //!   another's by now.
 
@@ -28,6 +28,9 @@ use crate::warm_plan::PlanFollower;
 
 /// Joins that are left out while there is nothing to run: an idle cluster writes less.
 const IDLE_PERIODS: u32 = 5;
+
+/// A runner that knows more attempts than this defers start reports for longer.
+const BUSY_ATTEMPTS: usize = 32;
 
 /// How long leaving may take: a node that ends has more to do.
 pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -67,6 +70,9 @@ impl Shared {
         Capabilities {
             version,
             handlers: true,
+            lambda_compat: true,
+            concurrent_instances: true,
+            threads: self.offer.capabilities.as_ref().map_or(0, |offered| offered.threads),
             memory,
             stopping,
             transient,
@@ -123,6 +129,9 @@ struct Runner {
     /// When the newest join ended, by the runtime's `elapsed`, and whether it failed.
     last_join: (Duration, bool),
     known: BTreeMap<Key, Arc<Orders>>,
+    /// Listed attempts of a later incarnation. A join's entry can assign tasks, and their list can
+    /// overtake its response.
+    early: Vec<HeldTask>,
     /// When to look for what is left over.
     tidy_at: Duration,
     plans: Arc<PlanFollower>,
@@ -186,6 +195,7 @@ impl Runner {
             drain: None,
             boot,
             found: None,
+            early: Vec::new(),
             incarnation: None,
             until,
             last_join,
@@ -223,6 +233,8 @@ impl Runner {
                     let has_withdrawn =
                         joined.is_ok() && self.advance_drain(Drain::Withdrawing, Drain::Withdrawn);
                     self.joined(sent, joined);
+                    let early = std::mem::take(&mut self.early);
+                    self.take(early, true);
                     if has_withdrawn || is_first && self.found.is_some() {
                         // It is told at once what it has.
                         held = self.shared.dispatcher.held(self.shared.offer.runner.clone());
@@ -233,8 +245,8 @@ impl Runner {
                 Event::Held(None) => return,
                 Event::Held(Some(tasks)) => {
                     let was_idle = self.known.is_empty();
-                    let waits = self.take(tasks);
-                    if !waits {
+                    let waits = self.take(tasks, held.is_partial());
+                    if !waits && !held.is_partial() {
                         self.advance_drain(Drain::Withdrawn, Drain::Confirmed);
                     }
                     // One that is under way is waited for: its answer may be the lease.
@@ -283,7 +295,7 @@ impl Runner {
     fn runs_any(&self) -> bool {
         // An attempt that is over has let go of its orders.
         let runs = |orders: &Arc<Orders>| Arc::strong_count(orders) > 1;
-        self.known.values().any(runs)
+        self.known.values().rev().any(runs)
     }
 
     /// Says that nothing runs here any more, once that is so; or, where it `keeps` that, that nothing more is to begin.
@@ -384,9 +396,14 @@ impl Runner {
 
     /// Makes what runs what it has. What is new begins with a lease alone; tells whether something waits
     /// for one.
-    fn take(&mut self, tasks: Vec<HeldTask>) -> bool {
+    fn take(&mut self, tasks: Vec<HeldTask>, is_partial: bool) -> bool {
+        if !is_partial {
+            self.early.clear();
+        }
+        let incarnation = self.incarnation;
+        self.early.extend(tasks.iter().filter(|it| Some(it.incarnation) > incarnation).cloned());
         // It has nothing yet, or does not know what of it.
-        if self.incarnation.is_none() {
+        if incarnation.is_none() || is_partial && self.found.is_some() {
             return false;
         }
         let has_lease = self.shared.runtime.elapsed() < self.until;
@@ -397,13 +414,16 @@ impl Runner {
         if let Some(found) = self.found.take() {
             self.take_over(found, &own);
         }
-        self.known.retain(|key, orders| {
-            let has_it = own.contains_key(key);
-            if !has_it {
-                orders.wish(Wish::Gone);
-            }
-            has_it
-        });
+        if !is_partial {
+            self.known.retain(|key, orders| {
+                let has_it = own.contains_key(key);
+                if !has_it {
+                    orders.wish(Wish::Gone);
+                }
+                has_it
+            });
+        }
+        let is_busy = self.known.len().max(own.len()) > BUSY_ATTEMPTS;
         for (key, task) in own {
             let wish = match task {
                 HeldTask { cancelled: true, .. } => Wish::Stop,
@@ -420,7 +440,7 @@ impl Runner {
                     let attempt = Attempt::new(self.shared.clone(), task, orders);
                     match self.activity.is_drained() {
                         true => self.shared.runtime.spawn(Box::pin(attempt.give_back())),
-                        false => self.shared.runtime.spawn(Box::pin(attempt.run())),
+                        false => self.shared.runtime.spawn(Box::pin(attempt.run(is_busy))),
                     }
                 }
             }
@@ -442,7 +462,7 @@ impl Runner {
             let attempt = Attempt::new(self.shared.clone(), task.clone(), orders);
             match found.remove(key) {
                 Some(place) => runtime.spawn(Box::pin(attempt.go_on(place))),
-                None => runtime.spawn(Box::pin(attempt.give_back())),
+                None => runtime.spawn(Box::pin(attempt.report_missing())),
             }
         }
         found.into_values().for_each(|place| runtime.spawn(place.remove()));

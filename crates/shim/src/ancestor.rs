@@ -23,6 +23,8 @@ use crate::relay::Sockets;
 pub(crate) enum Place<'a> {
     /// On this machine, in these control groups.
     Groups(&'a [&'a str]),
+    /// On this machine, in the guard's own namespaces and control groups.
+    Local,
     /// In the container that has this directory as its `/mnt`.
     Box(&'a Path),
 }

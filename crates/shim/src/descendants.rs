@@ -5,15 +5,19 @@
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
 
 /// Ends the search in a task that forks faster than it can be listed.
 const VISITED_MAX: usize = 1 << 16;
 /// Between two searches for orphans.
 const SEARCH_PERIOD: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+/// The pause for killed processes to exit doubles between these bounds.
+const EXIT_PAUSE_MIN: Duration = Duration::from_micros(200);
+const EXIT_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The children of `process`, which is a name in `/proc`: a process id, or `self`.
 pub(crate) fn children(process: &str) -> io::Result<Vec<Pid>> {
@@ -24,6 +28,38 @@ pub(crate) fn children(process: &str) -> io::Result<Vec<Pid>> {
         found.extend(listed.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
     }
     Ok(found)
+}
+
+/// The resident memory of the largest process that the init of `guard` has as a child.
+pub fn resident_kib(guard: u32) -> Option<u64> {
+    let inits = children(&guard.to_string()).ok()?;
+    let below = |init: Pid| children(&init.as_raw_nonzero().to_string()).unwrap_or_default();
+    let resident = |pid: Pid| {
+        let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
+        status.split_once("\nVmRSS:")?.1.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    inits.into_iter().flat_map(below).filter_map(resident).max()
+}
+
+/// Kills and reaps all descendants. `/proc` must be that of the caller's PID namespace.
+pub(crate) fn kill_all() -> io::Result<()> {
+    let mut pause = EXIT_PAUSE_MIN;
+    loop {
+        // Another thread may reap too, so a blocking wait could be left with only new orphans.
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) | Err(Errno::INTR) => pause = EXIT_PAUSE_MIN,
+            Ok(None) => {
+                for child in children("self")? {
+                    // It may have exited meanwhile.
+                    let _ = kill_process(child, Signal::KILL);
+                }
+                thread::sleep(pause);
+                pause = EXIT_PAUSE_MAX.min(2 * pause);
+            }
+            Err(Errno::CHILD) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
 
 /// Sends SIGTERM once to every process group of the task. `worker` leads the first one.

@@ -11,9 +11,11 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use rustix::time::{ClockId, clock_getres};
+
 use crate::limits::Limit;
 use crate::protocol::{How, Spec};
-use crate::warm::protocol::Assigned;
+use crate::warm::protocol::{Assigned, Record};
 
 /// What the worker writes.
 pub const LOG: &str = "log";
@@ -25,6 +27,8 @@ const STARTED: &str = "started";
 const EXIT: &str = "exit";
 /// The last attempt of an instance, written once it takes no further one.
 const ASSIGNED: &str = "assigned";
+/// The shared attempts of an instance, if it has any. Written before `ASSIGNED`, and at its end.
+const SHARED: &str = "shared";
 /// The limit that it met, in a container.
 const LIMIT: &str = "limit";
 /// Where a runner finds the guard of a worker that outlived another one.
@@ -77,6 +81,25 @@ pub fn read_assigned(dir: &Path) -> io::Result<Option<Assigned>> {
     Ok(serde_json::from_slice(&fs::read(dir.join(ASSIGNED))?)?)
 }
 
+pub(crate) fn write_shared(dir: &Path, records: &[Record]) -> io::Result<()> {
+    let new = dir.join("shared.new");
+    fs::write(&new, serde_json::to_vec(records)?)?;
+    fs::rename(new, dir.join(SHARED))
+}
+
+/// The shared attempts of an instance, once `read_assigned` succeeds. Their logs are in files.
+pub fn read_shared(dir: &Path) -> io::Result<Vec<Record>> {
+    match fs::read(dir.join(SHARED)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        read => Ok(serde_json::from_slice(&read?)?),
+    }
+}
+
+/// The log of the shared attempt with this request id, after `Progress::Spilled`.
+pub fn shared_log(dir: &Path, id: &str) -> PathBuf {
+    dir.join(format!("{LOG}.{id}"))
+}
+
 pub(crate) fn write_limit(dir: &Path, limit: Limit) -> io::Result<()> {
     fs::write(dir.join(LIMIT), serde_json::to_vec(&limit)?)
 }
@@ -89,7 +112,9 @@ pub fn read_limit(dir: &Path) -> Option<Limit> {
 /// How long the worker ran, until its end or until now.
 pub fn ran(dir: &Path) -> Duration {
     let written = |name| fs::metadata(dir.join(name)).and_then(|about| about.modified());
-    let ended = written(EXIT).unwrap_or_else(|_| SystemTime::now());
+    // A file's time is that of the kernel's last tick.
+    let tick = Duration::from_nanos(clock_getres(ClockId::RealtimeCoarse).tv_nsec as u64);
+    let ended = written(EXIT).map(|at| at + tick).unwrap_or_else(|_| SystemTime::now());
     let ran = written(STARTED).ok().and_then(|began| ended.duration_since(began).ok());
     ran.unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader};
 
 use crate::fence::sock_diag;
-use crate::mask::Masker;
+use crate::mask::{Masker, Search};
 use crate::netlink::{attribute, push_attribute, read_datagram};
 use crate::protocol::tell;
 use crate::warm::http::{Call, Request};
@@ -34,7 +34,7 @@ pub fn runtime_api(bytes: &[u8]) -> Option<u8> {
         Call::Response { .. } => 1,
         Call::Error { .. } => 2,
         Call::InitError => 3,
-        Call::Unknown => 4,
+        Call::Stream | Call::Drain | Call::Log { .. } | Call::Unknown => 4,
     })
 }
 
@@ -48,7 +48,7 @@ fn check_answer(body: &[u8]) {
         assert!(matches!(hint, "never" | "invalid") || hint.parse::<f64>().is_ok(), "{hint}");
     }
     let result = Ok(Body::new(body.to_vec()));
-    let message = Said::Answered(Answer { id: String::new(), result, retry });
+    let message = Said::Answered(Answer { id: String::new(), result, retry, error_document: None });
     let mut line = Vec::new();
     tell(&mut line, &message).expect("writing to memory cannot fail");
     assert_eq!(line.iter().position(|byte| *byte == b'\n'), Some(line.len() - 1));
@@ -64,9 +64,10 @@ pub fn secret_mask(bytes: &[u8]) -> Option<u8> {
     let masker = Masker::new(&[secret.to_owned()]).ok()?;
     let whole = masker.mask(output);
     for size in [1, 2 + output.len() % 13] {
-        let mut stream = masker.clone();
-        let mut joined: Vec<u8> = output.chunks(size).flat_map(|it| stream.push(it)).collect();
-        joined.extend(stream.finish());
+        let mut stream = Search::default();
+        let mut joined: Vec<u8> =
+            output.chunks(size).flat_map(|it| stream.push(&masker, it)).collect();
+        joined.extend(stream.finish(&masker));
         assert_eq!(joined, whole, "in writes of {size} bytes");
     }
     // Shorter secrets are not masked, and the mask itself could complete one with an asterisk.

@@ -6,6 +6,7 @@
 //!   once the first process has exited by itself, nothing changes the outcome;
 //!   how a worker that lasts has ended is written down before it is told: nobody may listen.
 
+mod events;
 mod instance;
 
 use std::fs::File;
@@ -15,29 +16,26 @@ use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
-use rustix::process::{
-    Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
-};
+use rustix::process::{Signal, getpid, set_child_subreaper, setsid};
 use rustix::stdio::dup2_stderr;
 use rustix::thread::unshare_unsafe;
-use serde::de::DeserializeOwned;
 
 use crate::ancestor::{Init, Place, meet};
 use crate::fence::{self, Fence, Scope};
 use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
-use crate::mask::Masker;
 use crate::output::Copying;
 use crate::overlay::Overlay;
 use crate::protocol::{How, Order, Private, Said, Spec, boot_ms, tell};
 use crate::warm::Instance;
-use crate::warm::server::Exchange;
+use crate::wire::Wire;
 use crate::{descendants, disk, files};
+use events::{Event, Events, Inbox};
 
 /// How often it looks at the clock at least: a machine may have slept.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_secs(1);
@@ -48,25 +46,6 @@ const RESTS_WITHIN: Duration = Duration::from_secs(1);
 /// After the first process has exited, for a filter such as `tee` to write its remaining output.
 const OUTPUT_CLOSES_WITHIN: Duration = Duration::from_secs(2);
 
-enum Event {
-    Ordered(Order),
-    /// A runner is gone.
-    Left,
-    /// Another one has found this guard.
-    Found(UnixStream),
-    Said(Said),
-    /// The worker's files take too much.
-    Full {
-        bytes_max: u64,
-    },
-    /// A request of the Runtime API.
-    Called(Exchange),
-    /// No process can write to the log any more.
-    OutputClosed,
-    /// Init is gone, and all with it.
-    Gone,
-}
-
 /// Its standard input is a socket, on which the runner is heard and told.
 pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     // What a terminal sends is for the runner, which ends its workers in their turn. One that leads its
@@ -76,12 +55,12 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     flock(&lock, FlockOperation::LockShared)?;
     // What init leaves behind where it may not have name spaces comes to this process.
     set_child_subreaper(Some(getpid()))?;
-    let (events, hear) = channel();
+    let (events, inbox) = Events::open()?;
     let mut runner = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let (init, output) = match place {
-        Place::Groups(groups) => {
+        Place::Groups(_) | Place::Local => {
             let (output, to_output) = io::pipe()?;
-            let mut init = start_init(to_output, groups, events.clone())?;
+            let mut init = start_init(to_output, alive.to_owned(), &place, events.clone())?;
             let orders = init.stdin.take().expect("it was asked for");
             (Init::Child { init, orders }, output)
         }
@@ -89,16 +68,16 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
             let (init, output, said) = meet(home)?;
             tell(&mut runner, &Said::Met)?;
             let events = events.clone();
-            thread::spawn(move || listen(said, &events, Event::Said, Event::Gone));
+            thread::spawn(move || listen(said, &events));
             (init, output)
         }
     };
-    hear_runner(&runner, &events)?;
     let output = Some(output);
     let mut guard = Guard {
         init,
         events,
-        runner,
+        inbox,
+        runner: Wire::new(runner),
         output,
         is_output_closed: false,
         running: None,
@@ -109,89 +88,86 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
         is_orphaned: false,
         has_overlay: false,
     };
-    let how = guard.watch(&hear);
+    let how = guard.watch();
     let has_attempt = guard.instance.as_ref().is_none_or(Instance::is_running);
     let attempt = guard.running.as_ref().filter(|_| has_attempt);
     let scope = attempt.and_then(|running| Scope::of(how.as_ref(), &running.spec));
     if scope == Some(Scope::Immediate) || (has_attempt && how == Some(How::Deaf)) {
         fence::reset_on_close(&guard.init);
     }
+    let cause = how.clone();
     let how = how.map(|how| guard.conclude(how));
     let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
-    let rests = is_well && guard.rest(&hear);
+    let rests = is_well && guard.rest();
     guard.end(rests, scope)?;
     if rests {
         // A runner that is gone removes it.
-        let _ = tell(&mut guard.runner, &Said::Rests);
+        guard.report(&Said::Rests);
     }
-    if let Some(how) = how {
+    if let Some((cause, how)) = cause.zip(how) {
+        guard.conclude_shared(&cause, &how);
         guard.tell_end(how);
     }
     drop(lock);
     Ok(())
 }
 
-/// Passes on what a runner orders, from a thread that ends with it.
-fn hear_runner(runner: &UnixStream, events: &Sender<Event>) -> io::Result<()> {
-    let (runner, events) = (runner.try_clone()?, events.clone());
-    thread::spawn(move || listen(runner, &events, Event::Ordered, Event::Left));
-    Ok(())
-}
-
 /// Starts init in a thread that lasts as long: name spaces for children are a thread's own, one that has
 /// them cannot start others, and a child's death signal comes when the thread that began it ends.
-fn start_init(output: PipeWriter, groups: &[&str], events: Sender<Event>) -> io::Result<Child> {
+fn start_init(
+    output: PipeWriter,
+    alive: PathBuf,
+    place: &Place<'_>,
+    events: Events,
+) -> io::Result<Child> {
     let (started, start) = channel();
-    let groups: Vec<String> = groups.iter().map(|group| (*group).to_owned()).collect();
-    thread::spawn(move || match spawn_init(output, &groups) {
+    let groups: Option<Vec<String>> = match place {
+        Place::Groups(groups) => Some(groups.iter().map(|group| (*group).to_owned()).collect()),
+        Place::Local | Place::Box(_) => None,
+    };
+    thread::spawn(move || match spawn_init(output, &alive, groups.as_deref()) {
         Ok(mut init) => {
             let said = init.stdout.take().expect("it was asked for");
             let _ = started.send(Ok(init));
-            listen(said, &events, Event::Said, Event::Gone);
+            listen(said, &events);
         }
         Err(error) => drop(started.send(Err(error))),
     });
     start.recv().map_err(io::Error::other)?
 }
 
-/// Its worker writes to `output`, as it does itself.
-fn spawn_init(output: PipeWriter, groups: &[String]) -> io::Result<Child> {
+/// Its worker writes to `output`, as it does itself. Without `groups`, it gets no namespaces.
+fn spawn_init(output: PipeWriter, alive: &Path, groups: Option<&[String]>) -> io::Result<Child> {
     // SAFETY: file descriptors stay shared between threads.
-    let contained = unsafe { unshare_unsafe(NAMESPACES) }.is_ok();
+    let contained = groups.is_some() && unsafe { unshare_unsafe(NAMESPACES) }.is_ok();
     // The file may have no name, or another program may have it by now.
     Command::new("/proc/self/exe")
         .args(["shim", "init", if contained { "contained" } else { "open" }])
-        .args(groups)
+        .args((!contained).then_some(alive))
+        .args(groups.unwrap_or_default())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(output)
         .spawn()
 }
 
-/// Passes on each line as `event`, and the end as `last`.
-fn listen<T: DeserializeOwned>(
-    source: impl io::Read,
-    events: &Sender<Event>,
-    event: fn(T) -> Event,
-    last: Event,
-) {
-    for line in BufReader::new(source).lines().map_while(Result::ok) {
+/// Passes on what init says, and its end.
+fn listen(init: impl io::Read, events: &Events) {
+    for line in BufReader::new(init).lines().map_while(Result::ok) {
         // What cannot be read is from nobody who should be heard.
-        let Ok(read) = serde_json::from_str(&line) else { break };
-        if events.send(event(read)).is_err() {
-            return;
-        }
+        let Ok(said) = serde_json::from_str(&line) else { break };
+        events.send(Event::Said(said));
     }
-    // Nobody hears it when the guard is at its end.
-    let _ = events.send(last);
+    events.send(Event::Gone);
 }
 
 struct Guard {
     init: Init,
     /// For those who watch over something of the worker.
-    events: Sender<Event>,
+    events: Events,
+    inbox: Inbox,
     /// The newest that was heard of.
-    runner: UnixStream,
+    runner: Wire<UnixStream>,
     /// What the worker writes, until it begins.
     output: Option<PipeReader>,
     is_output_closed: bool,
@@ -224,10 +200,10 @@ struct Running {
 
 impl Guard {
     /// Waits until the worker has ended, or must. `None` when there is nobody to tell.
-    fn watch(&mut self, events: &Receiver<Event>) -> Option<How> {
+    fn watch(&mut self) -> Option<How> {
         loop {
-            match events.recv_timeout(self.patience()) {
-                Ok(Event::Ordered(Order::Start { dir, until_ms, private, first })) => {
+            match self.next_event(self.patience()) {
+                Some(Event::Ordered(Order::Start { dir, until_ms, private, first })) => {
                     if let Err(error) = self.start(dir, until_ms, private) {
                         return Some(How::NotStarted(format!(
                             "The runner cannot start the task: {error}"
@@ -235,36 +211,55 @@ impl Guard {
                     }
                     first.into_iter().for_each(|invocation| self.invoke(invocation));
                 }
-                Ok(Event::Ordered(Order::Invoke(invocation))) => self.invoke(invocation),
-                Ok(Event::Called(exchange)) => {
-                    if let Some(how) = self.handle(exchange) {
+                Some(Event::Ordered(Order::Invoke(invocation))) => self.invoke(invocation),
+                Some(Event::Called(exchange)) => {
+                    if let Some(how) = self.step(|instance| instance.handle(exchange)) {
                         return Some(how);
                     }
                 }
-                Ok(Event::Ordered(Order::Until(until_ms))) => {
+                Some(Event::Framed(frame)) => {
+                    if let Some(how) = self.step(|instance| instance.handle_frame(frame)) {
+                        return Some(how);
+                    }
+                }
+                Some(Event::Ordered(
+                    order @ (Order::Cancel(_) | Order::Abandon(_) | Order::Forget(_) | Order::Seal),
+                )) => {
+                    if let Some(how) = self.order_shared(order) {
+                        return Some(how);
+                    }
+                }
+                Some(Event::Ordered(Order::Until(until_ms))) => {
                     if let Some(running) = &mut self.running {
                         running.until_ms = until_ms;
                     }
                 }
-                Ok(Event::Ordered(Order::Stop)) => self.ask_to_end(How::Stopped),
-                // Nobody orders a guard to rest.
-                Ok(Event::Ordered(Order::End | Order::Rest)) => return None,
-                Ok(Event::Left) if self.running.as_ref().is_some_and(|one| one.spec.lasts) => {
+                Some(Event::Ordered(Order::Stop)) => self.ask_to_end(How::Stopped),
+                Some(Event::Ordered(Order::Retire)) => {
+                    self.instance.iter_mut().for_each(Instance::retire)
+                }
+                // The last two are only for init.
+                Some(Event::Ordered(Order::End | Order::Rest | Order::StopWithStack)) => {
+                    return None;
+                }
+                Some(Event::Left) if self.running.as_ref().is_some_and(|one| one.spec.lasts) => {
                     self.orphan();
                 }
-                Ok(Event::Left) => return None,
+                Some(Event::Left) => return None,
                 // One that cannot be heard will find that it has nobody.
-                Ok(Event::Found(runner)) => drop(self.follow(runner)),
+                Some(Event::Found(runner)) => drop(self.follow(runner)),
                 // After SIGTERM the status does not count, and the grace period continues.
-                Ok(Event::Said(Said::Ended(_))) if self.stopping.is_some() => {}
-                Ok(Event::Said(Said::Ended(how))) => {
+                Some(Event::Said(Said::Ended(_))) if self.stopping.is_some() => {}
+                Some(Event::Said(Said::Ended(how))) => {
+                    self.instance.iter_mut().for_each(|instance| instance.shared.drain());
                     self.draining = Some((how, Instant::now() + OUTPUT_CLOSES_WITHIN));
                 }
-                Ok(Event::Said(Said::AllExited)) => return self.exited().or_else(|| self.asked()),
-                Ok(Event::OutputClosed) => self.is_output_closed = true,
-                // A runner that is gone is noticed by its orders.
-                Ok(Event::Said(said)) => drop(tell(&mut self.runner, &said)),
-                Ok(Event::Gone) => {
+                Some(Event::Said(Said::AllExited)) => {
+                    return self.exited().or_else(|| self.asked());
+                }
+                Some(Event::OutputClosed) => self.is_output_closed = true,
+                Some(Event::Said(said)) => self.report(&said),
+                Some(Event::Gone) => {
                     self.running.as_ref()?;
                     // Of a container that lacks memory the kernel may kill any process, also its first.
                     let lacked = self.note_limit() == Some(Limit::Memory);
@@ -275,11 +270,10 @@ impl Guard {
                     };
                     return Some(self.exited().or_else(|| self.asked()).unwrap_or(killed));
                 }
-                Ok(Event::Full { bytes_max }) => {
+                Some(Event::Full { bytes_max }) => {
                     return self.exited().or(Some(How::Full { bytes_max }));
                 }
-                Err(RecvTimeoutError::Disconnected) => return None,
-                Err(RecvTimeoutError::Timeout) => {}
+                None => {}
             }
             if let Some(why) = self.over() {
                 return Some(why);
@@ -295,16 +289,17 @@ impl Guard {
         let mut spec = files::read_spec(&dir)?;
         let overlay = Overlay::provide(&spec, &self.init)?;
         self.has_overlay = overlay.is_some();
-        let masker = Masker::new(&private.masked).map_err(io::Error::other)?;
         if let (Some(relay), Init::Boxed { sockets, .. }) = (private.relay, &self.init) {
-            spec.env.extend(sockets.serve(relay)?);
+            let concurrency = spec.warm.as_ref().map_or(0, |warm| warm.concurrency);
+            spec.env.extend(sockets.serve(relay, concurrency)?);
         }
         spec.env.extend(private.env);
-        let log = File::options().append(true).open(&spec.log)?;
-        let events = self.events.clone();
-        let on_close = move || drop(events.send(Event::OutputClosed));
+        let log = File::options().read(true).append(true).open(&spec.log)?;
+        let (events, waker) = (self.events.clone(), self.events.clone());
+        let on_close = move || events.send(Event::OutputClosed);
         let output = self.output.take().ok_or(io::ErrorKind::AlreadyExists)?;
-        let copying = Copying::start(output, log.try_clone()?, masker, on_close);
+        let logs = (log.try_clone()?, dir.clone());
+        let copying = Copying::start(output, logs, private.masked, move || waker.wake(), on_close)?;
         self.instance = self.serve_runtime_api(&mut spec, &copying)?;
         // Before the worker begins: who sees that it has must find its guard.
         let socket = if spec.lasts { Some(files::listen(&dir)?) } else { None };
@@ -318,8 +313,7 @@ impl Guard {
             // kernel to release that.
             thread::spawn(move || {
                 disk::wait_until_full(&spec, overlay.as_ref().map(Overlay::merged).as_deref());
-                // Nobody hears it when the guard is at its end.
-                let _ = events.send(Event::Full { bytes_max: spec.disk_bytes });
+                events.send(Event::Full { bytes_max: spec.disk_bytes });
             });
         }
         if let Some(socket) = socket {
@@ -337,10 +331,11 @@ impl Guard {
 
     /// Listens to another runner from now on.
     fn follow(&mut self, runner: UnixStream) -> io::Result<()> {
-        hear_runner(&runner, &self.events)?;
-        let before = std::mem::replace(&mut self.runner, runner);
-        // Its thread ends; it is gone, or nobody's runner any more.
-        before.shutdown(Shutdown::Both)
+        let before = std::mem::replace(&mut self.runner, Wire::new(runner));
+        self.orphan();
+        self.instance.iter_mut().for_each(|instance| instance.shared.replay());
+        // It is gone, or nobody's runner any more.
+        before.socket.shutdown(Shutdown::Both)
     }
 
     /// Why the worker was asked to end, if it was.
@@ -356,7 +351,9 @@ impl Guard {
     fn ask_to_end(&mut self, why: How) {
         let Some(running) = &self.running else { return };
         if self.stopping.is_none() && self.draining.is_none() {
-            let _ = self.init.order(&Order::Stop);
+            let has_loader = running.spec.warm.as_ref().is_some_and(|warm| warm.loader.is_some());
+            let has_stack = has_loader && why == How::TimedOut;
+            let _ = self.init.order(if has_stack { &Order::StopWithStack } else { &Order::Stop });
             let grace = Duration::from_millis(running.spec.grace_ms);
             self.stopping = Some((why, Instant::now() + grace));
         }
@@ -367,6 +364,8 @@ impl Guard {
         let Some(running) = &self.running else { return LOOK_PERIOD };
         let ending = self.stopping.as_ref().or(self.draining.as_ref());
         let ends_at = ending.map(|(_, ends_at)| *ends_at).or(self.deadline());
+        let shared = self.instance.as_ref().and_then(|instance| instance.shared.due);
+        let ends_at = ends_at.into_iter().chain(shared).min();
         let ends_at = ends_at.unwrap_or_else(|| Instant::now() + LOOK_PERIOD);
         let lease = Duration::from_millis(running.until_ms.saturating_sub(boot_ms()));
         ends_at.saturating_duration_since(Instant::now()).min(lease).min(LOOK_PERIOD)
@@ -385,6 +384,9 @@ impl Guard {
         }
         if let Some((why, _)) = self.stopping.take_if(|(_, ends_at)| *ends_at <= now) {
             return Some(if why == How::Stopped { How::Deaf } else { why });
+        }
+        if let Some(how) = self.expire_shared(now) {
+            return Some(how);
         }
         let is_due = self.deadline().is_some_and(|deadline| deadline <= now);
         match &mut self.instance {
@@ -418,7 +420,7 @@ impl Guard {
     }
 
     /// Has init end all else in a container that others may have. Gives whether that is done.
-    fn rest(&mut self, events: &Receiver<Event>) -> bool {
+    fn rest(&mut self) -> bool {
         let asks = self.running.as_ref().filter(|running| running.spec.reuses);
         let Some(until_ms) = asks.map(|running| running.until_ms) else { return false };
         // What the worker has left is to run no longer than it may.
@@ -429,16 +431,17 @@ impl Guard {
             return false;
         }
         loop {
-            match events.recv_timeout(until.saturating_duration_since(Instant::now())) {
-                Ok(Event::Said(Said::Rests)) => return true,
-                Ok(Event::Said(Said::NotReusable(why))) => {
+            match self.next_event(until.saturating_duration_since(Instant::now())) {
+                Some(Event::Said(Said::Rests)) => return true,
+                Some(Event::Said(Said::NotReusable(why))) => {
                     self.note = format!("cannot reuse a container: {why}\n");
                     return false;
                 }
                 // It is to hear how the worker has ended.
-                Ok(Event::Found(runner)) => drop(self.follow(runner)),
-                Ok(Event::Gone) | Err(_) => return false,
-                Ok(_) => {}
+                Some(Event::Found(runner)) => drop(self.follow(runner)),
+                Some(Event::Gone) => return false,
+                _ if Instant::now() >= until => return false,
+                _ => {}
             }
         }
     }
@@ -449,17 +452,7 @@ impl Guard {
             self.init.end()?;
         }
         // Of a name space nothing is left; without one the rest has come here.
-        loop {
-            for child in descendants::children("self")? {
-                // It may end by itself in between.
-                let _ = kill_process(child, Signal::KILL);
-            }
-            match wait(WaitOptions::empty()) {
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::CHILD) => break,
-                Err(error) => return Err(error.into()),
-            }
-        }
+        descendants::kill_all()?;
         if let Some(scope) = scope {
             self.destroy_connections(scope);
         }
@@ -489,15 +482,14 @@ impl Guard {
             let _ = files::write_exit(dir, &how);
         }
         // A runner that is gone reads it.
-        let _ = tell(&mut self.runner, &Said::Ended(how));
+        self.report(&Said::Ended(how));
+        self.runner.finish();
     }
 }
 
 /// Passes on each runner that finds this guard.
-fn welcome(socket: &UnixListener, events: &Sender<Event>) {
+fn welcome(socket: &UnixListener, events: &Events) {
     for runner in socket.incoming().map_while(Result::ok) {
-        if events.send(Event::Found(runner)).is_err() {
-            return;
-        }
+        events.send(Event::Found(runner));
     }
 }

@@ -1,5 +1,5 @@
 //! Init: the worker's parent, and of all that it leaves behind. Process 1 of its name space, if it has one:
-//! when it ends, all others in there end.
+//! when it ends, all others in there end. Without one, it kills its descendants when its guard is gone.
 
 use std::ffi::CString;
 use std::fs::File;
@@ -12,29 +12,48 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{Access, Mode, access};
+use rustix::fs::{Access, FlockOperation, Mode, access, flock};
 use rustix::mount::{
     MountFlags, MountPropagationFlags, mount, mount_bind, mount_bind_recursive, mount_change,
     mount_remount,
 };
 use rustix::process::{
-    Pid, Resource, Rlimit, Signal, WaitOptions, chroot, getpid, getrlimit, set_child_subreaper,
-    set_parent_process_death_signal, setrlimit, umask, wait,
+    Pid, Resource, Rlimit, Signal, WaitOptions, chroot, getpid, getrlimit, kill_process,
+    set_child_subreaper, set_parent_process_death_signal, setrlimit, umask, wait,
 };
 use rustix::stdio::dup2_stderr;
 
 use crate::launch::Launch;
-use crate::protocol::{How, Isolation, Order, Said, Spec, tell};
-use crate::{boxed, descendants, isolation, script};
+use crate::protocol::{How, Isolation, Order, Said, Spec, boot_time, tell};
+use crate::{boxed, descendants, isolation, private_tmp, python_path, script};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
 
+/// For a loader to print its stack, between SIGURG and SIGTERM. Other programs ignore SIGURG.
+const STACK_TIME: Duration = Duration::from_millis(250);
+
 /// One in this program's life: a container that is used again runs the program anew.
 static WORKER: OnceLock<Pid> = OnceLock::new();
 
-pub(crate) fn run(contained: bool, groups: &[&str]) -> io::Result<()> {
+/// As process 1 of a PID namespace.
+pub(crate) fn run_contained(groups: &[&str]) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
+    run(true, groups)
+}
+
+/// Without a PID namespace. It outlives a killed guard until all its descendants are gone, and
+/// shares the lock on `alive`, so that a restarted runner waits for that.
+pub(crate) fn run_open(alive: &Path, groups: &[&str]) -> io::Result<()> {
+    // If this process is stopped, it must still see that its input has closed.
+    set_parent_process_death_signal(Some(Signal::CONT))?;
+    let lock = File::open(alive)?;
+    flock(&lock, FlockOperation::LockShared)?;
+    let served = run(false, groups);
+    descendants::kill_all().and(served)
+}
+
+fn run(contained: bool, groups: &[&str]) -> io::Result<()> {
     // Without a PID namespace, orphans would go to the guard.
     set_child_subreaper(Some(getpid()))?;
     // Before there is a worker, who would wait for it. Groups are on the machine's own root.
@@ -55,20 +74,22 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
     let is_boxed = spec.container.is_some();
     let grace = Duration::from_millis(spec.grace_ms);
     // The runner's own umask keeps its data private.
-    umask(Mode::WGRP | Mode::WOTH);
+    if spec.application.is_none() {
+        umask(Mode::WGRP | Mode::WOTH);
+    }
     let bounded = bounded.and_then(|()| bound(&spec)).map_err(|error| no("limits", &error));
     let started = bounded.and_then(|()| enter_sandbox(&spec, contained)).and_then(|home| {
         // After the change of user, which affects one thread. Before the worker: a thread counts as
         // one of its processes, and it may take all of those at once.
-        let obeying = thread::Builder::new().spawn(move || obey(is_boxed, grace));
+        let obeying = thread::Builder::new().spawn(move || obey(is_boxed, contained, grace));
         obeying.map_err(|error| no("limits", &error))?;
         start(&spec, &home)
     });
-    let (worker, dir) = match started {
-        Ok((worker, dir)) => (*WORKER.get_or_init(|| worker), dir),
+    let (worker, dir, spawned_at) = match started {
+        Ok((worker, dir, at)) => (*WORKER.get_or_init(|| worker), dir, at),
         Err(why) => return tell(&mut io::stdout(), &Said::Ended(How::NotStarted(why))),
     };
-    tell(&mut io::stdout(), &Said::Started)?;
+    tell(&mut io::stdout(), &Said::RunsFrom(spawned_at))?;
     let how = loop {
         match wait(WaitOptions::empty()) {
             Ok(Some((pid, status))) if pid == worker => {
@@ -107,13 +128,22 @@ pub(crate) fn serve(bounded: io::Result<()>, contained: bool) -> io::Result<()> 
 }
 
 /// Does what the guard orders once there is a worker, and ends this process when the guard is gone.
-fn obey(is_boxed: bool, grace: Duration) {
+fn obey(is_boxed: bool, contained: bool, grace: Duration) {
     let worker = *WORKER.wait();
     for line in io::stdin().lines().map_while(Result::ok) {
         if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
             boxed::rest();
         }
+        if matches!(serde_json::from_str(&line), Ok(Order::StopWithStack))
+            && kill_process(worker, Signal::URG).is_ok()
+        {
+            thread::sleep(STACK_TIME);
+        }
         descendants::terminate(worker, grace / 2);
+    }
+    if !is_boxed && !contained {
+        // Nobody is left to receive an error.
+        let _ = descendants::kill_all();
     }
     std::process::exit(1);
 }
@@ -136,6 +166,10 @@ fn enter_sandbox(spec: &Spec, contained: bool) -> Result<PathBuf, String> {
         false => Err(ErrorKind::Unsupported.into()),
     };
     match (mounted, &spec.root) {
+        // Containers and stack roots always have one.
+        (mounted, None) if spec.private_tmp && !is_boxed => {
+            private_tmp::provide(mounted.as_ref().unwrap_or(&spec.home))
+        }
         (Ok(home), _) => Ok(home),
         // Inside a container it may be allowed to have name spaces, and not to mount: then the files are where
         // they are.
@@ -160,10 +194,11 @@ fn isolate(spec: &Spec, isolation: &Isolation) -> io::Result<PathBuf> {
 }
 
 /// Starts the worker and returns it with its working directory, or says why not.
-fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf), String> {
+fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf, Duration), String> {
     let is_boxed = spec.container.is_some();
     let launch = Launch::new(spec, home.join("task"));
-    let mut words = launch.words()?;
+    let mut words =
+        if spec.application.is_some() { spec.program.clone() } else { launch.words()? };
     let loader = spec.warm.as_ref().and_then(|warm| warm.loader.as_ref());
     if let Some(word) = words.iter_mut().find(|word| Some(&**word) == loader) {
         *word = home.join(&word).display().to_string();
@@ -177,12 +212,17 @@ fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf), String> {
     if spec.in_package {
         command.current_dir(&launch.dir);
     }
-    describe_task(&mut command, spec, home, &launch.dir);
+    match &spec.application {
+        Some(dir) => enter_application(&mut command, spec, dir),
+        None => describe_task(&mut command, spec, home, &launch.dir),
+    }
     // SAFETY: the call between fork and exec neither allocates nor locks.
     unsafe {
         // Without name spaces it would outlast this process.
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
+    // Before `spawn` returns, the worker may have run for any time.
+    let spawned_at = boot_time();
     let child = command.spawn().map_err(|error| match error.kind() {
         // What this machine cannot run is given to a shell, which such an image lacks, too.
         ErrorKind::NotFound if is_boxed && name.contains('/') && launch.dir.join(name).exists() => {
@@ -203,7 +243,18 @@ fn start(spec: &Spec, home: &Path) -> Result<(Pid, PathBuf), String> {
         ),
         _ => format!("Cannot start {name}: {error}"),
     })?;
-    Ok((Pid::from_child(&child), launch.dir))
+    Ok((Pid::from_child(&child), launch.dir, spawned_at))
+}
+
+/// Keeps the inherited environment. `TASK_DIR` lets the runner find processes that outlive init.
+fn enter_application(command: &mut Command, spec: &Spec, dir: &Path) {
+    command
+        .current_dir(dir)
+        .env("PWD", dir)
+        .env("PYTHONUNBUFFERED", "1")
+        .env("TASK_DIR", spec.home.join("task"))
+        .envs(spec.env_files.iter().map(|(name, file)| (name, spec.home.join(file))))
+        .envs(spec.env.iter().cloned());
 }
 
 /// Sets the worker's environment, and the flags of IronWorker packages.
@@ -243,6 +294,9 @@ fn describe_task(command: &mut Command, spec: &Spec, home: &Path, dir: &Path) {
         .envs(config.iter().map(|file| ("CONFIG_FILE", file)))
         .envs(headers.iter().map(|file| ("HEADERS_FILE", file)))
         .envs(spec.schedule.iter().map(|id| ("SCHEDULE_ID", id)));
+    if let Some(path) = python_path::with_hook(spec, &home.join("task")) {
+        command.env(python_path::VARIABLE, path);
+    }
     if spec.warm.is_some() {
         for name in ["TASK_ID", "TASK_ATTEMPT", "PAYLOAD_FILE"] {
             command.env_remove(name);
@@ -290,6 +344,9 @@ const FILE_BYTES_MORE: u64 = 4 << 30;
 
 /// Bounds this process, and so all that come from it.
 fn bound(spec: &Spec) -> io::Result<()> {
+    if spec.application.is_some() {
+        return Ok(());
+    }
     let bounded = |current, most| Rlimit { current: Some(current), maximum: Some(most) };
     let limit = |resource, most| setrlimit(resource, bounded(most, most));
     // More than this process may have is given to nobody.

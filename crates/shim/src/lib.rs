@@ -27,29 +27,33 @@ pub mod netlink;
 mod network;
 mod output;
 mod overlay;
+mod private_tmp;
 mod protocol;
+mod python_path;
 mod relay;
 pub mod script;
 pub mod warm;
+mod wire;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 pub use ancestor::INIT_SOCKET;
 use ancestor::Place;
+pub use descendants::resident_kib;
 pub use network::NETWORK_HELD;
 pub use overlay::probe_overlays;
-pub use protocol::{How, Isolation, Order, Private, Relay, Route, Said, Spec, boot_ms};
-pub use relay::PORT_PLACEHOLDER;
-pub use warm::protocol::{Answer, Assigned, Body, Invocation, Warm, is_json};
+pub use protocol::{How, Isolation, Order, Private, Relay, Route, Said, Spec, boot_ms, boot_time};
+pub use relay::{ROUTES_MAX, port_placeholder};
+pub use warm::protocol::{Answer, Assigned, Body, Invocation, Progress, Record, Warm, is_json};
 
 /// Runs one of the two processes; `args` are what follows the program's name. For the program alone, which
 /// starts itself so.
 pub fn main(args: &[OsString]) -> ExitCode {
     let words: Vec<&str> = args.iter().filter_map(|word| word.to_str()).collect();
     let result = match words[..] {
-        ["init", "contained", ref groups @ ..] => init::run(true, groups),
-        ["init", "open", ref groups @ ..] => init::run(false, groups),
+        ["init", "contained", ref groups @ ..] => init::run_contained(groups),
+        ["init", "open", alive, ref groups @ ..] => init::run_open(alive.as_ref(), groups),
         ["init", "boxed"] => boxed::run(),
         ["probe", uid, gid] => return isolation::report(isolation::probe(uid, gid)),
         ["probe", "inside", uid, gid] => {
@@ -58,6 +62,7 @@ pub fn main(args: &[OsString]) -> ExitCode {
         ["network"] => network::run(),
         ["links", which, bridge, until_ms] => links::remove(which, bridge, until_ms),
         ["guard", alive, "--box", home] => guard::run(alive.as_ref(), Place::Box(home.as_ref())),
+        ["guard", alive, "--local"] => guard::run(alive.as_ref(), Place::Local),
         ["guard", alive, ref groups @ ..] => guard::run(alive.as_ref(), Place::Groups(groups)),
         _ => {
             eprintln!("this program is internal to the runner; do not run it directly");

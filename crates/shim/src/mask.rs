@@ -8,13 +8,10 @@
 mod escapes;
 mod patterns;
 
-use std::sync::Arc;
-
-use aho_corasick::BuildError;
-
 use escapes::Encoding::{Backslash, Percent};
 use escapes::{Decoded, Encoding};
-use patterns::{Patterns, fold};
+pub(crate) use patterns::Masker;
+use patterns::fold;
 
 const MASK: &[u8] = b"***";
 /// The decodings under which output is searched, outermost first. Structured logs put JSON and URLs
@@ -22,9 +19,9 @@ const MASK: &[u8] = b"***";
 const VIEWS: [&[Encoding]; 5] =
     [&[], &[Backslash], &[Percent], &[Backslash, Backslash], &[Backslash, Percent]];
 
-#[derive(Clone)]
-pub(crate) struct Masker {
-    patterns: Arc<Patterns>,
+/// The state of one stream.
+#[derive(Clone, Default)]
+pub(crate) struct Search {
     /// Input that could be the start of a secret in some view.
     held: Vec<u8>,
     /// For each of `VIEWS`, the offset in `held` where its search resumes.
@@ -36,46 +33,41 @@ pub(crate) struct Masker {
 }
 
 impl Masker {
-    pub fn new(values: &[String]) -> Result<Masker, BuildError> {
-        Ok(Masker::of(Arc::new(Patterns::new(values)?)))
-    }
-
-    fn of(patterns: Arc<Patterns>) -> Masker {
-        let resume_at = [0; VIEWS.len()];
-        Masker { patterns, held: Vec::new(), resume_at, found: Vec::new(), covered: 0 }
-    }
-
-    /// Masks a complete text, apart from the stream.
+    /// Masks a complete text.
     pub fn mask(&self, text: &[u8]) -> Vec<u8> {
-        let mut masker = Masker::of(self.patterns.clone());
-        [masker.push(text), masker.finish()].concat()
+        let mut search = Search::default();
+        [search.push(self, text), search.finish(self)].concat()
     }
+}
 
+impl Search {
     /// Returns what was held back. If later input completes a secret with it, that rest is dropped.
-    pub fn flush(&mut self) -> Vec<u8> {
-        let output = self.clone().finish();
+    pub fn flush(&mut self, masker: &Masker) -> Vec<u8> {
+        let output = self.clone().finish(masker);
         self.covered = self.held.len();
         output
     }
 
     /// Returns the output that `input` makes final.
-    pub fn push(&mut self, input: &[u8]) -> Vec<u8> {
-        if self.patterns.is_empty() {
+    pub fn push(&mut self, masker: &Masker, input: &[u8]) -> Vec<u8> {
+        if masker.is_empty() && self.held.is_empty() {
             return input.to_vec();
         }
         self.held.extend_from_slice(input);
-        self.search(false);
+        self.search(masker, false);
         self.release()
     }
 
     /// Returns what was held back, at the end of the stream.
-    pub fn finish(&mut self) -> Vec<u8> {
-        self.search(true);
+    pub fn finish(&mut self, masker: &Masker) -> Vec<u8> {
+        if !self.held.is_empty() {
+            self.search(masker, true);
+        }
         self.release()
     }
 
     /// Advances each view as far as later input cannot change its matches.
-    fn search(&mut self, is_last: bool) {
+    fn search(&mut self, masker: &Masker, is_last: bool) {
         let folded: Vec<u8> = self.held.iter().copied().map(fold).collect();
         for (view, resume_at) in VIEWS.iter().zip(&mut self.resume_at) {
             let input = &folded[*resume_at..];
@@ -89,10 +81,10 @@ impl Masker {
                 layers.extend(layer);
             }
             let text = layers.last().map_or(input, |layer| &layer.text);
-            let decided = if is_last { text.len() } else { self.patterns.undecided_from(text) };
+            let decided = if is_last { text.len() } else { masker.undecided_from(text) };
             let in_held = |at| *resume_at + layers.iter().rfold(at, |at, layer| layer.source(at));
             if is_distinct && decided > 0 {
-                let spans = self.patterns.find(text, decided).into_iter();
+                let spans = masker.find(text, decided).into_iter();
                 self.found.extend(spans.map(|(start, end)| (in_held(start), in_held(end))));
             }
             *resume_at = in_held(decided);
@@ -131,18 +123,20 @@ mod tests {
         Masker::new(&values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>()).unwrap()
     }
 
-    fn run<'a>(masker: &mut Masker, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
-        let mut output: Vec<u8> = parts.into_iter().flat_map(|part| masker.push(part)).collect();
-        output.extend(masker.finish());
+    fn run<'a>(masker: &Masker, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
+        let mut search = Search::default();
+        let mut output: Vec<u8> =
+            parts.into_iter().flat_map(|part| search.push(masker, part)).collect();
+        output.extend(search.finish(masker));
         String::from_utf8(output).unwrap()
     }
 
     fn assert_masks(values: &[&str], text: &str, expected: &str) {
-        let (mut masker, input) = (masker(values), text.as_bytes());
+        let (masker, input) = (masker(values), text.as_bytes());
         for first in 0..input.len() {
             for size in 1..=input.len() - first {
                 let parts = [&input[..first]].into_iter().chain(input[first..].chunks(size));
-                assert_eq!(run(&mut masker, parts), expected, "{text}: {first}, {size}");
+                assert_eq!(run(&masker, parts), expected, "{text}: {first}, {size}");
             }
         }
     }
@@ -163,6 +157,17 @@ mod tests {
             (&["pässwörd"], "<pässwörd>", "<***>"),
         ] {
             assert_masks(values, input, expected);
+        }
+    }
+
+    #[test]
+    fn tokens_are_masked_until_they_are_removed() {
+        let mut masker = masker(&["hunter2"]);
+        ["t.1+a", "t.2/bb", "t.3.c", ""].into_iter().for_each(|token| masker.add_token(token));
+        masker.remove_token("t.3.c");
+        let text = b"tt.1+a t.2%2Fbb! t.3.c hunter2 t.2";
+        for size in 1..=text.len() {
+            assert_eq!(run(&masker, text.chunks(size)), "t*** ***! t.3.c *** t.2");
         }
     }
 
@@ -199,32 +204,32 @@ mod tests {
     #[test]
     fn any_mix_of_escapes_is_masked_alike_in_every_split() {
         let pieces = [r"\", "%", "5c", "a", r"\u00", "61", "é", r"\ud83d"];
-        let mut masker = masker(&[r"a\aa", "%5ca", "éaa", r"\\a%", "aaaa"]);
+        let masker = masker(&[r"a\aa", "%5ca", "éaa", r"\\a%", "aaaa"]);
         for number in 0..pieces.len().pow(5) {
             let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
             let input: String = (0..5).map(piece).collect();
-            let whole = run(&mut masker, [input.as_bytes()]);
-            assert_eq!(run(&mut masker, input.as_bytes().chunks(1)), whole, "{input}");
+            let whole = run(&masker, [input.as_bytes()]);
+            assert_eq!(run(&masker, input.as_bytes().chunks(1)), whole, "{input}");
         }
     }
 
     #[test]
     fn endless_escapes_and_matches_are_not_buffered() {
         for piece in [r"\", "%", "%61", r"\\u0061", r"\ud83d", "a"] {
-            let mut masker = masker(&["aaaa", r"\\\\a"]);
+            let (masker, mut search) = (masker(&["aaaa", r"\\\\a"]), Search::default());
             for _ in 0..1000 {
-                masker.push(piece.as_bytes());
-                assert!(masker.held.len() + masker.found.len() < 50, "{piece}");
+                search.push(&masker, piece.as_bytes());
+                assert!(search.held.len() + search.found.len() < 50, "{piece}");
             }
         }
     }
 
     #[test]
     fn only_a_possible_secret_is_held_back() {
-        let mut masker = masker(&["hunter2"]);
-        assert_eq!(masker.push(b"no newline"), b"no newline");
-        assert_eq!(masker.push(b" hun"), b" ");
-        assert_eq!(masker.push(b"gry"), b"hungry");
-        assert_eq!(masker.push(b"hunter2"), b"***");
+        let (masker, mut search) = (masker(&["hunter2"]), Search::default());
+        assert_eq!(search.push(&masker, b"no newline"), b"no newline");
+        assert_eq!(search.push(&masker, b" hun"), b" ");
+        assert_eq!(search.push(&masker, b"gry"), b"hungry");
+        assert_eq!(search.push(&masker, b"hunter2"), b"***");
     }
 }

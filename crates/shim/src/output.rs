@@ -3,8 +3,13 @@
 //! Invariant: the worker has a pipe. One that opens `/dev/stderr` again, as `tee` does, would cut off a file.
 //!   Secrets are masked before they reach the file, so no reader of the log can see them.
 
+mod shared;
+
 use std::fs::File;
-use std::io::{PipeReader, Read, Write};
+use std::io::{self, PipeReader, Read, Write};
+use std::mem::take;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -14,12 +19,17 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{ioctl_fionbio, ioctl_fionread, retry_on_intr};
 
 use crate::disk;
-use crate::mask::Masker;
+use crate::mask::{Masker, Search};
+use crate::protocol::Said;
+use crate::warm::protocol::Invocation;
+use shared::Logs;
 
 /// For what is still in the pipe when all who could write are gone. Somebody else may have been given it.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 /// What an instance writes between two attempts is kept up to this size, for the next one's log.
 const IDLE_BYTES_MAX: usize = 4 << 10;
+/// The end of what a standby instance wrote at its start, for the log of a shared attempt.
+const STARTUP_BYTES_MAX: u64 = 1 << 20;
 
 /// Copies from a thread of its own; ends when nobody can write any more.
 pub(crate) struct Copying {
@@ -32,9 +42,16 @@ pub(crate) struct Output(Arc<(PipeReader, Mutex<Sink>)>);
 
 struct Sink {
     log: File,
-    secrets: Masker,
-    /// The token of an instance's newest attempt, and its masker once there was output.
-    token: (String, Option<Masker>),
+    /// `log` was written to since an attempt last took it.
+    is_written: bool,
+    masker: Masker,
+    search: Search,
+    /// Those of the worker, and those of an instance's newest attempt.
+    secrets: [Vec<String>; 2],
+    /// Of the newest attempt that ran alone in an instance.
+    token: String,
+    /// Take the output instead of `log` and `idle` while one of them is open.
+    shared: Logs,
     /// Takes the output instead of `log` between attempts, and after the end.
     idle: Option<Vec<u8>>,
     /// Bytes since the log was last shortened.
@@ -42,25 +59,37 @@ struct Sink {
 }
 
 impl Copying {
-    /// Calls `on_close` when every writer has closed the pipe.
+    /// Calls `on_reports` when `take_reports` has some, and `on_close` when every writer has closed
+    /// the pipe. The logs of shared attempts go into `dir`.
     pub fn start(
         from: PipeReader,
-        log: File,
-        secrets: Masker,
+        (log, dir): (File, PathBuf),
+        secrets: Vec<String>,
+        on_reports: impl Fn() + Send + 'static,
         on_close: impl FnOnce() + Send + 'static,
-    ) -> Copying {
+    ) -> io::Result<Copying> {
         // A worker can open the pipe for reading too, and must not block the guard that way.
         let _ = ioctl_fionbio(&from, true);
         let (copying, copied) = channel();
-        let sink = Sink { log, secrets, token: Default::default(), idle: None, news: 0 };
+        let sink = Sink {
+            log,
+            is_written: false,
+            masker: Masker::new(&secrets).map_err(io::Error::other)?,
+            search: Search::default(),
+            secrets: [secrets, Vec::new()],
+            token: String::new(),
+            shared: Logs::new(dir),
+            idle: None,
+            news: 0,
+        };
         let output = Output(Arc::new((from, Mutex::new(sink))));
         let shared = output.clone();
         thread::spawn(move || {
-            shared.copy();
+            shared.copy(on_reports);
             drop(copying);
             on_close();
         });
-        Copying { copied, output }
+        Ok(Copying { copied, output })
     }
 
     /// Returns when the log has all that was written, followed by `note`.
@@ -72,18 +101,24 @@ impl Copying {
 }
 
 impl Output {
-    fn copy(&self) {
+    fn copy(&self, on_reports: impl Fn()) {
         let mut pipe = [PollFd::new(&self.0.0, PollFlags::IN)];
         while retry_on_intr(|| poll(&mut pipe, None)).is_ok()
             && pipe[0].revents().contains(PollFlags::IN)
         {
-            drop(self.drained());
+            if self.drained().shared.has_reports() {
+                on_reports();
+            }
         }
+    }
+
+    fn sink(&self) -> MutexGuard<'_, Sink> {
+        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The sink, after it has taken all that the pipe holds now.
     fn drained(&self) -> MutexGuard<'_, Sink> {
-        let mut sink = self.0.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sink = self.sink();
         let mut pipe = &self.0.0;
         let mut part = vec![0; ioctl_fionread(pipe).unwrap_or(0) as usize];
         if !part.is_empty()
@@ -96,18 +131,20 @@ impl Output {
 
     /// Completes the log. Nothing is written to its file until `resume`.
     pub fn suspend(&self) {
-        let mut sink = self.drained();
-        let held = sink.token.1.as_mut().map(Masker::flush).unwrap_or_default();
-        let held = [sink.secrets.push(&held), sink.secrets.flush()].concat();
-        sink.write(&held);
-        sink.idle.get_or_insert_default();
+        self.drained().suspend();
     }
 
-    /// Starts the log of an instance's next attempt.
-    pub fn resume(&self, token: String) {
-        self.suspend();
-        let mut sink = self.0.1.lock().unwrap_or_else(PoisonError::into_inner);
-        sink.token = (token, None);
+    /// Whether the log file was written to since the last call.
+    pub fn take_written(&self) -> bool {
+        take(&mut self.sink().is_written)
+    }
+
+    /// Starts the log of an attempt that runs alone in an instance.
+    pub fn resume(&self, invocation: &mut Invocation) {
+        let sink = &mut *self.drained();
+        sink.suspend();
+        sink.masker.remove_token(&sink.token);
+        sink.token = sink.take_secrets(invocation);
         if let Some(idle) = sink.idle.take().filter(|idle| !idle.is_empty()) {
             sink.write(b"[bessemer] The instance wrote this between tasks:\n");
             sink.write(idle.trim_ascii_end());
@@ -122,37 +159,106 @@ impl Output {
 
     /// Masks a text that is not part of the output.
     pub fn masked(&self, text: &[u8]) -> Vec<u8> {
-        let mut sink = self.drained();
-        let text = sink.token_masker().mask(text);
-        sink.secrets.mask(&text)
+        self.sink().masker.mask(text)
+    }
+
+    /// Starts the log of a shared attempt.
+    pub fn open(&self, invocation: &mut Invocation) {
+        let mut sink = self.sink();
+        let token = sink.take_secrets(invocation);
+        sink.shared.open(invocation.assigned.id(), token);
+        // An unreadable file only leaves the log shorter.
+        let startup = sink.take_file().unwrap_or_default();
+        let idle = sink.idle.replace(Vec::new()).unwrap_or_default();
+        sink.write(&[startup, idle].concat());
+    }
+
+    /// Adds output that a loader attributes to an attempt. After its end, it is the instance's.
+    pub fn push_for(&self, id: &str, bytes: &[u8]) {
+        let sink = &mut *self.sink();
+        if !sink.shared.push(id, bytes, &sink.masker) {
+            sink.push(bytes);
+        }
+    }
+
+    /// As `note`, for one shared attempt.
+    pub fn note_for(&self, id: &str, text: &str) {
+        self.sink().shared.note(id, text);
+    }
+
+    /// Completes the log of a shared attempt. Its token is masked until `forget`.
+    pub fn close(&self, id: &str) {
+        let sink = &mut *self.drained();
+        if sink.shared.open_count() == 1 {
+            sink.suspend();
+        }
+        sink.shared.close(id, &sink.masker);
+    }
+
+    pub fn forget(&self, id: &str) {
+        let mut sink = self.sink();
+        if let Some(token) = sink.shared.forget(id) {
+            sink.masker.remove_token(&token);
+        }
+    }
+
+    /// Moves the logs of shared attempts to their files.
+    pub fn spill(&self) {
+        self.sink().shared.spill();
+    }
+
+    /// What the runner lacks of the logs of shared attempts.
+    pub fn take_reports(&self) -> Vec<Said> {
+        self.sink().shared.take_reports()
     }
 }
 
 impl Sink {
-    fn token_masker(&mut self) -> &mut Masker {
-        let (token, masker) = &mut self.token;
-        masker.get_or_insert_with(|| {
-            Masker::new(std::slice::from_ref(token)).expect("a token is a short pattern")
-        })
+    /// Masks an attempt's secrets and token from now on, and returns the token.
+    fn take_secrets(&mut self, invocation: &mut Invocation) -> String {
+        if self.secrets[1] != invocation.secrets {
+            self.secrets[1] = take(&mut invocation.secrets);
+            self.masker.set_values(&self.secrets.concat()).expect("the size of secrets is bounded");
+        }
+        self.masker.add_token(&invocation.token);
+        take(&mut invocation.token)
+    }
+
+    /// Empties the log file, and returns its end.
+    fn take_file(&mut self) -> io::Result<Vec<u8>> {
+        if !take(&mut self.is_written) {
+            return Ok(Vec::new());
+        }
+        let length = self.log.metadata()?.len();
+        let mut end = vec![0; length.min(STARTUP_BYTES_MAX) as usize];
+        self.log.read_exact_at(&mut end, length.saturating_sub(STARTUP_BYTES_MAX))?;
+        self.log.set_len(0).map(|()| end)
+    }
+
+    fn suspend(&mut self) {
+        let held = self.search.flush(&self.masker);
+        self.write(&held);
+        self.idle.get_or_insert_default();
     }
 
     fn push(&mut self, bytes: &[u8]) {
-        let masked = match self.token.0.is_empty() {
-            true => self.secrets.push(bytes),
-            false => {
-                let bytes = self.token_masker().push(bytes);
-                self.secrets.push(&bytes)
-            }
-        };
+        let masked = self.search.push(&self.masker, bytes);
         self.write(&masked);
     }
 
     fn write(&mut self, bytes: &[u8]) {
+        if bytes.is_empty() {
+            return;
+        }
+        if self.shared.open_count() > 0 {
+            return self.shared.broadcast(bytes);
+        }
         if let Some(idle) = &mut self.idle {
             return idle.extend(bytes.iter().take(IDLE_BYTES_MAX - idle.len()));
         }
         // On a full disk the log ends; the worker goes on.
         let _ = self.log.write_all(bytes);
+        self.is_written = true;
         self.news += bytes.len() as u64;
         if self.news >= disk::LOG_BYTES_KEPT {
             disk::shorten(&self.log);

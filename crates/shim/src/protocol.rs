@@ -4,12 +4,13 @@ use std::fmt;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 use crate::layers::Layers;
-use crate::warm::protocol::{Answer, Invocation, Warm};
+use crate::warm::protocol::{Answer, Invocation, Progress, Warm};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Order {
@@ -23,12 +24,24 @@ pub enum Order {
         #[serde(default)]
         first: Option<Box<Invocation>>,
     },
-    /// To an instance that is ready and idle.
+    /// To an instance that is ready and idle. A shared attempt may also join others.
     Invoke(Box<Invocation>),
+    /// Interrupt the shared attempt with this request id.
+    Cancel(String),
+    /// End this shared attempt at once, and with it the instance if the attempt is running.
+    Abandon(String),
+    /// The end of this shared attempt was passed on.
+    Forget(String),
+    /// No further shared attempt will come.
+    Seal,
     /// Let it run until then, by `boot_ms`; then it ends at once.
     Until(u64),
     /// Send SIGTERM to all its processes, and kill those that outlast `Spec::grace_ms`.
     Stop,
+    /// To init: as `Stop`, after the loader has printed its stack.
+    StopWithStack,
+    /// To an idle instance: let its loader exit normally.
+    Retire,
     /// End all of it now: nobody wants to know how.
     End,
     /// To the first process of a container whose worker has ended: end all else there, and wait for another guard.
@@ -100,9 +113,16 @@ pub struct Spec {
     /// If set, the worker runs isolated or not at all.
     #[serde(default)]
     pub isolation: Option<Isolation>,
+    /// If set, the worker has a `/tmp` of its own or does not run.
+    #[serde(default)]
+    pub private_tmp: bool,
     /// If set, `task`, `attempt` and `timeout_ms` come with each invocation instead.
     #[serde(default)]
     pub warm: Option<Warm>,
+    /// For `bessemer worker`: the application's directory. The process starts there, and inherits
+    /// the environment, the limits and the umask of its guard.
+    #[serde(default)]
+    pub application: Option<PathBuf>,
     /// Its package.
     #[serde(default)]
     pub layers: Layers,
@@ -124,11 +144,12 @@ impl fmt::Debug for Private {
     }
 }
 
-/// A port inside the worker's container that leads to the API.
+/// Ports inside the worker's container that lead to the API.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Relay {
-    pub route: Route,
-    /// Added to `Spec::env`, with the chosen port in place of `PORT_PLACEHOLDER`.
+    /// One per node, and at most `ROUTES_MAX`.
+    pub routes: Vec<Route>,
+    /// Added to `Spec::env`, with each route's port in place of its `port_placeholder`.
     pub env: Vec<(String, String)>,
 }
 
@@ -159,11 +180,21 @@ fn yes() -> bool {
 pub enum Said {
     /// It has met the first process of its container, which may be moved to its place now.
     Met,
+    /// A guard of 0.3.0, which a runner may adopt, sends this instead of `RunsFrom`.
     Started,
+    /// The `boot_time` just before the worker was spawned, and again before an instance's first
+    /// event. The two can arrive in either order.
+    RunsFrom(Duration),
     /// An instance has asked for its first event.
     Ready,
     /// The attempt of an instance has ended. Its log is complete, and the instance is idle.
     Answered(Answer),
+    /// Precedes `Answered` unless the log is empty.
+    HasLog,
+    /// About the shared attempt with this request id.
+    Shared(String, Progress),
+    /// The instance should get no further shared attempt. It still runs those that are in flight.
+    Draining,
     /// Nothing runs in its container any more, which waits for another guard.
     Rests,
     /// A likely cause of the failure that follows, for the user.
@@ -212,6 +243,11 @@ pub(crate) fn tell<T: Serialize>(to: &mut impl Write, what: &T) -> io::Result<()
 
 /// Milliseconds since the machine started, its sleep included.
 pub fn boot_ms() -> u64 {
+    boot_time().as_millis() as u64
+}
+
+/// As `boot_ms`, at the clock's full resolution.
+pub fn boot_time() -> Duration {
     let now = clock_gettime(ClockId::Boottime);
-    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
 }

@@ -1,11 +1,12 @@
-//! Relays a loopback port inside a container to the API, for the duration of one attempt.
+//! Relays loopback ports inside a container to the API, for the duration of one attempt.
 //!
 //! A socket stays in the network namespace where it was created. The container's init creates the
 //! sockets and passes them to the guard, which listens on one and connects from the host. Bytes are
 //! copied unchanged, so TLS is end to end.
-//! Invariant: the only destination is the one that the runner chose.
+//! Invariant: the only destinations are those that the runner chose.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
+use std::iter::repeat_n;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
@@ -21,28 +22,37 @@ use rustix::net::{
     socket_with,
 };
 
-use crate::protocol::Relay;
+use crate::protocol::{Relay, Route};
 
-/// Stands for the relay's port in `Relay::env`.
-pub const PORT_PLACEHOLDER: &str = "{port}";
+/// Nodes that one container can reach through relays.
+pub const ROUTES_MAX: usize = 5;
+const SOCKETS_MAX: usize = 1 + 2 * ROUTES_MAX;
 
-/// Open connections per attempt. Further ones wait in the listen backlog.
+/// Open connections per port. Further ones wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 64;
-const BACKLOG: i32 = 128;
+/// Added for each concurrent attempt of an instance.
+const CONNECTIONS_PER_ATTEMPT: usize = 2;
+pub(crate) const BACKLOG: i32 = 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Unbound TCP sockets in a container's network: one for the Runtime API, then for the relay IPv4,
-/// and IPv6 if the kernel has it.
+/// Stands for the port of the route at `index` in `Relay::env`.
+pub fn port_placeholder(index: usize) -> String {
+    format!("{{port{index}}}")
+}
+
+/// Unbound TCP sockets in a container's network: one for the Runtime API, then `ROUTES_MAX` for
+/// IPv4, and as many for IPv6 if the kernel has it.
 pub(crate) struct Sockets(Vec<OwnedFd>);
 
 /// In the container: sends the byte that tells the guard that init is ready, with the sockets.
 pub(crate) fn send_sockets(guard: &UnixStream) -> io::Result<()> {
     let create = |family| socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None).ok();
-    let families = [AddressFamily::INET, AddressFamily::INET, AddressFamily::INET6];
-    let sockets: Vec<OwnedFd> = families.into_iter().map_while(create).collect();
+    let families = repeat_n(AddressFamily::INET, 1 + ROUTES_MAX)
+        .chain(repeat_n(AddressFamily::INET6, ROUTES_MAX));
+    let sockets: Vec<OwnedFd> = families.map_while(create).collect();
     let borrowed: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
-    let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
+    let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(SOCKETS_MAX))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&borrowed));
     sendmsg(guard, &[IoSlice::new(b"\n")], &mut control, SendFlags::empty())?;
@@ -52,7 +62,7 @@ pub(crate) fn send_sockets(guard: &UnixStream) -> io::Result<()> {
 impl Sockets {
     /// Waits for what `send_sockets` sends.
     pub fn receive(init: &UnixStream) -> io::Result<Sockets> {
-        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
+        let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(SOCKETS_MAX))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let received = rustix::io::retry_on_intr(|| {
             recvmsg(init, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)
@@ -80,30 +90,42 @@ impl Sockets {
         self.listen(0, Ipv4Addr::LOCALHOST.into())
     }
 
-    /// Relays until this process exits. Returns the variables that lead the worker to the port.
-    pub fn serve(&self, relay: Relay) -> io::Result<Vec<(String, String)>> {
-        let Relay { route, env } = relay;
-        let listening = self.listen(1 + usize::from(route.listen.is_ipv6()), route.listen);
+    /// Relays until this process exits. Returns the variables that lead the worker to the ports.
+    pub fn serve(&self, relay: Relay, concurrency: u32) -> io::Result<Vec<(String, String)>> {
+        let Relay { routes, mut env } = relay;
+        for (index, route) in routes.into_iter().enumerate() {
+            let port = self.serve_route(index, route, concurrency)?.to_string();
+            for (_, value) in &mut env {
+                *value = value.replace(&port_placeholder(index), &port);
+            }
+        }
+        Ok(env)
+    }
+
+    fn serve_route(&self, index: usize, route: Route, concurrency: u32) -> io::Result<u16> {
+        let first = if route.listen.is_ipv6() { 1 + ROUTES_MAX } else { 1 };
+        let listening = self.listen(first + index, route.listen);
         let listener = listening.map_err(|error: io::Error| {
             io::Error::other(format!(
                 "cannot relay the API to {} in its container: {error}. Set task_api_url",
                 route.listen
             ))
         })?;
-        let port = listener.local_addr()?.port().to_string();
+        let port = listener.local_addr()?.port();
         let each = move |client| forward(&client, route.target);
-        thread::Builder::new().spawn(move || accept(&listener, each))?;
-        let fill = |(name, value): (String, String)| (name, value.replace(PORT_PLACEHOLDER, &port));
-        Ok(env.into_iter().map(fill).collect())
+        thread::Builder::new().spawn(move || accept(&listener, concurrency, each))?;
+        Ok(port)
     }
 }
 
-/// Serves each connection in a thread of its own, up to `CONNECTIONS_MAX` at once.
+/// Serves each connection in a thread of its own, up to a limit. `concurrency` is that of `Warm`.
 pub(crate) fn accept(
     listener: &TcpListener,
+    concurrency: u32,
     each: impl FnOnce(TcpStream) -> io::Result<()> + Clone + Send + 'static,
 ) {
-    let (release, permits) = sync_channel(CONNECTIONS_MAX);
+    let (release, permits) =
+        sync_channel(CONNECTIONS_MAX + CONNECTIONS_PER_ATTEMPT * concurrency as usize);
     while release.try_send(()).is_ok() {}
     while permits.recv().is_ok() {
         let (permit, each) = (release.clone(), each.clone());

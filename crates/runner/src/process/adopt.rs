@@ -9,12 +9,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bessemer_model::TaskId;
-use bessemer_shim::files::{claim, connect, read_assigned, read_exit, read_spec};
-use bessemer_shim::{Assigned, How, Spec};
+use bessemer_shim::files::{claim, connect, read_assigned, read_exit, read_shared, read_spec};
+use bessemer_shim::{Assigned, How, Record, Spec};
 
 use super::files::{Home, blocking};
 use super::ground::Ground;
 use super::shims::Shim;
+use super::warm::adopt_shared;
 use super::worker::Worker;
 use super::{Processes, leftovers};
 use crate::backend::{Found, Place};
@@ -30,7 +31,12 @@ struct Left {
     spec: Spec,
     ground: Ground,
     guard: Option<UnixStream>,
+    /// If there are any, they are its attempts instead.
+    shared: Vec<Record>,
 }
+
+/// What runs in a directory, with `Left::shared`.
+type Attempts = (Spec, Vec<Record>);
 
 impl Processes {
     /// The attempts that an earlier start has begun and that are not over, and whether these are surely all.
@@ -42,7 +48,7 @@ impl Processes {
             let (mut all, mut sure) = (Vec::new(), true);
             for home in files.homes()? {
                 match left(home.dir()) {
-                    Ok(Some((spec, guard))) => {
+                    Ok(Some(((spec, shared), guard))) => {
                         let ground = match (&containers, &spec.container) {
                             (Some(containers), Some(name)) => {
                                 let (container, groups) = (
@@ -55,7 +61,7 @@ impl Processes {
                         };
                         let task = spec.task.parse().map_err(|_| ErrorKind::InvalidData)?;
                         let attempt = spec.attempt;
-                        all.push(Left { task, attempt, home, spec, ground, guard });
+                        all.push(Left { task, attempt, home, spec, ground, guard, shared });
                     }
                     Ok(None) => home.let_go(),
                     Err(error) => {
@@ -79,11 +85,14 @@ impl Processes {
         let (left, sure) = self.left().await?;
         let earlier = self.files.read_boot().filter(|_| sure && !left.is_empty());
         let mut places: Vec<(TaskId, u32, Box<dyn Place>)> = Vec::new();
-        for Left { task, attempt, home, spec, ground, guard } in left {
+        for Left { task, attempt, home, spec, ground, guard, shared } in left {
             let shim = Shim::found(guard)?;
             if earlier.is_some() {
-                let place = Worker::new(shim, spec, home, ground, Duration::ZERO);
-                places.push((task, attempt, Box::new(place)));
+                let worker = Box::new(Worker::new(shim, spec, home, ground, Duration::ZERO));
+                match shared.is_empty() {
+                    true => places.push((task, attempt, worker)),
+                    false => adopt_shared(worker, shared, &mut places)?,
+                }
             } else {
                 // Nobody knows any more whose it was, or the machine has started anew.
                 shim.end().await;
@@ -102,7 +111,7 @@ impl Processes {
 
 /// What an earlier start has begun in the directory of an attempt, if that is not over: what runs, and the way
 /// to its guard while that lives. Else it never begins.
-fn left(dir: &Path) -> io::Result<Option<(Spec, Option<UnixStream>)>> {
+fn left(dir: &Path) -> io::Result<Option<(Attempts, Option<UnixStream>)>> {
     if claim(dir)? {
         return Ok(None);
     }
@@ -119,24 +128,26 @@ fn left(dir: &Path) -> io::Result<Option<(Spec, Option<UnixStream>)>> {
     // One that was ended itself has written nothing.
     match read_exit(dir) {
         // Its guard may still be on its way out.
-        Some(How::Abandoned) => Ok(None),
+        Some(How::Abandoned) if read_shared(dir)?.is_empty() => Ok(None),
         None if guard.is_none() => Ok(None),
         Some(_) | None => Ok(with_attempt(dir, read_spec(dir)?)?.map(|spec| (spec, guard))),
     }
 }
 
-/// Adds the attempt that an instance has to its `spec`; `None` if it never had one.
-fn with_attempt(dir: &Path, spec: Spec) -> io::Result<Option<Spec>> {
+/// Adds the attempts that an instance has to its `spec`; `None` if it has none.
+fn with_attempt(dir: &Path, spec: Spec) -> io::Result<Option<Attempts>> {
     let began = Instant::now();
     while spec.warm.is_some() {
         match read_assigned(dir) {
-            Ok(Some(Assigned { task, attempt, timeout_ms })) => {
-                return Ok(Some(Spec { task, attempt, timeout_ms, ..spec }));
+            Ok(alone) => {
+                let shared = read_shared(dir)?;
+                let first = alone.or_else(|| Some(shared.first()?.assigned.clone()));
+                let Some(Assigned { task, attempt, timeout_ms }) = first else { return Ok(None) };
+                return Ok(Some((Spec { task, attempt, timeout_ms, ..spec }, shared)));
             }
-            Ok(None) => return Ok(None),
             Err(error) if began.elapsed() > NOTICES_WITHIN => return Err(error),
             Err(_) => thread::sleep(Duration::from_millis(5)),
         }
     }
-    Ok(Some(spec))
+    Ok(Some((spec, Vec::new())))
 }

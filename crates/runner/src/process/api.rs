@@ -4,19 +4,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bessemer_shim::Route;
 use bessemer_tls::{Pem, Purpose, encode_certificates};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use super::files::blocking;
-
-/// How long a node that accepted a connection is given to tasks without another check.
-const CHECK_PERIOD: Duration = Duration::from_secs(1);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One address of the API.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,8 +31,8 @@ pub struct Endpoint {
 pub struct Api {
     endpoints: Vec<Endpoint>,
     ca_file: Option<PathBuf>,
-    /// The index of the endpoint in use, and when that was last checked.
-    current: Mutex<(usize, Option<Instant>)>,
+    /// Unset on a node, which has one endpoint.
+    serving_node: OnceLock<Arc<AtomicUsize>>,
     /// The last good content of `ca_file`, which may be in the middle of a rotation.
     certificates: Mutex<Option<String>>,
 }
@@ -60,25 +54,22 @@ impl Api {
         direct.map(|Endpoint { host, port, .. }| format!("{host}:{port}")).collect()
     }
 
-    /// The endpoint in use if it accepts connections, else the next that does. If none does, the
-    /// one in use.
-    pub(crate) async fn endpoint(&self) -> Option<&Endpoint> {
-        let (first, checked) = *lock(&self.current);
-        let count = self.endpoints.len();
-        if count < 2 || checked.is_some_and(|checked| checked.elapsed() < CHECK_PERIOD) {
-            return self.endpoints.get(first);
-        }
-        let mut chosen = first;
-        for index in (first..count).chain(0..first) {
-            let Endpoint { host, port, .. } = &self.endpoints[index];
-            let connect = TcpStream::connect(format!("{host}:{port}"));
-            if let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, connect).await {
-                chosen = index;
-                break;
-            }
-        }
-        *lock(&self.current) = (chosen, Some(Instant::now()));
-        self.endpoints.get(chosen)
+    /// Gives tasks the endpoint at this index: the node that sends the runner its tasks. A probe
+    /// would also accept a node that is paused or partitioned. Only the first call has an effect.
+    pub fn follow(&self, serving_node: Arc<AtomicUsize>) {
+        self.serving_node.get_or_init(|| serving_node);
+    }
+
+    /// The index of the endpoint for a task that starts now. With `task_api_url` it is always 0.
+    pub(crate) fn current(&self) -> usize {
+        let index = self.serving_node.get().map_or(0, |node| node.load(Ordering::Relaxed));
+        index % self.endpoints.len().max(1)
+    }
+
+    /// All endpoints, starting with the current one.
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        let (before, rest) = self.endpoints.split_at(self.current());
+        rest.iter().chain(before)
     }
 
     /// The certificates that are in the CA file now, as PEM; `None` without a private CA.

@@ -122,7 +122,7 @@ impl Tree {
 }
 
 /// The trees that hold this runner's attempts; none where it may not make groups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Cgroups {
     trees: Vec<Tree>,
     /// Groups of its own where it stood at an earlier start.

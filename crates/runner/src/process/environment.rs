@@ -7,12 +7,14 @@
 use std::io;
 
 use bessemer_model::work::Job;
-use bessemer_shim::{PORT_PLACEHOLDER, Private, Relay, Warm};
+use bessemer_shim::{Private, ROUTES_MAX, Relay, Route, Warm, port_placeholder};
 
 use super::api::{Api, Endpoint};
 use super::files::blocking;
 use super::results::{ATTRIBUTES, RESPONSE, RESULT, RETRY, attributes_json};
 
+const URL: &str = "BESSEMER_URL";
+const NODE_URLS: &str = "BESSEMER_NODE_URLS";
 const CA_FILE: &str = "ca.pem";
 const BUNDLE_FILE: &str = "ca-bundle.pem";
 /// Where Debian, Red Hat, SUSE and Alpine keep the system's roots.
@@ -61,16 +63,12 @@ impl Environment {
                 let token = [("BESSEMER_TOKEN", token.clone()), ("IRON_TOKEN", token)];
                 private.env.extend(applicable(job, for_iron, token));
             }
-            match api.endpoint().await {
-                Some(endpoint @ Endpoint { relayed: Some((host, route)), .. }) if in_container => {
-                    let env = applicable(job, for_iron, address(endpoint, host, PORT_PLACEHOLDER));
-                    private.relay = (!env.is_empty()).then_some(Relay { route: *route, env });
-                }
-                Some(endpoint) => {
-                    let address = address(endpoint, &endpoint.host, &endpoint.port.to_string());
-                    private.env.extend(applicable(job, for_iron, address));
-                }
-                None => {}
+            let (addresses, routes) = addresses(api, in_container);
+            let env = applicable(job, for_iron, addresses);
+            if routes.is_empty() || env.is_empty() {
+                private.env.extend(env);
+            } else {
+                private.relay = Some(Relay { routes, env });
             }
         }
         if let Some(certificates) = api.certificates().await? {
@@ -101,16 +99,35 @@ impl Environment {
     }
 }
 
-fn address(endpoint: &Endpoint, host: &str, port: &str) -> [(&'static str, String); 5] {
-    let Endpoint { scheme, path, .. } = endpoint;
-    [
-        ("BESSEMER_URL", format!("{scheme}://{host}:{port}{path}")),
-        ("IRON_HOST", host.to_owned()),
-        ("IRON_PORT", port.to_owned()),
-        ("IRON_SCHEME", (*scheme).to_owned()),
-        // The Python client's name for it.
-        ("IRON_PROTOCOL", (*scheme).to_owned()),
-    ]
+/// The variables that lead to the API, and the routes whose port placeholders they contain.
+fn addresses(api: &Api, in_container: bool) -> (Vec<(&'static str, String)>, Vec<Route>) {
+    let (mut variables, mut urls, mut routes) = (Vec::new(), Vec::new(), Vec::new());
+    for Endpoint { scheme, host, port, path, relayed } in api.endpoints() {
+        let (host, port) = match relayed.as_ref().filter(|_| in_container) {
+            Some(_) if routes.len() == ROUTES_MAX => continue,
+            Some((host, route)) => {
+                routes.push(*route);
+                (host, port_placeholder(routes.len() - 1))
+            }
+            None => (host, port.to_string()),
+        };
+        let url = format!("{scheme}://{host}:{port}{path}");
+        if urls.is_empty() {
+            variables.extend([
+                (URL, url.clone()),
+                ("IRON_HOST", host.clone()),
+                ("IRON_PORT", port),
+                ("IRON_SCHEME", (*scheme).to_owned()),
+                // The Python client's name for it.
+                ("IRON_PROTOCOL", (*scheme).to_owned()),
+            ]);
+        }
+        urls.push(url);
+    }
+    if urls.len() > 1 {
+        variables.push((NODE_URLS, urls.join(",")));
+    }
+    (variables, routes)
 }
 
 /// Leaves out what the code package sets itself, and `IRON_*` unless it is `for_iron`.
@@ -123,7 +140,9 @@ fn applicable(
         job.settings.env.iter().any(|(own, _)| **own == *name)
             || job.secrets.iter().any(|(own, _)| **own == *name)
     };
-    let applies = |name: &str| !is_set(name) && (for_iron || !name.starts_with("IRON_"));
+    // The package's own URL may be that of another cluster.
+    let is_replaced = |name: &str| is_set(name) || (name == NODE_URLS && is_set(URL));
+    let applies = |name: &str| !is_replaced(name) && (for_iron || !name.starts_with("IRON_"));
     let variables = variables.into_iter().filter(|(name, _)| applies(name));
     variables.map(|(name, value)| (name.to_owned(), value)).collect()
 }

@@ -18,7 +18,7 @@ use super::package::{Entry, Layer, Packages};
 use super::program::{self, Program};
 use super::shims::{Shim, Shims};
 use super::worker::{GRACE_MS, Worker};
-use super::{Limits, Processes, Stacks, here};
+use super::{Limits, Local, Processes, Stacks, here};
 use crate::backend::{NoPlace, Package};
 use crate::containers::{self, Container, Containers, DEFAULT_UID, Taken, Why};
 
@@ -31,6 +31,8 @@ pub(super) struct Sandboxes {
     pub containers: Option<Containers>,
     pub isolation: Option<Isolation>,
     pub packages: Packages,
+    /// Set for `bessemer worker`.
+    pub local: Option<Arc<Local>>,
 }
 
 /// A process or container with its directory, still without files.
@@ -133,7 +135,10 @@ impl Sandboxes {
     ) -> Result<Sandbox, NoPlace> {
         let no_home = |error| here("Cannot create the task's directory", &error);
         let Some(containers) = &self.containers else {
-            let program = program::of(job, &self.stacks, detected).map_err(NoPlace::Task)?;
+            let program = match &self.local {
+                Some(local) => Program::file(&job.settings, local.interpreter.clone()),
+                None => program::of(job, &self.stacks, detected).map_err(NoPlace::Task)?,
+            };
             let home = self.files.home(name, None).await.map_err(no_home)?;
             return match self.shims.take(job.limits.memory_bytes()).await {
                 Ok((shim, group)) => Ok(Sandbox::new(home, shim, Ground::Group(group), program)),
@@ -233,6 +238,8 @@ impl Sandboxes {
             warm: None,
             layers: Layers::default(),
             isolation: self.isolation.clone().filter(|_| container.is_none()),
+            application: self.local.as_ref().map(|local| local.dir.clone()),
+            private_tmp: job.settings.lambda_compat,
         }
     }
 }

@@ -121,6 +121,21 @@ fn read_log(path: &Path, from: u64, bytes_max: usize) -> io::Result<(LogPart, u6
     Ok((LogPart { from, bytes }, length))
 }
 
+/// As `read_log`. A log that cannot be read is empty.
+pub(crate) async fn log_part(path: PathBuf, from: u64, bytes_max: usize) -> (LogPart, u64) {
+    // Mostly nothing is new, which the kernel knows without a disk.
+    let read = match fs::metadata(&path).map(|log| log.len()) {
+        Ok(length) if length <= from => Ok((LogPart::default(), length)),
+        Ok(..=SMALL_LOG_BYTES_MAX) => read_log(&path, from, bytes_max),
+        Ok(_) => blocking(move || read_log(&path, from, bytes_max)).await,
+        Err(_) => Ok(Default::default()),
+    };
+    read.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot read a task log");
+        (LogPart::default(), 0)
+    })
+}
+
 /// Writes a file that the worker can read, whoever it is. Nobody else gets there, and no link is followed.
 pub(crate) fn write_for_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::File::create_new(path)?;
@@ -348,7 +363,10 @@ impl Home {
     }
 
     /// Replaces files beside the payload of a worker that is running. No link is followed.
-    pub async fn replace(&self, files: [(&'static str, Vec<u8>); 2]) -> io::Result<()> {
+    pub async fn replace<const N: usize>(
+        &self,
+        files: [(&'static str, Vec<u8>); N],
+    ) -> io::Result<()> {
         let mounted = self.mounted();
         blocking(move || {
             files.iter().try_for_each(|(name, content)| {
@@ -372,31 +390,13 @@ impl Home {
 
     /// The end of what the worker wrote. One that cannot be read is empty.
     pub async fn log(&self) -> Log {
-        let (part, bytes) = self.read_log(0, LOG_BYTES_MAX).await;
+        let (part, bytes) = log_part(self.log_path(), 0, LOG_BYTES_MAX).await;
         Log { tail: part.bytes, bytes }
     }
 
     /// As `Place::log_from`.
     pub async fn log_from(&self, from: u64, bytes_max: usize) -> LogPart {
-        // Asked for often, and mostly for nothing. A file that is written to is known to the kernel, which
-        // answers without a disk.
-        match fs::metadata(self.log_path()) {
-            Ok(log) if log.len() > from => self.read_log(from, bytes_max).await.0,
-            Ok(_) | Err(_) => LogPart::default(),
-        }
-    }
-
-    async fn read_log(&self, from: u64, bytes_max: usize) -> (LogPart, u64) {
-        let path = self.log_path();
-        let read = match fs::metadata(&path).map(|log| log.len()) {
-            Ok(0) => Ok(Default::default()),
-            Ok(..=SMALL_LOG_BYTES_MAX) => read_log(&path, from, bytes_max),
-            _ => blocking(move || read_log(&path, from, bytes_max)).await,
-        };
-        read.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read a task log");
-            (LogPart::default(), 0)
-        })
+        log_part(self.log_path(), from, bytes_max).await.0
     }
 
     /// One of its own: of task and attempt.

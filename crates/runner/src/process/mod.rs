@@ -47,7 +47,7 @@ pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use package::{PACKAGE_CACHE_BYTES_MAX, PackageCache, PackageCounts};
 pub use stacks::Stacks;
-pub use warm::{WarmCounts, WarmSettings};
+pub use warm::{Local, WarmCounts, WarmSettings};
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use crate::containers::{self, Containers};
@@ -86,6 +86,7 @@ pub struct Processes {
     containers: Option<Containers>,
     compiler: Compiler,
     instances: Arc<warm::Pool>,
+    slots: warm::Slots,
     api: Arc<Api>,
     egress: Option<Gate>,
     /// Workers go on when this process is gone: the next start looks for them.
@@ -109,6 +110,15 @@ impl Processes {
     /// `dir` is for it alone. `program` is the one whose first argument `shim` makes it a shim; for containers it is
     /// static. Fails when the directory cannot be used, or the engine of containers where it has no worker to look after.
     pub async fn open(dir: &Path, program: PathBuf, settings: Settings) -> io::Result<Processes> {
+        Processes::open_for(None, dir, program, settings).await
+    }
+
+    async fn open_for(
+        local: Option<Arc<Local>>,
+        dir: &Path,
+        program: PathBuf,
+        settings: Settings,
+    ) -> io::Result<Processes> {
         let Settings { limits, stacks, containers, isolation, api, egress, warm, packages } =
             settings;
         let files = Files::open(dir).await?;
@@ -132,8 +142,9 @@ impl Processes {
                 None
             }
         };
-        let cgroups = Arc::new(Cgroups::open(dir, &limits));
-        let shims = Shims::new(program, files.alive(), cgroups.clone());
+        let is_local = local.is_some();
+        let cgroups = if is_local { Arc::default() } else { Arc::new(Cgroups::open(dir, &limits)) };
+        let shims = Shims::new(program, files.alive(), cgroups.clone(), is_local);
         let (lasting, tidying) = Default::default();
         let engine = Mutex::new(Trust::Doubted);
         let sandboxes = Arc::new(Sandboxes {
@@ -144,6 +155,7 @@ impl Processes {
             containers: containers.clone(),
             isolation,
             packages: Packages::open(dir, packages).await?,
+            local,
         });
         let compiler =
             Compiler::new(sandboxes.clone(), egress.clone().filter(|_| containers.is_some()));
@@ -153,7 +165,8 @@ impl Processes {
             cgroups,
             containers,
             compiler,
-            instances: warm::Pool::new(warm),
+            instances: warm::Pool::new(warm, api.clone()),
+            slots: warm::Slots::default(),
             api,
             egress: egress.map(Gate::new),
             lasting,
@@ -173,7 +186,7 @@ impl Processes {
         package: Option<Package<'_>>,
     ) -> Result<Box<dyn Place>, NoPlace> {
         let (task, project) = (job.task, job.project);
-        let place = if job.settings.warm {
+        let place = if job.settings.warm || self.sandboxes.local.is_some() {
             self.warm_place(attempt, job, package).await?
         } else {
             let (name, environment) = (format!("{task}-{attempt}"), self.environment(&job).await?);
@@ -206,6 +219,10 @@ fn here(what: &str, error: &io::Error) -> NoPlace {
 impl Backend for Processes {
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
         Box::pin(async move {
+            // An application's processes end with this one.
+            if self.sandboxes.local.is_some() {
+                return Found { boot, places: Vec::new() };
+            }
             let found = self.found(boot).await;
             if let Some(containers) = &self.containers {
                 containers.start_egress();
@@ -264,7 +281,9 @@ impl Backend for Processes {
         if let Some(gate) = &self.egress {
             gate.group.lease_renewed(until, plan);
         }
-        self.instances.renew(until);
+        if self.sandboxes.local.is_none() {
+            self.instances.renew(until);
+        }
     }
 
     fn warm_versions(&self) -> Vec<WarmVersion> {
@@ -286,6 +305,9 @@ impl Backend for Processes {
 
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(async {
+            if self.sandboxes.local.is_some() {
+                return self.instances.start_failure().is_none();
+            }
             if self.egress.as_ref().is_some_and(|gate| !gate.group.is_ready()) {
                 return false;
             }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_model::limits::{RESPONSE_HEADERS_BYTES_MAX, RESULT_BYTES_MAX};
+use bessemer_model::units::ByteSize;
 use bessemer_model::work::response::{HEADERS, allowed_header, is_content_type, is_header_value};
 use bessemer_model::work::{Headers, TaskResult};
 use bessemer_model::{Attribute, AttributeKind};
@@ -87,7 +88,8 @@ fn read(dir: &Path, file: TaskFile, bytes_max: usize) -> Result<Option<Vec<u8>>,
     let variable = file.variable;
     match read_regular(&dir.join(file.name), bytes_max as u64 + 1) {
         Ok(Some(bytes)) if bytes.len() > bytes_max => {
-            Err(format!("${variable} is larger than the limit of {bytes_max} bytes. Write less"))
+            let limit = ByteSize(bytes_max as u64);
+            Err(format!("${variable} is larger than the limit of {limit}. Write less"))
         }
         Ok(Some(bytes)) => Ok(Some(bytes)),
         Ok(None) => Err(format!(

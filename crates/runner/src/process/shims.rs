@@ -43,6 +43,8 @@ struct Inner {
     starting: Semaphore,
     /// No more of them are to wait.
     ended: AtomicBool,
+    /// They inherit this process's environment and namespaces, and none is started ahead of time.
+    is_local: bool,
 }
 
 /// A guard, and through it a worker. Dropped, it ends with all of that, unless the worker lasts.
@@ -50,14 +52,25 @@ pub(crate) struct Shim {
     /// `None` for one that an earlier start of the runner began.
     guard: Option<Child>,
     orders: OwnedWriteHalf,
+    /// Orders that leave with the next write.
+    queued: Vec<u8>,
     said: Lines<BufReader<OwnedReadHalf>>,
 }
 
 impl Shims {
-    pub fn new(program: PathBuf, alive: PathBuf, cgroups: Arc<Cgroups>) -> Shims {
+    pub fn new(program: PathBuf, alive: PathBuf, cgroups: Arc<Cgroups>, is_local: bool) -> Shims {
         let (waiting, filling, ended) = (Mutex::default(), Mutex::default(), false.into());
         let starting = Semaphore::new(2 * available_parallelism().map_or(1, usize::from));
-        Shims(Arc::new(Inner { program, alive, cgroups, waiting, filling, starting, ended }))
+        Shims(Arc::new(Inner {
+            program,
+            alive,
+            cgroups,
+            waiting,
+            filling,
+            starting,
+            ended,
+            is_local,
+        }))
     }
 
     /// One that has nothing to do yet, and the groups it stands in; with that much memory, else with the runner's.
@@ -103,7 +116,7 @@ impl Inner {
     }
 
     fn has_room(&self) -> bool {
-        !self.ended.load(Ordering::Relaxed) && self.waiting().len() < WAITING
+        !self.is_local && !self.ended.load(Ordering::Relaxed) && self.waiting().len() < WAITING
     }
 
     /// Starts those that are to wait, unless somebody does.
@@ -129,7 +142,10 @@ impl Inner {
             );
             Group::default()
         });
-        let shim = Shim::start(&self.program, &self.alive, |guard| guard.args(group.dirs()))?;
+        let shim = Shim::start(&self.program, &self.alive, |guard| match self.is_local {
+            true => guard.arg("--local").envs(std::env::vars_os()).env_remove("NOTIFY_SOCKET"),
+            false => guard.args(group.dirs()),
+        })?;
         Ok((shim, group))
     }
 }
@@ -143,8 +159,7 @@ impl Shim {
     ) -> io::Result<Shim> {
         let (ours, its) = Socket::pair()?;
         let mut guard = Command::new(program);
-        let guard = place(guard.args(["shim", "guard"]).arg(alive))
-            .env_clear()
+        let guard = place(guard.args(["shim", "guard"]).arg(alive).env_clear())
             .stdin(Stdio::from(OwnedFd::from(its)))
             .stdout(Stdio::null())
             .spawn()?;
@@ -156,10 +171,15 @@ impl Shim {
         self.guard.as_mut().is_some_and(|guard| matches!(guard.try_wait(), Ok(None)))
     }
 
+    /// The guard's process id, if this start of the runner created it.
+    pub fn id(&self) -> Option<u32> {
+        self.guard.as_ref()?.id()
+    }
+
     fn new(guard: Option<Child>, socket: Socket) -> io::Result<Shim> {
         socket.set_nonblocking(true)?;
         let (said, orders) = UnixStream::from_std(socket)?.into_split();
-        Ok(Shim { guard, orders, said: BufReader::new(said).lines() })
+        Ok(Shim { guard, orders, queued: Vec::new(), said: BufReader::new(said).lines() })
     }
 
     /// The guard at the other end of `socket`, which another start of this runner began; without one, a guard
@@ -175,13 +195,24 @@ impl Shim {
 
     /// One that does not hear any more is noticed by what it says.
     pub async fn order(&mut self, order: &Order) {
-        let _ = self.orders.write_all(&line(order)).await;
+        self.queue(order);
+        self.flush().await;
+    }
+
+    pub fn queue(&mut self, order: &Order) {
+        serde_json::to_writer(&mut self.queued, order).expect("an order has no failing parts");
+        self.queued.push(b'\n');
+    }
+
+    pub async fn flush(&mut self) {
+        let _ = self.orders.write_all(&std::mem::take(&mut self.queued)).await;
     }
 
     /// Sends a short order without waiting. After false, the shim must be ended.
     pub fn try_order(&mut self, order: &Order) -> bool {
-        let line = line(order);
-        self.orders.try_write(&line).is_ok_and(|written| written == line.len())
+        self.queue(order);
+        let lines = std::mem::take(&mut self.queued);
+        self.orders.try_write(&lines).is_ok_and(|written| written == lines.len())
     }
 
     /// What it says next; `None` when it has ended. Cancel-safe.
@@ -200,10 +231,4 @@ impl Shim {
             tracing::warn!(%error, "cannot wait for a shim process");
         }
     }
-}
-
-fn line(order: &Order) -> Vec<u8> {
-    let mut line = serde_json::to_vec(order).expect("an order has no failing parts");
-    line.push(b'\n');
-    line
 }

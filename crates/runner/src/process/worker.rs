@@ -10,7 +10,9 @@ use bessemer_model::work::{End, HANDLER_ERROR, TaskResult};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
-use bessemer_shim::{Answer, Assigned, How, Invocation, Order, Private, Said, Spec};
+use bessemer_shim::{
+    Answer, Assigned, How, Invocation, Order, Private, Progress, Said, Spec, boot_time,
+};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::files::Home;
@@ -48,12 +50,30 @@ pub(crate) struct Worker {
     pub is_ready: bool,
     /// It is an instance that waits for its next attempt.
     pub is_idle: bool,
-    /// What its handler returned.
-    returned: Option<Vec<u8>>,
+    /// What its handler returned or raised.
+    returned: Option<TaskResult>,
     /// Set if it declares memory and is no instance.
     pub memory: Option<MemoryShare>,
     /// The retry hint of its handler's error.
     retry_hint: Option<String>,
+    /// Its guard was told to start it.
+    has_begun: bool,
+    /// While `is_idle`: the last attempt has written something.
+    pub has_log: bool,
+    /// What `receive` has just taken, with the request id of its shared attempt.
+    pub progress: Option<(String, Progress)>,
+    /// As `Said::Draining`.
+    pub is_draining: bool,
+}
+
+/// How a shared attempt has ended.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// As `Place::ended`.
+    pub finish: Option<Finish>,
+    pub returned: Option<TaskResult>,
+    pub retry_hint: Option<String>,
+    pub times: Times,
 }
 
 /// As `Order::Until` tells it.
@@ -63,7 +83,8 @@ pub(super) fn ms(until: Duration) -> u64 {
 
 impl Place for Worker {
     fn start(&mut self, until: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(self.begin(None, until))
+        self.begin(None, ms(until));
+        Box::pin(self.shim.flush())
     }
 
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()> {
@@ -100,8 +121,7 @@ impl Place for Worker {
         if self.spec.warm.is_none() {
             return Box::pin(results::collect(self.home.mounted()));
         }
-        let result = self.returned.take().map(|body| TaskResult { body, ..TaskResult::default() });
-        Box::pin(ready(Ok(result)))
+        Box::pin(ready(Ok(self.returned.take())))
     }
 
     fn retry_hint(&mut self) -> BoxFuture<'_, Result<String, String>> {
@@ -169,25 +189,53 @@ impl Worker {
             returned: None,
             memory: None,
             retry_hint: None,
+            has_begun: false,
+            has_log: false,
+            progress: None,
+            is_draining: false,
         }
     }
 
-    async fn begin(&mut self, first: Option<Box<Invocation>>, until: Duration) {
+    fn begin(&mut self, first: Option<Box<Invocation>>, until_ms: u64) {
         let (dir, private) = (self.home.dir().to_owned(), std::mem::take(&mut self.private));
-        self.since = Instant::now();
-        self.shim.order(&Order::Start { dir, until_ms: ms(until), private, first }).await;
+        (self.since, self.has_begun) = (Instant::now(), true);
+        self.shim.queue(&Order::Start { dir, until_ms, private, first });
     }
 
-    /// Gives an instance its next attempt, and starts the instance if it is new.
+    /// As `Shim::queue`. The first attempt of a new instance starts it.
+    pub fn queue(&mut self, order: Order) {
+        match order {
+            Order::Invoke(first) if !self.has_begun => {
+                let until_ms = first.until_ms;
+                self.begin(Some(first), until_ms);
+            }
+            order => self.shim.queue(&order),
+        }
+    }
+
+    /// Gives an instance an attempt that runs alone.
     pub async fn invoke(&mut self, mut invocation: Box<Invocation>, until: Duration) {
-        let Assigned { task, attempt, timeout_ms } = invocation.assigned.clone();
-        (self.spec.task, self.spec.attempt, self.spec.timeout_ms) = (task, attempt, timeout_ms);
-        (self.since, self.is_idle, self.returned) = (Instant::now(), false, None);
-        self.retry_hint = None;
+        self.assign(&invocation.assigned);
+        (self.since, self.is_idle, self.has_log) = (Instant::now(), false, false);
         invocation.until_ms = ms(until);
-        match self.is_ready {
-            true => self.shim.order(&Order::Invoke(invocation)).await,
-            false => self.begin(Some(invocation), until).await,
+        self.queue(Order::Invoke(invocation));
+        self.shim.flush().await;
+    }
+
+    /// Sets the attempt that `finish` is about.
+    fn assign(&mut self, assigned: &Assigned) {
+        self.spec.task.clone_from(&assigned.task);
+        (self.spec.attempt, self.spec.timeout_ms) = (assigned.attempt, assigned.timeout_ms);
+        (self.returned, self.retry_hint) = (None, None);
+    }
+
+    pub fn outcome(&mut self, assigned: &Assigned, how: How, run: Duration) -> Outcome {
+        self.assign(assigned);
+        Outcome {
+            finish: self.finish(how),
+            returned: self.returned.take(),
+            retry_hint: self.retry_hint.take(),
+            times: Times { run, ..self.times },
         }
     }
 
@@ -203,23 +251,26 @@ impl Worker {
     }
 
     /// Takes the guard's next message; returns the end of the attempt if it is that. Cancel-safe.
-    async fn receive(&mut self) -> Option<How> {
+    pub async fn receive(&mut self) -> Option<How> {
         match self.shim.said().await {
             // Told before this one was there.
             Some(Said::Met) => {}
             // A guard does not forward these.
             Some(Said::AllExited | Said::NotReusable(_)) => {}
+            Some(Said::HasLog) => self.has_log = true,
+            Some(Said::Shared(id, progress)) => self.progress = Some((id, progress)),
+            Some(Said::Draining) => self.is_draining = true,
             Some(Said::Rests) => self.rests = true,
             Some(Said::Hint(hint)) => self.hint = Some(hint),
-            Some(Said::Started) => {
-                self.times.release = self.since.elapsed();
-                self.since = Instant::now();
+            Some(Said::Started) => {}
+            Some(Said::RunsFrom(at)) => {
+                // In this order, a delay between the two readings cannot shorten the run.
+                let startup = startup(self.since.elapsed(), boot_time(), at);
+                self.times.release += startup;
+                self.since += startup;
             }
             Some(Said::Ended(how)) => return Some(how),
-            Some(Said::Ready) => {
-                self.times.release += self.since.elapsed();
-                (self.since, self.is_ready) = (Instant::now(), true);
-            }
+            Some(Said::Ready) => self.is_ready = true,
             Some(Said::Answered(answer)) => {
                 self.is_idle = true;
                 return Some(How::Answered(answer));
@@ -250,14 +301,23 @@ impl Worker {
         })
     }
 
-    fn finish(&mut self, mut how: How) -> Option<Finish> {
-        if let How::Answered(Answer { id, result, retry }) = &how {
+    pub fn finish(&mut self, mut how: How) -> Option<Finish> {
+        if let How::Answered(Answer { id, result, retry, error_document }) = &how {
             if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
                 // The instance ended before it got this attempt.
                 return None;
             }
             self.retry_hint.clone_from(retry);
-            self.returned = result.as_ref().ok().map(|body| body.clone().into_bytes());
+            self.returned = match result {
+                Ok(body) => {
+                    Some(TaskResult { body: body.clone().into_bytes(), ..TaskResult::default() })
+                }
+                Err(_) => error_document.as_ref().map(|json| TaskResult {
+                    body: json.as_bytes().to_vec(),
+                    content_type: TaskResult::ERROR_CONTENT_TYPE.into(),
+                    ..TaskResult::default()
+                }),
+            };
             return finish(how, None, self.spec.timeout_ms);
         }
         if let (Some(_), How::Exited(status)) = (&self.spec.warm, &how) {
@@ -277,6 +337,12 @@ impl Worker {
         }
         Some(finish)
     }
+}
+
+/// How much of the time `elapsed` until `now` came before `runs_from`. Zero if that is outside of
+/// it, as the time of a container with its own clock is.
+fn startup(elapsed: Duration, now: Duration, runs_from: Duration) -> Duration {
+    now.checked_sub(runs_from).map_or(Duration::ZERO, |run| elapsed.saturating_sub(run))
 }
 
 /// What is told of the end. `complaint` says which limit was met.
@@ -340,6 +406,14 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_message_does_not_shorten_the_run() {
+        let ms = Duration::from_millis;
+        let of = |now: u64, at| startup(ms(now - 1_000), ms(now), ms(at)).as_millis();
+        assert_eq!([of(1_005, 1_005), of(1_900, 1_005)], [5, 5]);
+        assert_eq!([of(1_900, 999), of(1_900, 1_901)], [0, 0]);
+    }
 
     #[test]
     fn each_end_has_its_words() {

@@ -44,6 +44,7 @@ struct Desk {
     cancelled_at: Duration,
     /// When attempt 1 is evicted, for two seconds.
     evicted_at: Duration,
+    at_most_once: bool,
 }
 
 impl Desk {
@@ -66,8 +67,8 @@ impl Dispatcher for Desk {
     }
 
     fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
-        let (code, settings) = (CodeName::new("long"), CodeSettings::default());
-        let job = Job::new(task, code, settings, Millis::from_secs(3_600));
+        let settings = CodeSettings { at_most_once: self.at_most_once, ..Default::default() };
+        let job = Job::new(task, CodeName::new("long"), settings, Millis::from_secs(3_600));
         Box::pin(async move { Some(job) })
     }
 
@@ -120,6 +121,7 @@ impl HeldStream for List {
 /// What workers do.
 #[derive(Clone, Copy)]
 struct Habit {
+    at_most_once: bool,
     lasts: Duration,
     /// They write so much a second, from then on.
     bytes: u64,
@@ -140,6 +142,7 @@ struct Habit {
 
 /// They last until they are ended.
 const ENDLESS: Habit = Habit {
+    at_most_once: false,
     lasts: Duration::MAX,
     bytes: 0,
     silent: Duration::ZERO,
@@ -330,6 +333,7 @@ async fn minute(length: Duration, habit: Habit, found: Vec<TaskId>, leaving: Lea
         attempt: Arc::new(Mutex::new(1)),
         cancelled_at: runtime.elapsed().saturating_add(habit.cancelled),
         evicted_at: runtime.elapsed().saturating_add(habit.evicted),
+        at_most_once: habit.at_most_once,
     };
     let offer = Offer {
         capabilities: None,
@@ -440,6 +444,13 @@ async fn what_is_not_found_is_given_back_and_what_is_not_had_removed() {
     let minute = minute(Duration::ZERO, ENDLESS, vec![TaskId(7)], Leaving::HandOver).await;
     assert_eq!(minute.done, ["remove 7-1", "start 1-2", "remove 1-2"]);
     assert_eq!(minute.events(), [(1, Event::Lost), (2, RUNNING)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_at_most_once_attempt_that_is_not_found_counts_as_started() {
+    let habit = Habit { at_most_once: true, ..ENDLESS };
+    let minute = minute(Duration::ZERO, habit, vec![TaskId(7)], Leaving::HandOver).await;
+    assert_eq!(minute.events()[..2], [(1, RUNNING), (1, Event::Lost)]);
 }
 
 #[tokio::test(start_paused = true)]

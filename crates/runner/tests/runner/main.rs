@@ -2,6 +2,7 @@
 
 mod drains;
 mod leases;
+mod partial_lists;
 mod processes;
 mod renewals;
 mod reports;

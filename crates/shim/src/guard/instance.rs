@@ -1,24 +1,25 @@
 //! What a guard does in addition for a warm instance.
 //!
-//! Invariant: while its runner lives, an attempt creates no file. Once the runner is gone, the
-//! instance records its attempt and ends with it, so the next runner adopts it like any worker.
+//! Invariant: while its runner lives, an attempt creates no file, except for a long shared log.
+//! Once the runner is gone, the instance records its attempts and ends with them, so that the next
+//! runner can adopt them.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::thread;
+use std::time::Instant;
+
+use rustix::net::listen;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{Event, Guard};
 use crate::ancestor::Init;
 use crate::files;
 use crate::output::Copying;
-use crate::protocol::{How, Said, Spec, tell};
+use crate::protocol::{How, Order, Said, Spec, boot_time};
+use crate::relay::BACKLOG;
 use crate::warm::peer::Peers;
 use crate::warm::protocol::Invocation;
-use crate::warm::server::Exchange;
 use crate::warm::{Instance, Step};
-
-/// A message of this size fits the socket's buffer, even if the runner is paused.
-const UNBLOCKING_BYTES_MAX: usize = 32 << 10;
 
 impl Guard {
     /// If `spec` is that of an instance, starts its Runtime API and adds the address to `spec`.
@@ -35,9 +36,21 @@ impl Guard {
                 (TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, Peers::Descendants { user })
             }
         };
-        spec.env.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), listener.local_addr()?.to_string()));
+        if warm.concurrency > 1 {
+            // Each attempt may have several connections. Init keeps the limit that it started with.
+            let limit = getrlimit(Resource::Nofile);
+            setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+            listen(&listener, BACKLOG)?;
+            spec.env.push(("AWS_LAMBDA_MAX_CONCURRENCY".to_owned(), warm.concurrency.to_string()));
+        }
+        // An application's libraries must not conclude that they run on Lambda.
+        let variable = match spec.application {
+            Some(_) => "_BESSEMER_RUNTIME_API",
+            None => "AWS_LAMBDA_RUNTIME_API",
+        };
+        spec.env.push((variable.to_owned(), listener.local_addr()?.to_string()));
         let events = self.events.clone();
-        let forward = move |exchange| drop(events.send(Event::Called(exchange)));
+        let forward = move |exchange| events.send(Event::Called(exchange));
         Instance::serve((spec, warm), (listener, peers), copying.output.clone(), forward).map(Some)
     }
 
@@ -51,39 +64,79 @@ impl Guard {
         }
     }
 
-    /// Returns how the instance ends, if the request ends it.
-    pub(super) fn handle(&mut self, exchange: Exchange) -> Option<How> {
-        match self.instance.as_mut()?.handle(exchange) {
-            Step::End(how) => return self.asked().or(Some(how)),
-            // A runner that is gone is noticed by its orders.
-            Step::Report(said) if !self.is_orphaned => drop(self.report(&said)),
-            Step::Report(_) | Step::Continue => {}
+    /// Follows an order about shared attempts. Returns how the instance ends, if it does.
+    pub(super) fn order_shared(&mut self, order: Order) -> Option<How> {
+        let Instance { shared, stream, .. } = self.instance.as_mut()?;
+        match order {
+            Order::Cancel(id) => shared.cancel(&id, stream.as_mut()),
+            Order::Abandon(id) if shared.is_running(&id) => return Some(How::Abandoned),
+            Order::Abandon(id) => shared.finish(&id, How::Abandoned),
+            // Yet another runner may read an orphan's records, and wait for each end.
+            Order::Forget(id) if !self.is_orphaned => shared.forget(&id),
+            Order::Seal => shared.is_sealed = true,
+            _ => {}
         }
         None
     }
 
-    /// Never blocks, so that the lease is enforced even if the runner does not read.
-    fn report(&mut self, said: &Said) -> io::Result<()> {
-        let mut line = Vec::new();
-        tell(&mut line, said)?;
-        if line.len() <= UNBLOCKING_BYTES_MAX {
-            return self.runner.write_all(&line);
+    /// Returns how the instance ends, if `step` ends it.
+    pub(super) fn step(&mut self, step: impl FnOnce(&mut Instance) -> Step) -> Option<How> {
+        match step(self.instance.as_mut()?) {
+            Step::End(how) => return self.asked().or(Some(how)),
+            _ if self.is_orphaned => {}
+            Step::Ready => {
+                self.report(&Said::RunsFrom(boot_time()));
+                self.report(&Said::Ready);
+            }
+            Step::Answered { answer, has_log } => {
+                if has_log {
+                    self.report(&Said::HasLog);
+                }
+                self.report(&Said::Answered(answer));
+            }
+            Step::Continue => {}
         }
-        let mut runner = self.runner.try_clone()?;
-        thread::Builder::new().spawn(move || runner.write_all(&line)).map(drop)
+        None
+    }
+
+    /// Enforces the deadlines of shared attempts. Returns how the instance ends, if it does.
+    pub(super) fn expire_shared(&mut self, now: Instant) -> Option<How> {
+        let end = self.step(|instance| instance.shared.expire(now, instance.stream.as_mut()));
+        if let Some(why) = self.instance.as_ref()?.shared.only_stuck().filter(|_| end.is_none()) {
+            self.ask_to_end(why);
+        }
+        end
     }
 
     /// The instance takes no further attempt.
     pub(super) fn orphan(&mut self) {
-        if let (Some(instance), Some(running)) = (&self.instance, &self.running) {
-            self.is_orphaned = true;
-            // Without the file, the next runner ends the instance, and its attempt runs again.
-            let _ = files::write_assigned(&running.dir, instance.assigned.as_ref());
+        if let (Some(instance), Some(running)) = (&mut self.instance, &self.running) {
+            (self.is_orphaned, instance.shared.is_sealed) = (true, true);
+            let records = if running.spec.lasts { instance.shared.records() } else { Vec::new() };
+            // Without the files, the next runner ends the instance, and its attempts run again.
+            if records.is_empty() || files::write_shared(&running.dir, &records).is_ok() {
+                let _ = files::write_assigned(&running.dir, instance.assigned.as_ref());
+            }
         }
+    }
+
+    /// Ends the shared attempts once all processes are gone. `conclude` turned `cause` into `how`.
+    pub(super) fn conclude_shared(&mut self, cause: &How, how: &How) {
+        if let Some(instance) = self.instance.as_mut().filter(|instance| !instance.is_idle()) {
+            instance.shared.conclude(cause, (!instance.is_ready).then_some(how));
+            self.orphan();
+        }
+        self.flush();
     }
 
     /// The end of the worker, as its attempt's end.
     pub(super) fn conclude(&mut self, how: How) -> How {
+        if let Some(instance) = &mut self.instance {
+            // An event that has not left yet must not start.
+            instance.stream.iter_mut().for_each(|stream| stream.wire.output.clear());
+            instance.shared.drain();
+        }
+        self.flush();
         self.orphan();
         match &mut self.instance {
             Some(instance) => instance.conclude(how),

@@ -19,19 +19,22 @@ pub(super) fn fold(byte: u8) -> u8 {
     if byte == b'+' { b' ' } else { byte }
 }
 
-/// All searches take folded text.
-pub(super) struct Patterns {
+/// What is masked. All searches take folded text.
+pub(crate) struct Masker {
     sorted: Vec<Vec<u8>>,
+    /// Sorted, and none is the start of another. They change with each attempt, so `searcher`,
+    /// which is slow to build, does not have them.
+    tokens: Vec<Vec<u8>>,
     bytes_max: usize,
-    /// The length of the longest pattern that starts with each byte.
+    /// At least the length of the longest pattern or token that starts with each byte.
     bytes_max_by_first: Box<[usize; 256]>,
     searcher: AhoCorasick,
 }
 
-impl Patterns {
+impl Masker {
     /// Each value, its lines, and the lines of its long JSON strings, without surrounding white
     /// space.
-    pub fn new(values: &[String]) -> Result<Patterns, BuildError> {
+    pub fn new(values: &[String]) -> Result<Masker, BuildError> {
         let mut strings = Vec::new();
         for value in values {
             if let Ok(json) = serde_json::from_str(value.trim_start_matches('\u{feff}')) {
@@ -53,11 +56,34 @@ impl Patterns {
             let longest = &mut bytes_max_by_first[usize::from(pattern[0])];
             *longest = pattern.len().max(*longest);
         }
-        Ok(Patterns { sorted, bytes_max, bytes_max_by_first, searcher })
+        Ok(Masker { sorted, tokens: Vec::new(), bytes_max, bytes_max_by_first, searcher })
+    }
+
+    /// Replaces the values of `new`, and keeps the tokens.
+    pub fn set_values(&mut self, values: &[String]) -> Result<(), BuildError> {
+        let earlier = std::mem::replace(self, Masker::new(values)?);
+        earlier.tokens.iter().for_each(|token| self.add_token(token));
+        Ok(())
+    }
+
+    pub fn add_token(&mut self, token: impl AsRef<[u8]>) {
+        let token: Vec<u8> = token.as_ref().iter().copied().map(fold).collect();
+        if token.len() >= MASKED_BYTES_MIN {
+            let longest = &mut self.bytes_max_by_first[usize::from(token[0])];
+            *longest = token.len().max(*longest);
+            self.bytes_max = token.len().max(self.bytes_max);
+            self.tokens.insert(self.tokens.partition_point(|other| *other < token), token);
+        }
+    }
+
+    pub fn remove_token(&mut self, token: &str) {
+        if let Ok(index) = self.tokens.binary_search(&token.bytes().map(fold).collect()) {
+            self.tokens.remove(index);
+        }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.sorted.is_empty()
+        self.sorted.is_empty() && self.tokens.is_empty()
     }
 
     /// The start of the longest suffix that more text could make a match; else the text's length.
@@ -70,11 +96,19 @@ impl Patterns {
         if self.bytes_max_by_first[usize::from(text[0])] <= text.len() {
             return false;
         }
-        let next = self.sorted.partition_point(|pattern| **pattern <= *text);
-        self.sorted.get(next).is_some_and(|pattern| pattern.starts_with(text))
+        [&self.sorted, &self.tokens].into_iter().any(|sorted| {
+            let next = sorted.partition_point(|pattern| **pattern <= *text);
+            sorted.get(next).is_some_and(|pattern| pattern.starts_with(text))
+        })
     }
 
-    /// Start and end of the matches that start before `limit`. Overlapping ones are merged.
+    /// The length of the token that `text` starts with.
+    fn token_at(&self, text: &[u8]) -> Option<usize> {
+        let before = self.tokens.partition_point(|token| **token <= *text).checked_sub(1)?;
+        text.starts_with(&self.tokens[before]).then(|| self.tokens[before].len())
+    }
+
+    /// Start and end of the matches that start before `limit`. Overlapping values are merged.
     pub fn find(&self, text: &[u8], limit: usize) -> Vec<(usize, usize)> {
         let mut spans: Vec<(usize, usize)> = Vec::new();
         // Matches arrive in the order of their ends.
@@ -85,6 +119,14 @@ impl Patterns {
                     start = start.min(earlier);
                 }
                 spans.push((start, found.end()));
+            }
+        }
+        if let (Some(first), Some(last)) = (self.tokens.first(), self.tokens.last()) {
+            let (low, high) = (first[0], last[0]);
+            for (start, byte) in text[..limit].iter().enumerate() {
+                if low <= *byte && *byte <= high {
+                    spans.extend(self.token_at(&text[start..]).map(|bytes| (start, start + bytes)));
+                }
             }
         }
         spans

@@ -16,9 +16,21 @@ const ERROR_TYPE: &str = "lambda-runtime-function-error-type";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call {
     Next,
-    Response { id: String },
-    Error { id: String },
+    Response {
+        id: String,
+    },
+    Error {
+        id: String,
+    },
     InitError,
+    /// Switches the connection to frames (`stream.rs`).
+    Stream,
+    /// Only as a frame.
+    Drain,
+    /// Only as a frame.
+    Log {
+        id: String,
+    },
     Unknown,
 }
 
@@ -115,6 +127,7 @@ impl Call {
             ("POST", ["invocation", id, "response"]) => Call::Response { id: (*id).to_owned() },
             ("POST", ["invocation", id, "error"]) => Call::Error { id: (*id).to_owned() },
             ("POST", ["init", "error"]) => Call::InitError,
+            ("GET", ["bessemer", "stream"]) => Call::Stream,
             _ => Call::Unknown,
         }
     }

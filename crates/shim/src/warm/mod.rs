@@ -1,37 +1,47 @@
 //! A warm instance, as its guard sees it: the states of AWS Lambda's Runtime API.
 //!
-//! Invariants: it has one attempt at a time, whose event is sent at most once; the first response
-//! counts. An attempt lasts until the handler asks for the next event, so its log has all that the
-//! handler did for it, and an instance that reports an answer is ready for another attempt.
+//! Invariants: it has either one attempt or shared ones (`shared.rs`); an event is sent at most
+//! once; the first response counts. An attempt that runs alone lasts until the handler asks for the
+//! next event, so its log has all that the handler did for it, and an instance that reports an
+//! answer is ready for another attempt.
 
+mod error;
 pub mod http;
 mod memory;
 pub(crate) mod peer;
 pub(crate) mod protocol;
 pub(crate) mod retry;
 pub(crate) mod server;
+mod shared;
+mod stream;
 
+use std::collections::VecDeque;
 use std::fmt::Write;
 use std::io;
 use std::net::TcpListener;
 use std::time::{Duration, Instant, SystemTime};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::output::Output;
-use crate::protocol::{How, Said, Spec};
+use crate::protocol::{How, Spec};
 use http::{Call, Request, Response};
 use memory::Memory;
 use peer::Peers;
 use protocol::{Answer, Assigned, Body, Invocation, Warm};
 use server::Exchange;
+use shared::Shared;
+use stream::Stream;
 
 /// After a response, for the next request; after a failed start, for the process to exit.
 const LINGER: Duration = Duration::from_secs(2);
 const ERROR_BYTES_MAX: usize = 900;
 /// Notes on protocol errors in the log of one attempt.
 const NOTES_MAX: usize = 5;
+/// Between two checks for a memory leak, while attempts are shared.
+const LEAK_CHECK_PERIOD: Duration = Duration::from_millis(100);
 
+/// Of the attempt that runs alone.
 enum Phase {
     /// With the last answer, which a runner that dies may not have reported.
     Idle(Option<Answer>),
@@ -43,7 +53,8 @@ enum Phase {
 /// What the guard is to do.
 pub(crate) enum Step {
     Continue,
-    Report(Said),
+    Ready,
+    Answered { answer: Answer, has_log: bool },
     End(How),
 }
 
@@ -51,15 +62,21 @@ pub(crate) struct Instance {
     settings: Warm,
     output: Output,
     memory: Option<Memory>,
+    leak_checked_at: Instant,
     phase: Phase,
-    /// Its newest attempt, and when it came.
+    pub shared: Shared,
+    /// Its newest attempt, unless that is shared, and when it came.
     pub assigned: Option<(Assigned, SystemTime)>,
     /// Of the present phase; `None` while it is ready and idle.
     pub deadline: Option<Instant>,
-    /// The request for the next event.
-    polling: Option<Exchange>,
+    /// The requests for the next event.
+    polling: VecDeque<Exchange>,
+    /// A loader's connection, which gets events without requests.
+    pub stream: Option<Stream>,
     /// It has asked for an event at least once.
-    is_ready: bool,
+    pub is_ready: bool,
+    /// Its loader wants no further attempt.
+    is_draining: bool,
     start_error: Option<String>,
     notes: usize,
 }
@@ -72,16 +89,20 @@ impl Instance {
         output: Output,
         forward: impl Fn(Exchange) + Clone + Send + 'static,
     ) -> io::Result<Instance> {
-        server::serve(listener, peers, settings.result_bytes_max, forward)?;
+        server::serve(listener, peers, settings.concurrency, settings.result_bytes_max, forward)?;
         Ok(Instance {
             deadline: Some(Instant::now() + Duration::from_millis(settings.start_ms_max)),
             settings,
+            shared: Shared::new(output.clone(), Duration::from_millis(spec.grace_ms)),
             output,
+            leak_checked_at: Instant::now(),
             memory: Memory::open(&spec.groups, spec.memory_bytes),
             phase: Phase::Idle(None),
             assigned: None,
-            polling: None,
+            polling: VecDeque::new(),
+            stream: None,
             is_ready: false,
+            is_draining: false,
             start_error: None,
             notes: 0,
         })
@@ -89,37 +110,113 @@ impl Instance {
 
     pub fn is_idle(&self) -> bool {
         matches!(self.phase, Phase::Idle(_))
+            && !self.shared.has_queued()
+            && !self.shared.has_running()
     }
 
     /// Whether the handler is working on an event.
     pub fn is_running(&self) -> bool {
-        matches!(self.phase, Phase::Running)
+        matches!(self.phase, Phase::Running) || self.shared.has_running()
     }
 
     pub fn invoke(&mut self, mut invocation: Box<Invocation>) {
-        assert!(self.is_idle(), "a runner gives an instance one attempt at a time");
-        self.output.resume(std::mem::take(&mut invocation.token));
-        let start_max = Duration::from_millis(self.settings.start_ms_max);
-        self.deadline.get_or_insert(Instant::now() + start_max);
+        if invocation.concurrency > 1 {
+            assert!(matches!(self.phase, Phase::Idle(_)), "no attempt joins one that runs alone");
+            (self.phase, self.assigned, self.notes) = (Phase::Idle(None), None, 0);
+            return self.shared.enqueue(*invocation);
+        }
+        assert!(self.is_idle(), "an attempt that runs alone gets an idle instance");
+        self.output.resume(&mut invocation);
+        self.await_request();
         (self.assigned, self.notes) = (Some((invocation.assigned.clone(), SystemTime::now())), 0);
         self.phase = Phase::Queued(invocation);
     }
 
-    /// Sends a queued event if the handler waits for one. The caller has checked the lease.
+    /// Bounds the wait for a request for an event.
+    fn await_request(&mut self) {
+        let start_max = Duration::from_millis(self.settings.start_ms_max);
+        self.deadline.get_or_insert(Instant::now() + start_max);
+    }
+
+    /// Tells a loader that waits for an event that none will come.
+    pub fn retire(&mut self) {
+        self.stream.iter_mut().for_each(|stream| stream.signal("retire", "-"));
+    }
+
+    /// Sends queued events, as far as the handler waits for them. The caller has checked the lease.
     pub fn deliver(&mut self) {
-        let is_queued = matches!(self.phase, Phase::Queued(_));
-        if let Some(polling) = self.polling.take_if(|_| is_queued).filter(|it| !it.is_abandoned())
+        if matches!(self.phase, Phase::Queued(_))
+            && self.has_receiver()
             && let Phase::Queued(invocation) = std::mem::replace(&mut self.phase, Phase::Running)
         {
             let timeout = Duration::from_millis(invocation.assigned.timeout_ms);
             self.deadline = Some(Instant::now() + timeout);
-            polling.respond(event(*invocation, timeout));
+            self.send(*invocation);
         }
+        while self.shared.has_queued()
+            && self.has_receiver()
+            && let Some(invocation) = self.shared.start_next()
+        {
+            self.send(invocation);
+        }
+        if self.shared.has_queued() && !self.shared.has_running() {
+            self.await_request();
+        } else if self.is_ready && matches!(self.phase, Phase::Idle(_)) {
+            self.deadline = None;
+        }
+    }
+
+    fn has_receiver(&mut self) -> bool {
+        self.stream.take_if(|stream| stream.wire.is_closed);
+        while self.polling.front().is_some_and(Exchange::is_abandoned) {
+            self.polling.pop_front();
+        }
+        self.stream.is_some() || !self.polling.is_empty()
+    }
+
+    fn send(&mut self, invocation: Invocation) {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let deadline_ms = now.as_millis() as u64 + invocation.assigned.timeout_ms;
+        if let Some(stream) = &mut self.stream {
+            stream.send_event(invocation, deadline_ms);
+        } else if let Some(polling) = self.polling.pop_front() {
+            polling.respond(event(invocation, deadline_ms));
+        }
+    }
+
+    pub fn handle_frame(&mut self, mut frame: Request) -> Step {
+        match frame.call.clone() {
+            Call::Log { id } => self.output.push_for(&id, &frame.body),
+            Call::Response { id } | Call::Error { id } => {
+                self.answer(id, &mut frame);
+                if matches!(self.phase, Phase::Answered(_)) && !self.is_draining {
+                    return self.next();
+                }
+            }
+            Call::Drain if !self.is_running() => return Step::End(How::Abandoned),
+            Call::Drain => {
+                self.is_draining = true;
+                self.shared.drain();
+            }
+            _ => {
+                let why = "the handler wrote to its loader's connection to the Runtime API";
+                return Step::End(How::Failed(why.to_owned()));
+            }
+        }
+        Step::Continue
     }
 
     pub fn handle(&mut self, mut exchange: Exchange) -> Step {
         let response = match exchange.request.call.clone() {
-            Call::Next if self.start_error.is_none() => return self.next(exchange),
+            Call::Next if self.start_error.is_none() => {
+                self.add_request(exchange);
+                return self.next();
+            }
+            Call::Stream if !self.is_ready && self.start_error.is_none() => {
+                self.stream =
+                    Some(Stream::new(exchange.connection, self.settings.result_bytes_max));
+                return self.next();
+            }
             Call::Response { id } | Call::Error { id } => self.answer(id, &mut exchange.request),
             Call::InitError if !self.is_ready && self.start_error.is_none() => {
                 self.start_error = Some(self.error_text(&exchange.request.body));
@@ -127,8 +224,10 @@ impl Instance {
                 self.deadline = Some(Instant::now() + LINGER);
                 Response::accepted()
             }
-            Call::InitError | Call::Next => out_of_order("The start has already ended"),
-            Call::Unknown => {
+            Call::InitError | Call::Next | Call::Stream => {
+                out_of_order("The start has already ended")
+            }
+            Call::Drain | Call::Log { .. } | Call::Unknown => {
                 let why = "Only the Runtime API of 2018-06-01 is served, without extensions";
                 Response::error("404 Not Found", "NotFound", why)
             }
@@ -137,15 +236,26 @@ impl Instance {
         Step::Continue
     }
 
-    fn next(&mut self, exchange: Exchange) -> Step {
-        if let Some(earlier) = self.polling.replace(exchange) {
+    /// The limit on connections bounds the requests of a concurrent client.
+    fn add_request(&mut self, exchange: Exchange) {
+        let concurrency = self.settings.concurrency as usize;
+        if concurrency <= 1
+            && let Some(earlier) = self.polling.pop_front()
+        {
             earlier.respond(out_of_order("An instance handles one event at a time"));
+        } else if self.polling.len() > concurrency {
+            self.polling.retain(|earlier| !earlier.is_abandoned());
         }
+        self.polling.push_back(exchange);
+    }
+
+    /// The handler waits for an event.
+    fn next(&mut self) -> Step {
         if !std::mem::replace(&mut self.is_ready, true) {
             if self.is_idle() {
                 self.become_idle(None);
             }
-            return Step::Report(Said::Ready);
+            return Step::Ready;
         }
         let answer = match &self.phase {
             Phase::Idle(_) | Phase::Queued(_) => return Step::Continue,
@@ -155,16 +265,24 @@ impl Instance {
             }
             Phase::Answered(answer) => answer.clone(),
         };
-        if let Some(bytes) = self.memory.as_mut().and_then(Memory::leaked) {
-            self.note(&format!(
-                "The instance is replaced: its memory has grown to {} MiB, near its limit. The \
-                 handler may leak memory.",
-                bytes >> 20
-            ));
+        if self.note_leak() {
             return Step::End(How::Answered(answer));
         }
         self.become_idle(Some(answer.clone()));
-        Step::Report(Said::Answered(answer))
+        Step::Answered { answer, has_log: self.output.take_written() }
+    }
+
+    /// Returns whether the instance must be replaced for its memory.
+    fn note_leak(&mut self) -> bool {
+        self.leak_checked_at = Instant::now();
+        let Some(bytes) = self.memory.as_mut().and_then(Memory::leaked) else { return false };
+        self.memory = None;
+        self.note(&format!(
+            "The instance is replaced: its memory has grown to {} MiB, near its limit. The handler \
+             may leak memory.",
+            bytes >> 20
+        ));
+        true
     }
 
     fn become_idle(&mut self, answer: Option<Answer>) {
@@ -173,6 +291,14 @@ impl Instance {
     }
 
     fn answer(&mut self, id: String, request: &mut Request) -> Response {
+        if self.shared.is_running(&id) {
+            if self.leak_checked_at.elapsed() >= LEAK_CHECK_PERIOD && self.note_leak() {
+                self.shared.drain();
+            }
+            let (answer, response) = self.read_answer(id.clone(), request);
+            self.shared.finish(&id, How::Answered(answer));
+            return response;
+        }
         if self.assigned.as_ref().is_none_or(|(assigned, _)| assigned.id() != id) {
             self.note(&format!("A response with another request id, {id:.80}, was ignored."));
             return Response::error("400 Bad Request", "InvalidRequestID", "Invalid request ID");
@@ -181,6 +307,13 @@ impl Instance {
             self.note(&format!("A second response to {id} was ignored."));
             return out_of_order("This event already has a response");
         }
+        let (answer, response) = self.read_answer(id, request);
+        self.phase = Phase::Answered(answer);
+        self.deadline = Some(Instant::now() + LINGER);
+        response
+    }
+
+    fn read_answer(&self, id: String, request: &mut Request) -> (Answer, Response) {
         let (bytes, bytes_max) = (request.bytes, self.settings.result_bytes_max as u64);
         let (result, response) = match request.call {
             Call::Error { .. } => (Err(self.error_text(&request.body)), Response::accepted()),
@@ -198,9 +331,9 @@ impl Instance {
         };
         let is_error = matches!(request.call, Call::Error { .. });
         let retry = if is_error { retry::hint(&request.body) } else { None };
-        self.phase = Phase::Answered(Answer { id, result, retry });
-        self.deadline = Some(Instant::now() + LINGER);
-        response
+        let error_document =
+            is_error.then(|| error::document(&request.body, |text| self.output.masked(text)));
+        (Answer { id, result, retry, error_document }, response)
     }
 
     fn note(&mut self, text: &str) {
@@ -212,7 +345,7 @@ impl Instance {
 
     /// `Type: message` of a posted error. It is masked before it is cut.
     fn error_text(&self, body: &[u8]) -> String {
-        let error: Value = serde_json::from_slice(body).unwrap_or_default();
+        let error = error::parse(body);
         let parts = ["errorType", "errorMessage"].into_iter().filter_map(|key| error[key].as_str());
         let text = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
         let mut text = self.output.masked(if text.is_empty() { body } else { text.as_bytes() });
@@ -255,18 +388,16 @@ fn out_of_order(why: &str) -> Response {
     Response::error("403 Forbidden", "InvalidStateTransition", why)
 }
 
-fn event(invocation: Invocation, timeout: Duration) -> Response {
+fn event(invocation: Invocation, deadline_ms: u64) -> Response {
     let Invocation { assigned, event, function_arn, context, .. } = invocation;
-    let deadline = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + timeout;
     let kind = if matches!(event, Body::Text(_)) { "json" } else { "octet-stream" };
     let mut headers = format!(
         "Content-Type: application/{kind}\r\n\
          Lambda-Runtime-Aws-Request-Id: {}\r\n\
-         Lambda-Runtime-Deadline-Ms: {}\r\n\
+         Lambda-Runtime-Deadline-Ms: {deadline_ms}\r\n\
          Lambda-Runtime-Invoked-Function-Arn: {function_arn}\r\n\
          Lambda-Runtime-Client-Context: ",
         assigned.id(),
-        deadline.as_millis(),
     );
     // Some clients refuse a header that is not ASCII.
     for unit in json!({"custom": context}).to_string().encode_utf16() {

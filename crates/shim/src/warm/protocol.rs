@@ -6,6 +6,8 @@ use std::fmt;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+use crate::protocol::How;
+
 /// Makes a worker an instance: it stays alive, and gets attempts through the Runtime API.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Warm {
@@ -16,6 +18,9 @@ pub struct Warm {
     /// Until its first request for an event.
     pub start_ms_max: u64,
     pub result_bytes_max: usize,
+    /// Above 1, as `AWS_LAMBDA_MAX_CONCURRENCY`: several requests may wait for an event.
+    #[serde(default)]
+    pub concurrency: u32,
 }
 
 /// An attempt that an instance was given.
@@ -46,8 +51,36 @@ pub struct Invocation {
     pub function_arn: String,
     /// The `custom` map of the client context.
     pub context: BTreeMap<String, String>,
+    /// The names in `context` that belong to the function, not to the attempt.
+    #[serde(default)]
+    pub exported: Vec<String>,
     /// Masked in the log; empty for none.
     pub token: String,
+    /// Other values of `context` that are masked.
+    #[serde(default)]
+    pub secrets: Vec<String>,
+    /// Above 1, the attempt is shared: so many may run at once, all with the same `secrets`.
+    #[serde(default)]
+    pub concurrency: u32,
+}
+
+/// What a guard reports about a shared attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Progress {
+    /// The next part of its log, masked.
+    Logged(Body),
+    /// From now on, its whole log is in `files::shared_log`.
+    Spilled,
+    /// It no longer runs, and its log is complete.
+    Ended { how: How, run_us: u64 },
+}
+
+/// A shared attempt, for a runner that adopts its instance.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Record {
+    pub assigned: Assigned,
+    /// `Progress::Ended`, if it has.
+    pub end: Option<Progress>,
 }
 
 impl fmt::Debug for Invocation {
@@ -85,6 +118,8 @@ pub struct Answer {
     pub result: Result<Body, String>,
     /// The retry hint of an error, as a worker would write it to `$BESSEMER_RETRY_FILE`.
     pub retry: Option<String>,
+    /// A posted error as JSON, with `type`, `message` and `traceback`, each masked and bounded.
+    pub error_document: Option<Box<str>>,
 }
 
 /// Whether the bytes are one JSON value. It is not built in memory.

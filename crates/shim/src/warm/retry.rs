@@ -5,7 +5,7 @@ use serde_json::Value;
 /// As `Answer::retry`. Stock clients cannot add a field, so the error's type counts too. They
 /// decorate its name in different ways.
 pub(crate) fn hint(body: &[u8]) -> Option<String> {
-    let error: Value = serde_json::from_slice(body).ok()?;
+    let error = super::error::parse(body);
     let is = |name: &str| error["errorType"].as_str().is_some_and(|kind| kind.contains(name));
     let seconds = match &error["bessemerRetry"] {
         Value::Bool(false) => return Some("never".to_owned()),
@@ -37,6 +37,7 @@ mod tests {
             (r#"{"errorType": "a.BessemerRetryAfter", "errorMessage": "30: busy"}"#, Some("30")),
             (r#"{"errorType": "BessemerRetryAfter"}"#, Some("invalid")),
             (r#"{"errorType": "Error", "errorMessage": "BessemerNoRetry"}"#, None),
+            (r#"{"errorMessage": "\ud83d", "bessemerRetry": false}"#, Some("never")),
             ("[]", None),
         ] {
             assert_eq!(hint(error.as_bytes()).as_deref(), expected, "{error}");

@@ -13,7 +13,7 @@ use std::thread;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{SendFlags, send};
 
-use super::http::{Request, Response};
+use super::http::{Call, Request, Response};
 use super::peer::Peers;
 use crate::relay::accept;
 
@@ -23,7 +23,7 @@ const PIPELINED_MAX: usize = 2;
 /// A request that waits for its response.
 pub(crate) struct Exchange {
     pub request: Request,
-    connection: Arc<TcpStream>,
+    pub connection: Arc<TcpStream>,
     /// Dropped when the response is written.
     _pending: SyncSender<()>,
 }
@@ -54,6 +54,7 @@ impl Exchange {
 pub(super) fn serve(
     listener: TcpListener,
     peers: Peers,
+    concurrency: u32,
     body_bytes_max: usize,
     handle: impl Fn(Exchange) + Clone + Send + 'static,
 ) -> io::Result<()> {
@@ -64,7 +65,7 @@ pub(super) fn serve(
         let why = "Only the processes of this instance may use its Runtime API";
         connection.write_all(&Response::error("403 Forbidden", "AccessDenied", why).into_bytes())
     };
-    thread::Builder::new().spawn(move || accept(&listener, each)).map(drop)
+    thread::Builder::new().spawn(move || accept(&listener, concurrency, each)).map(drop)
 }
 
 fn converse(
@@ -77,7 +78,8 @@ fn converse(
     let mut unanswered = VecDeque::new();
     loop {
         let request = Request::read(&mut reader, &mut writer, body_bytes_max);
-        let closes = request.as_ref().map_or(true, |request| request.closes);
+        // The guard reads a stream itself.
+        let closes = request.as_ref().map_or(true, |it| it.closes || it.call == Call::Stream);
         if let Ok(request) = request {
             let (_pending, answered) = sync_channel(0);
             unanswered.push_back(answered);

@@ -1,6 +1,7 @@
-//! One attempt on a warm instance: its event and context, and its `Place`.
+//! An attempt's event and context, and the `Place` of one that runs alone in a warm instance.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::time::Duration;
 
 use bessemer_model::work::{End, Job, TaskResult};
@@ -25,14 +26,24 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub fn new(instance: Box<Instance>, claim: Claim, attempt: u32, job: Job) -> Call {
-        let (is_cold, is_unpinned) = (!instance.worker.is_ready, !job.settings.image.contains('@'));
-        let invocation = Some(Box::new(invocation(attempt, job)));
+    pub fn new(
+        instance: Box<Instance>,
+        claim: Claim,
+        invocation: Box<Invocation>,
+        is_unpinned: bool,
+    ) -> Call {
+        let (is_cold, invocation) = (!instance.worker.is_ready, Some(invocation));
         Call { instance, claim, invocation, is_cold, is_unpinned, is_stopped: false }
+    }
+
+    /// Whether it is known to have written nothing, so that the log file need not be touched.
+    fn is_silent(&self) -> bool {
+        self.instance.worker.is_idle && !self.instance.worker.has_log
     }
 }
 
-fn invocation(attempt: u32, job: Job) -> Invocation {
+/// Takes the job's payload.
+pub(super) fn invocation(attempt: u32, job: &mut Job) -> Box<Invocation> {
     let assigned = Assigned { task: job.task.to_string(), attempt, timeout_ms: job.timeout.0 };
     let token = job.credential.as_ref().map(|it| it.token.0.to_string()).unwrap_or_default();
     let own = [
@@ -46,10 +57,20 @@ fn invocation(attempt: u32, job: Job) -> Invocation {
         variables.map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let own = own.into_iter().filter(|(_, value)| !value.is_empty());
     context.extend(own.map(|(name, value)| (name.to_owned(), value)));
-    context.extend(function_variables(&job));
+    context.extend(function_variables(job));
     let name = job.code.as_str().replace(|char: char| !char.is_ascii_graphic() || char == ':', "_");
     let function_arn = format!("arn:aws:lambda:{REGION}:{:012}:function:{name}", job.project);
-    Invocation { assigned, until_ms: 0, event: event(job.payload), function_arn, context, token }
+    Box::new(Invocation {
+        assigned,
+        until_ms: 0,
+        event: event(std::mem::take(&mut job.payload)),
+        function_arn,
+        context,
+        exported: Vec::new(),
+        token,
+        secrets: Vec::new(),
+        concurrency: 1,
+    })
 }
 
 /// Clients fail on an event that is not JSON, unless it is marked as binary.
@@ -98,7 +119,7 @@ impl Place for Call {
     }
 
     fn log(&mut self) -> BoxFuture<'_, Log> {
-        self.instance.worker.log()
+        if self.is_silent() { Box::pin(ready(Log::default())) } else { self.instance.worker.log() }
     }
 
     fn log_from(&mut self, from: u64, bytes_max: usize) -> BoxFuture<'_, LogPart> {
@@ -126,10 +147,14 @@ impl Place for Call {
     }
 
     fn remove(self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async {
+        Box::pin(async move {
+            let is_silent = self.is_silent();
             let Call { instance, claim, is_stopped, .. } = *self;
             // An order to stop may have crossed the answer.
-            if instance.worker.is_idle && !is_stopped && instance.worker.home.clear_log().is_ok() {
+            if instance.worker.is_idle
+                && !is_stopped
+                && (is_silent || instance.worker.home.clear_log().is_ok())
+            {
                 claim.release(instance).await;
             } else {
                 instance.worker.remove().await;

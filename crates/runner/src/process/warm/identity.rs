@@ -75,6 +75,7 @@ impl Identity {
             image,
             handler: if has_loader { "*" } else { "" }.into(),
             warm_min: 0,
+            instance_concurrency: job.settings.instance_concurrency.filter(|count| *count > 1),
             defaults: TaskDefaults { pool: None, timeout: None, ..job.settings.defaults },
             concurrency_max: None,
             retries: 0,
@@ -84,6 +85,9 @@ impl Identity {
             priority: Default::default(),
             on_success: None,
             on_failure: None,
+            on_abort: None,
+            at_most_once: false,
+            runs_latest: false,
             ..job.settings.clone()
         };
         let versions = vec![job.warm.as_ref().map(|warm| warm.version).unwrap_or_default()];

@@ -5,7 +5,9 @@
 
 mod call;
 mod identity;
+mod local;
 mod pool;
+mod shared;
 
 use std::io;
 use std::sync::Arc;
@@ -23,11 +25,13 @@ use super::files::{HEADERS, headers_json};
 use super::results::{ATTRIBUTES, attributes_json};
 use super::worker::{Worker, ms};
 use crate::backend::{NoPlace, Package, Place};
-use call::Call;
+use call::{Call, invocation};
 use identity::{Identity, Loader};
+pub use local::Local;
 use pool::Claim;
 pub(super) use pool::{MemoryShare, Pool};
 pub use pool::{WarmCounts, WarmSettings};
+pub(super) use shared::{Slots, adopt_shared};
 
 /// Starts the names of instances' directories.
 pub(super) const PREFIX: &str = "warm.";
@@ -41,15 +45,32 @@ struct Instance {
     worker: Box<Worker>,
     started_at: Instant,
     tasks: u64,
+    /// `Api::current` at its start. Its code may have kept that URL, so it cannot get another.
+    endpoint: usize,
     /// The lease that its guard has.
     until: Duration,
     /// It was started for a code package with `warm_min`.
     has_minimum: bool,
     /// What its `$HEADERS_FILE` and `$ATTRIBUTES_FILE` hold.
     inputs: (Headers, Vec<Attribute>),
+    /// It was drained, and gets no further attempt.
+    is_spent: bool,
 }
 
 impl Instance {
+    fn new(worker: Box<Worker>) -> Instance {
+        Instance {
+            worker,
+            started_at: Instant::now(),
+            tasks: 0,
+            endpoint: 0,
+            until: Duration::ZERO,
+            has_minimum: false,
+            inputs: Default::default(),
+            is_spent: false,
+        }
+    }
+
     /// Returns whether its guard has the lease.
     fn renew(&mut self, until: Duration) -> bool {
         std::mem::replace(&mut self.until, until) == until
@@ -78,17 +99,41 @@ fn function_variables(job: &Job) -> impl Iterator<Item = (String, String)> + use
 }
 
 impl Processes {
-    /// An attempt on an idle instance, or else on a new one.
     pub(super) async fn warm_place(
         &self,
         attempt: u32,
-        job: Job,
+        mut job: Job,
         package: Option<Package<'_>>,
     ) -> Result<Box<dyn Place>, NoPlace> {
-        let identity = Identity::of(&job);
+        let local = self.sandboxes.local.as_ref();
+        local.map_or(Ok(()), |local| local.select(&mut job))?;
+        // An attempt that must run alone gets a client that asks for one event at a time.
+        job.settings.instance_concurrency = job.shared.map(|slot| slot.concurrency);
+        if let Some(slot) = job.shared {
+            return self.shared_place(slot, attempt, job, package).await;
+        }
+        let mut invocation = invocation(attempt, &mut job);
+        let (instance, claim) = self.acquire(&job, package).await?;
+        let is_unpinned = !job.settings.image.contains('@');
+        if local.is_some() {
+            local::export(&mut invocation, job, &instance.worker.home.mounted());
+        }
+        Ok(Box::new(Call::new(instance, claim, invocation, is_unpinned)))
+    }
+
+    /// An idle instance with the job's files, or else a new one.
+    async fn acquire(
+        &self,
+        job: &Job,
+        package: Option<Package<'_>>,
+    ) -> Result<(Box<Instance>, Claim), NoPlace> {
+        if let Some(local) = &self.sandboxes.local {
+            return self.acquire_local(local, job).await;
+        }
+        let identity = Identity::of(job);
         while let Some((mut instance, claim)) = self.instances.take(&identity).await {
-            match instance.write_inputs(&job).await {
-                Ok(()) => return Ok(Box::new(Call::new(instance, claim, attempt, job))),
+            match instance.write_inputs(job).await {
+                Ok(()) => return Ok((instance, claim)),
                 // An earlier attempt may have put something in the way.
                 Err(_) => instance.worker.remove().await,
             }
@@ -96,8 +141,8 @@ impl Processes {
         sleep(self.instances.backoff(identity.version())).await;
         let mut claim = self.instances.admit(identity);
         let start_max = Duration::from_millis(job.timeout.0).max(START_MIN);
-        let instance = Box::pin(self.instance(&mut claim, &job, package, start_max)).await?;
-        Ok(Box::new(Call::new(instance, claim, attempt, job)))
+        let instance = Box::pin(self.instance(&mut claim, job, package, start_max)).await?;
+        Ok((instance, claim))
     }
 
     /// As `Backend::warm_up`.
@@ -132,7 +177,11 @@ impl Processes {
             }
             Err(NoPlace::Machine("the runner is stopping, or the instance was killed".to_owned()))
         };
-        if let Err(why) = started.await {
+        let started = started.await;
+        if let Some(local) = &self.sandboxes.local {
+            local.show_startup(&instance.worker.home).await;
+        }
+        if let Err(why) = started {
             instance.worker.remove().await;
             return Err(why);
         }
@@ -158,10 +207,16 @@ impl Processes {
             default_env: self.lambda_variables(job, &name),
             start_ms_max: start_max.min(settings.start_max).as_millis() as u64,
             result_bytes_max: RESULT_BYTES_MAX,
+            concurrency: job.settings.instance_concurrency.filter(|count| *count > 1).unwrap_or(0),
         };
+        let endpoint = self.api.current();
         let mut environment = self.environment(&template).await?;
         environment.files.extend(loader.map(|loader| (loader.file, loader.source.into())));
         environment.warm = Some(warm);
+        if let Some(local) = &self.sandboxes.local {
+            template.settings.env.retain(|(name, _)| !name.starts_with("AWS_"));
+            local.equip(&mut environment);
+        }
         let worker = self.worker((&name, 0), &template, package, environment).await?;
         settings.counts.starts.fetch_add(1, Ordering::Relaxed);
         let identity = Arc::make_mut(&mut claim.identity);
@@ -170,12 +225,10 @@ impl Processes {
             identity.pin(image);
         }
         Ok(Box::new(Instance {
-            worker,
-            started_at: Instant::now(),
-            tasks: 0,
-            until: Duration::ZERO,
+            endpoint,
             has_minimum: job.settings.warm_min > 0,
             inputs: (template.headers, template.attributes),
+            ..Instance::new(worker)
         }))
     }
 
@@ -189,6 +242,9 @@ impl Processes {
             ("AWS_LAMBDA_LOG_GROUP_NAME", "bessemer".to_owned()),
             ("AWS_LAMBDA_LOG_STREAM_NAME", instance.to_owned()),
         ];
+        if job.settings.lambda_compat {
+            variables.push(("_BESSEMER_LAMBDA_COMPAT", "1".to_owned()));
+        }
         // SDKs differ in which of the two they read, so a default must not contradict the other.
         if !job.secrets.iter().any(|(name, _)| REGIONS.contains(&&**name)) {
             let own = job.settings.env.iter().find(|(name, _)| REGIONS.contains(&&**name));

@@ -2,7 +2,10 @@
 //!
 //! Invariants: an instance is either idle here or has one `Claim`; an idle one has the runner's
 //! present lease. At `instances_max`, a start replaces an idle instance. Idle instances give
-//! their declared memory to tasks that need it.
+//! their declared memory to tasks that need it. Up to `instances_max` further ones may be draining,
+//! so that a long attempt does not delay the replacement of its shared instance.
+
+mod fixed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -17,6 +20,7 @@ use tokio::time::timeout;
 use super::Instance;
 use super::identity::Identity;
 use crate::backend::Place;
+use crate::process::Api;
 
 /// For an instance whose result is being reported: far less than a cold start takes.
 const RETURNS_WITHIN: Duration = Duration::from_millis(20);
@@ -37,6 +41,8 @@ pub struct WarmSettings {
     pub idle_max: Duration,
     pub age_max: Duration,
     pub tasks_max: u64,
+    /// For a fixed pool: an instance with more resident memory after a task is replaced.
+    pub resident_kib_max: Option<u64>,
     /// Until an instance asks for its first event.
     pub start_max: Duration,
     /// Of all runners with clones of these settings.
@@ -51,6 +57,7 @@ impl Default for WarmSettings {
             idle_max: Duration::from_secs(300),
             age_max: Duration::from_secs(3_600),
             tasks_max: 10_000,
+            resident_kib_max: None,
             start_max: Duration::from_secs(60),
             counts: Arc::default(),
         }
@@ -69,6 +76,7 @@ pub struct WarmCounts {
 
 pub(crate) struct Pool {
     pub settings: WarmSettings,
+    api: Arc<Api>,
     state: Mutex<State>,
     returned: Notify,
 }
@@ -79,6 +87,8 @@ struct State {
     idle: Vec<Idle>,
     /// By the number of their claim, and whether the attempt has ended.
     busy: BTreeMap<u64, (Arc<Identity>, bool)>,
+    /// Those of `busy` that end with their present shared attempts.
+    draining: BTreeSet<u64>,
     claims: u64,
     /// The sum of all `MemoryShare`s.
     shares_mib: u64,
@@ -86,6 +96,10 @@ struct State {
     failures: BTreeMap<WarmVersion, (u32, Instant)>,
     lease: Duration,
     is_closed: bool,
+    /// For a fixed pool: why the newest start failed.
+    start_error: Option<String>,
+    /// For a fixed pool: how many of `busy` are starting.
+    starting: usize,
 }
 
 struct Idle {
@@ -116,8 +130,8 @@ impl Drop for MemoryShare {
 }
 
 impl Pool {
-    pub fn new(settings: WarmSettings) -> Arc<Pool> {
-        Arc::new(Pool { settings, state: Mutex::default(), returned: Notify::new() })
+    pub fn new(settings: WarmSettings, api: Arc<Api>) -> Arc<Pool> {
+        Arc::new(Pool { settings, api, state: Mutex::default(), returned: Notify::new() })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -175,8 +189,10 @@ impl Pool {
     }
 
     fn is_usable(&self, instance: &mut Instance) -> bool {
-        instance.tasks < self.settings.tasks_max
+        !instance.is_spent
+            && instance.tasks < self.settings.tasks_max
             && instance.started_at.elapsed() < self.settings.age_max
+            && instance.endpoint == self.api.current()
             && instance.worker.shim.is_alive()
     }
 
@@ -205,7 +221,20 @@ impl Pool {
     }
 
     fn has_room(&self, state: &State) -> bool {
-        state.idle.len() + state.busy.len() < self.settings.instances_max
+        let instances_max = self.settings.instances_max;
+        state.idle.len() + state.busy.len()
+            < instances_max + state.draining.len().min(instances_max)
+    }
+
+    /// Waits while too many instances are draining.
+    pub(super) async fn wait_for_drains(&self) {
+        loop {
+            let returned = self.returned.notified();
+            if self.state().draining.len() <= self.settings.instances_max {
+                return;
+            }
+            returned.await;
+        }
     }
 
     fn has_memory(&self, state: &State, mib: u64) -> bool {
@@ -290,6 +319,11 @@ impl Pool {
 }
 
 impl State {
+    fn unclaim(&mut self, number: u64) {
+        self.busy.remove(&number);
+        self.draining.remove(&number);
+    }
+
     fn backoff(&self, version: WarmVersion, longest: Duration) -> Duration {
         self.failures.get(&version).map_or(Duration::ZERO, |(count, at)| {
             (BACKOFF_MIN * (1 << (count - 1).min(16))).min(longest).saturating_sub(at.elapsed())
@@ -313,28 +347,48 @@ impl Claim {
         self.pool.state().busy.insert(self.number, (self.identity.clone(), true));
     }
 
+    /// The instance ends with its present attempts, and another one may take its place.
+    pub fn note_drain(&self) {
+        let mut state = self.pool.state();
+        state.busy.insert(self.number, (self.identity.clone(), false));
+        state.draining.insert(self.number);
+    }
+
+    /// Whether the instance has reached a limit, and must be replaced.
+    pub fn is_spent(&self, instance: &mut Instance) -> bool {
+        !self.pool.is_usable(instance) || self.pool.is_oversized(instance)
+    }
+
     /// Keeps an idle instance for further attempts, or stops it.
     pub async fn release(self, mut instance: Box<Instance>) {
-        {
+        let is_oversized = !instance.is_spent && self.pool.is_oversized(&instance);
+        let is_fixed = {
             let (pool, mut state) = (&self.pool, self.pool.state());
-            state.busy.remove(&self.number);
+            state.unclaim(self.number);
             let has_room = !state.is_closed
                 && pool.has_room(&state)
                 && pool.has_memory(&state, self.identity.memory_mib());
-            if has_room && pool.is_usable(&mut instance) && instance.renew(state.lease) {
+            // A fixed pool passes its lease on periodically, which saves a message per task.
+            let is_fixed = state.lease == fixed::LEASE;
+            let lease = if is_fixed { instance.until } else { state.lease };
+            if has_room && !is_oversized && pool.is_usable(&mut instance) && instance.renew(lease) {
                 pool.settings.counts.idle.fetch_add(1, Ordering::Relaxed);
                 let (identity, since) = (self.identity.clone(), Instant::now());
                 let is_standby = instance.has_minimum;
                 return state.idle.push(Idle { instance, identity, since, is_standby });
             }
+            is_fixed
+        };
+        match is_fixed {
+            true => fixed::exit(instance).await,
+            false => instance.worker.remove().await,
         }
-        instance.worker.remove().await;
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.pool.state().busy.remove(&self.number);
+        self.pool.state().unclaim(self.number);
         self.pool.settings.counts.busy.fetch_sub(1, Ordering::Relaxed);
         self.pool.returned.notify_waiters();
     }
@@ -354,7 +408,7 @@ mod tests {
 
     #[test]
     fn standby_instances_stop_at_their_minimum_and_at_the_runners_maximum() {
-        let pool = Pool::new(WarmSettings::default());
+        let pool = Pool::new(WarmSettings::default(), Arc::default());
         let started =
             |job: Job| std::iter::from_fn(|| pool.admit_standby(&job)).collect::<Vec<_>>();
         assert_eq!([2, 100].map(|minimum| started(job(minimum)).len()), [2, 8]);
@@ -362,7 +416,7 @@ mod tests {
 
     #[test]
     fn failed_starts_back_off_until_one_succeeds() {
-        let (pool, job) = (Pool::new(WarmSettings::default()), job(1));
+        let (pool, job) = (Pool::new(WarmSettings::default(), Arc::default()), job(1));
         (0..40).for_each(|_| pool.admit(Identity::of(&job)).note_start(false));
         assert!(pool.admit_standby(&job).is_none());
         assert!(pool.backoff(WarmVersion::default()) <= TASK_BACKOFF_MAX);

@@ -1,0 +1,208 @@
+//! The attempts that run concurrently in one instance: their deadlines, interrupts and ends.
+//!
+//! Invariants: an end is reported only after the handler has responded or all processes are gone,
+//! so a retry never overlaps its attempt; an attempt's log is reported before its end; an end is
+//! kept until the runner has passed it on, so it survives a restart of the runner.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use super::Step;
+use super::protocol::{Assigned, Invocation, Progress, Record};
+use super::stream::Stream;
+use crate::output::Output;
+use crate::protocol::{How, Said};
+
+/// An attempt that runs for longer after its interrupt is stuck, and its instance drains.
+const STOPS_WITHIN: Duration = Duration::from_secs(2);
+
+struct Running {
+    assigned: Assigned,
+    since: Instant,
+    /// Its timeout; after an interrupt, when it counts as stuck; then, when the instance is killed.
+    deadline: Instant,
+    /// How it will have ended, once it is interrupted.
+    interrupt: Option<How>,
+    is_stuck: bool,
+}
+
+pub(crate) struct Shared {
+    output: Output,
+    /// From an interrupt until the instance is killed.
+    grace: Duration,
+    queued: VecDeque<Invocation>,
+    /// By request id, as is `ended`.
+    running: BTreeMap<String, Running>,
+    ended: BTreeMap<String, (Assigned, Progress)>,
+    /// No deadline of `running` is earlier.
+    pub due: Option<Instant>,
+    reports: Vec<Said>,
+    /// The runner will send no further attempt.
+    pub is_sealed: bool,
+}
+
+impl Shared {
+    pub fn new(output: Output, grace: Duration) -> Shared {
+        let (queued, running, ended, reports) = Default::default();
+        Shared { output, grace, queued, running, ended, due: None, reports, is_sealed: false }
+    }
+
+    pub fn has_queued(&self) -> bool {
+        !self.queued.is_empty()
+    }
+
+    pub fn has_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    pub fn is_running(&self, id: &str) -> bool {
+        self.running.contains_key(id)
+    }
+
+    pub fn enqueue(&mut self, mut invocation: Invocation) {
+        self.output.open(&mut invocation);
+        self.queued.push_back(invocation);
+    }
+
+    /// Starts the timeout of the oldest queued attempt. The caller delivers it.
+    pub fn start_next(&mut self) -> Option<Invocation> {
+        let (invocation, since) = (self.queued.pop_front()?, Instant::now());
+        let assigned = invocation.assigned.clone();
+        let deadline = since + Duration::from_millis(assigned.timeout_ms);
+        self.due = Some(self.due.map_or(deadline, |due| due.min(deadline)));
+        let running = Running { assigned, since, deadline, interrupt: None, is_stuck: false };
+        self.running.insert(running.assigned.id(), running);
+        Some(invocation)
+    }
+
+    /// Ends an attempt that is queued or has stopped running. An interrupt overrides `how`.
+    pub fn finish(&mut self, id: &str, how: How) {
+        let (assigned, how, run) = if let Some(running) = self.running.remove(id) {
+            (running.assigned, running.interrupt.unwrap_or(how), running.since.elapsed())
+        } else {
+            let index = self.queued.iter().position(|queued| queued.assigned.id() == id);
+            let Some(queued) = index.and_then(|index| self.queued.remove(index)) else { return };
+            (queued.assigned, how, Duration::ZERO)
+        };
+        self.output.close(id);
+        let end = Progress::Ended { how, run_us: run.as_micros() as u64 };
+        self.reports.push(Said::Shared(id.to_owned(), end.clone()));
+        self.ended.insert(id.to_owned(), (assigned, end));
+    }
+
+    pub fn cancel(&mut self, id: &str, stream: Option<&mut Stream>) {
+        match self.running.get_mut(id) {
+            Some(running) if running.interrupt.is_none() => {
+                running.interrupt(How::Stopped, stream);
+                self.due = self.due.min(Some(running.deadline));
+            }
+            Some(_) => {}
+            None => self.finish(id, How::Stopped),
+        }
+    }
+
+    pub fn forget(&mut self, id: &str) {
+        if self.ended.remove(id).is_some() {
+            self.output.forget(id);
+        }
+    }
+
+    /// Asks the runner to send no further attempts.
+    pub fn drain(&mut self) {
+        if self.has_running() || self.has_queued() {
+            self.reports.push(Said::Draining);
+        }
+    }
+
+    /// Acts on the deadlines that have passed.
+    pub fn expire(&mut self, now: Instant, mut stream: Option<&mut Stream>) -> Step {
+        if self.due.is_none_or(|due| due > now) {
+            return Step::Continue;
+        }
+        for (id, running) in self.running.iter_mut().filter(|(_, it)| it.deadline <= now) {
+            if running.is_stuck {
+                return Step::End(How::Deaf);
+            } else if running.interrupt.is_some() {
+                running.is_stuck = true;
+                running.deadline += self.grace.saturating_sub(STOPS_WITHIN);
+                let note = "The task did not stop, so its instance is replaced.";
+                self.output.note_for(id, note);
+                self.reports.push(Said::Draining);
+            } else {
+                running.interrupt(How::TimedOut, stream.as_deref_mut());
+            }
+        }
+        self.due = self.running.values().map(|running| running.deadline).min();
+        Step::Continue
+    }
+
+    /// The reason to stop the instance, once that harms no attempt.
+    pub fn only_stuck(&self) -> Option<How> {
+        let is_last = self.is_sealed && !self.has_queued();
+        let is_stuck = is_last && self.running.values().all(|running| running.is_stuck);
+        self.running.values().next().filter(|_| is_stuck)?.interrupt.clone()
+    }
+
+    /// Ends the remaining attempts after all processes are gone, which `cause` explains. They are
+    /// lost, unless the instance has a `start_failure`.
+    pub fn conclude(&mut self, cause: &How, start_failure: Option<&How>) {
+        let cause = match cause {
+            How::Exited(status) => format!("exit code {status}"),
+            How::Signaled(9) => "killed by signal 9, possibly for lack of memory".to_owned(),
+            How::Signaled(signal) => format!("killed by signal {signal}"),
+            How::Full { .. } => "it exceeded its disk limit".to_owned(),
+            How::TimedOut | How::Stopped | How::Deaf => {
+                "a task did not stop after its timeout or cancellation".to_owned()
+            }
+            How::Failed(why) => why.clone(),
+            _ => "its runner lost the lease, or had to stop it".to_owned(),
+        };
+        let note = format!("The instance ended ({cause}).");
+        for id in self.unfinished().map(Assigned::id).collect::<Vec<_>>() {
+            if start_failure.is_none() {
+                self.output.note_for(&id, &note);
+            }
+            self.finish(&id, start_failure.cloned().unwrap_or(How::Abandoned));
+        }
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &Assigned> {
+        let running = self.running.values().map(|running| &running.assigned);
+        running.chain(self.queued.iter().map(|queued| &queued.assigned))
+    }
+
+    /// For the next runner. Moves all logs to their files.
+    pub fn records(&self) -> Vec<Record> {
+        self.output.spill();
+        let ended = self.ended.values().map(|(assigned, end)| (assigned, Some(end.clone())));
+        let all = self.unfinished().map(|assigned| (assigned, None)).chain(ended);
+        all.map(|(assigned, end)| Record { assigned: assigned.clone(), end }).collect()
+    }
+
+    /// Repeats the ends for a new runner.
+    pub fn replay(&mut self) {
+        let ends = self.ended.iter().map(|(id, (_, end))| Said::Shared(id.clone(), end.clone()));
+        self.reports.extend(ends);
+    }
+
+    pub fn take_reports(&mut self) -> Vec<Said> {
+        // The lock of the output may be held during a write to disk.
+        if self.reports.is_empty() && !self.has_running() && !self.has_queued() {
+            return Vec::new();
+        }
+        let mut reports = self.output.take_reports();
+        reports.append(&mut self.reports);
+        reports
+    }
+}
+
+impl Running {
+    /// Only a loader can be told. Another client is stopped with its instance.
+    fn interrupt(&mut self, why: How, stream: Option<&mut Stream>) {
+        if let Some(stream) = stream {
+            let kind = if why == How::TimedOut { "timeout" } else { "cancel" };
+            stream.signal(kind, &self.assigned.id());
+        }
+        (self.interrupt, self.deadline) = (Some(why), Instant::now() + STOPS_WITHIN);
+    }
+}
