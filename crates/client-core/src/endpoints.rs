@@ -57,6 +57,21 @@ impl Endpoints {
         (At(moves), self.channels[moves % self.channels.len()].clone())
     }
 
+    /// Every node, in the order of the addresses.
+    pub fn all(&self) -> &[Channel] {
+        &self.channels
+    }
+
+    /// Makes the node at `index` among the addresses the one to ask.
+    pub fn move_to(&self, index: usize) {
+        let count = self.count();
+        self.moves.send_modify(|moves| *moves += (index + count - *moves % count) % count);
+    }
+
+    pub fn is_current(&self, at: At) -> bool {
+        *self.moves.borrow() == at.0
+    }
+
     /// The node at `at` failed. Of many calls that say so, one moves on.
     pub fn leave(&self, at: At) {
         self.moves.send_if_modified(|moves| {
@@ -70,6 +85,11 @@ impl Endpoints {
     pub async fn left(&self, at: At) {
         // It ends with `self`, which is borrowed: never with an error.
         let _ = self.moves.subscribe().wait_for(|moves| *moves != at.0).await;
+    }
+
+    /// The position of the node at `at` among the addresses.
+    pub fn index(&self, at: At) -> usize {
+        at.0 % self.count()
     }
 
     /// How many there are.
@@ -86,7 +106,7 @@ pub(crate) struct TlsFailures(BTreeSet<usize>);
 impl TlsFailures {
     /// Returns `error`, as a rejection if TLS has now failed at every endpoint.
     pub fn record(&mut self, endpoints: &Endpoints, at: At, error: Error) -> Error {
-        let index = at.0 % endpoints.count();
+        let index = endpoints.index(at);
         if !error.is_tls() {
             self.0.remove(&index);
             return error;

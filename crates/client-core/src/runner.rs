@@ -6,6 +6,7 @@
 //!   node for longer than its constant here says.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bessemer_wire_core::v1::runner_service_client::RunnerServiceClient;
@@ -29,6 +30,8 @@ use crate::error::{Error, Outcome};
 const JOIN_TIME_MAX: Duration = Duration::from_secs(2);
 /// For a join at one node after the other.
 const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+/// For each node to say whether it leads.
+const PROBE_TIME_MAX: Duration = Duration::from_millis(250);
 /// Lists come every second.
 const LIST_TIME_MAX: Duration = Duration::from_secs(3);
 /// For what may take long on a slow line. A node that is gone is found by joins and lists.
@@ -42,6 +45,7 @@ const TASK_CALLS_MAX: usize = 128;
 pub struct Runner {
     client: Client,
     task_calls: Arc<Semaphore>,
+    serving_node: Arc<AtomicUsize>,
 }
 
 /// The largest response is a job with an HTTP event, in which a body of 3 MiB can double.
@@ -52,7 +56,8 @@ type Calls = RunnerServiceClient<Channel>;
 impl Client {
     /// Returns a client for the runner protocol. Requires a runner token.
     pub fn runner(&self) -> Runner {
-        Runner { client: self.clone(), task_calls: Arc::new(Semaphore::new(TASK_CALLS_MAX)) }
+        let task_calls = Arc::new(Semaphore::new(TASK_CALLS_MAX));
+        Runner { client: self.clone(), task_calls, serving_node: Arc::default() }
     }
 }
 
@@ -64,11 +69,56 @@ struct Times {
 }
 
 impl Runner {
+    /// The index of the endpoint that last served a call or sent a list of tasks. It stays current.
+    pub fn serving_node(&self) -> Arc<AtomicUsize> {
+        self.serving_node.clone()
+    }
+
+    fn note_served(&self, at: At) {
+        let endpoints = &self.client.shared.endpoints;
+        // A late response must not lead back to a node that has failed since.
+        if endpoints.is_current(at) {
+            self.serving_node.store(endpoints.index(at), Ordering::Relaxed);
+        }
+    }
+
     /// Returns the number of groups in the cluster. Retries until the client's timeout.
     pub async fn groups(&self) -> Result<u32, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(self.client.shared.patience) };
         let run = |mut calls: Calls, request| async move { calls.get_groups(request).await };
         Ok(self.call(times, GetGroupsRequest {}, run).await?.groups)
+    }
+
+    /// Returns the only group that a worker joins. Requires a project token with the permission
+    /// `work`. Retries until the client's timeout. Later calls go to the group's leader, if that is
+    /// among the endpoints.
+    pub async fn worker_group(&self) -> Result<u32, Error> {
+        let times = Times { one: JOIN_TIME_MAX, all: Some(self.client.shared.patience) };
+        let run = |mut calls: Calls, request| async move { calls.get_groups(request).await };
+        let why = "A worker needs a project token, not a runner token. Create one with \
+                   `bessemer token create --worker`";
+        let found = self.call(times, GetGroupsRequest {}, run).await?;
+        let group =
+            found.worker_group.ok_or_else(|| Error::new("Forbidden", why, Outcome::Refused))?;
+        if !found.leads_worker_group {
+            self.move_to_leader().await;
+        }
+        Ok(group)
+    }
+
+    /// A follower forwards each report, and learns of each assignment one message later.
+    async fn move_to_leader(&self) {
+        let endpoints = &self.client.shared.endpoints;
+        let current = endpoints.index(endpoints.current().0);
+        for index in (0..endpoints.count()).filter(|index| *index != current) {
+            let mut calls = Calls::new(endpoints.all()[index].clone());
+            let asked = calls.get_groups(self.client.shared.request(GetGroupsRequest {}));
+            if let Ok(Ok(found)) = timeout(PROBE_TIME_MAX, asked).await
+                && found.get_ref().leads_worker_group
+            {
+                return endpoints.move_to(index);
+            }
+        }
     }
 
     /// Joins the cluster and returns the incarnation. Fails if the join is rejected, or if no node
@@ -152,7 +202,10 @@ impl Runner {
             let calls = Calls::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
             let asked = run(calls, request);
             let error = match self.here(at, times.one, asked).await {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => {
+                    self.note_served(at);
+                    return Ok(response.into_inner());
+                }
                 // A call without a deadline waits for the certificates to be fixed.
                 Err(error) if times.all.is_some() => tls_failures.record(endpoints, at, error),
                 Err(error) => error,
@@ -284,6 +337,7 @@ impl RunnerLists {
             };
             match told {
                 Ok((list, stream)) => {
+                    self.runner.note_served(at);
                     self.open = Some((at, stream));
                     return list;
                 }

@@ -217,8 +217,18 @@ impl Door {
             let body = std::mem::take(&mut unread);
             Box::pin(webhook::admit(&self.pipeline, spec, authorized, &mut headers, body)).await?
         } else {
-            let bytes_max = self.pipeline.bodies.options().request_bytes_max;
-            authorized.admit(&headers, std::mem::take(&mut unread), bytes_max).await?
+            let options = self.pipeline.bodies.options();
+            let bytes_max = match self.kind == DoorKind::Native {
+                true => options.native_bytes_max(spec.rpc),
+                false => options.request_bytes_max,
+            };
+            let admitted = authorized.admit(&headers, std::mem::take(&mut unread), bytes_max).await;
+            admitted.map_err(|refusal| match refusal {
+                Refusal::TooLarge { bytes_max } if bytes_max == options.request_bytes_max => {
+                    Refusal::OverRequestLimit { bytes_max }
+                }
+                other => other,
+            })?
         };
         let mut context = admitted.check_version().await?;
         context.key = key;

@@ -6,6 +6,7 @@
 //! Invariants: every request ends in one answer of its door's shape; every connection, body and
 //!   wait is bounded in size and time.
 
+mod arguments;
 mod auth_events;
 mod beanstalkd;
 mod call;

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use bessemer_model::limits::REQUEST_BYTES_DEFAULT;
+use bessemer_model::limits::{REQUEST_BYTES_DEFAULT, TASK_REQUEST_BYTES_DEFAULT};
 use bessemer_model::{NotDone, ProjectId};
 use bessemer_service::{Service, ServiceError};
 use bessemer_tls::server::Acceptor;
+use bessemer_wire_core::operation::Operation;
+use bessemer_wire_core::v1;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use http::HeaderMap;
@@ -54,6 +56,9 @@ pub(crate) const UPLOAD_BYTES_MAX: usize = (64 << 20) + (256 << 10);
 pub struct HttpOptions {
     /// Bytes of one request's body at most. Over it: 413.
     pub request_bytes_max: usize,
+    /// Replaces `request_bytes_max`, if it is larger, for native requests that submit tasks or use
+    /// references.
+    pub task_request_bytes_max: usize,
     /// Bytes of all bodies held at once: from their arrival until their request is answered, or
     /// waits. What does not fit gets 503. Less than `request_bytes_max` counts as that.
     pub bodies_bytes_max: usize,
@@ -88,6 +93,7 @@ impl Default for HttpOptions {
     fn default() -> HttpOptions {
         HttpOptions {
             request_bytes_max: REQUEST_BYTES_DEFAULT,
+            task_request_bytes_max: TASK_REQUEST_BYTES_DEFAULT,
             // Small beside the 4 GiB of operations.md, and yet 512 of the largest requests.
             bodies_bytes_max: 128 << 20,
             connections_max: 20_000,
@@ -103,6 +109,26 @@ impl Default for HttpOptions {
             examiner: None,
             console: None,
         }
+    }
+}
+
+impl HttpOptions {
+    /// The size limit on `/v1` and gRPC of the operation with this gRPC path.
+    pub(crate) fn native_bytes_max(&self, rpc: &str) -> usize {
+        const LARGE: [&str; 7] = [
+            v1::SubmitTasksRequest::SPEC.rpc,
+            v1::InvokeCodeRequest::SPEC.rpc,
+            v1::CreateTaskGroupRequest::SPEC.rpc,
+            v1::AddTaskGroupMembersRequest::SPEC.rpc,
+            v1::PutReferenceRequest::SPEC.rpc,
+            v1::AddReferencePartRequest::SPEC.rpc,
+            v1::ReadReferencesRequest::SPEC.rpc,
+        ];
+        if !LARGE.contains(&rpc) {
+            return self.request_bytes_max;
+        }
+        // A request that can never be held must get 413, and not 503.
+        self.task_request_bytes_max.min(self.bodies_bytes_max / 2).max(self.request_bytes_max)
     }
 }
 

@@ -167,6 +167,9 @@ fn action(spec: &Spec) -> Action {
         operation::Action::Run => Action::Run,
         operation::Action::Identify => Action::Identify,
         operation::Action::Scale => Action::Scale,
+        operation::Action::Reference => Action::Reference,
+        operation::Action::Signal => Action::Signal,
+        operation::Action::Checkpoint => Action::Checkpoint,
     }
 }
 

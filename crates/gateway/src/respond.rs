@@ -7,7 +7,9 @@
 use std::fmt;
 
 use axum::response::Response;
+use bessemer_model::limits::BODY_BYTES_MAX;
 use bessemer_model::rejection::{QuotaHint, Quotum};
+use bessemer_model::units::ByteSize;
 use bessemer_model::{NotDone, Rejection};
 use bessemer_seam::consensus::MembershipError;
 use bessemer_service::{ServiceError, SignatureError};
@@ -72,6 +74,10 @@ pub(crate) enum Refusal {
     TooLarge {
         bytes_max: usize,
     },
+    /// As `TooLarge`, where the limit is the setting `request_bytes_max`.
+    OverRequestLimit {
+        bytes_max: usize,
+    },
     /// The body of a webhook request, after decompression.
     WebhookTooLarge {
         bytes_max: usize,
@@ -128,23 +134,29 @@ impl fmt::Display for Refusal {
             }
             Refusal::PackageTooLarge { bytes_max } => write!(
                 f,
-                "The package is larger than the project's limit of {} MiB ({bytes_max} bytes). \
-                 Make it smaller, or have an operator raise package_bytes_max with `bessemer \
-                 project quota`",
-                (*bytes_max as f64 * 100.0 / f64::from(1 << 20)).round() / 100.0
+                "The package is larger than the project's limit of {}. Make it smaller. {}",
+                ByteSize(*bytes_max),
+                QuotaHint::package_bytes(*bytes_max)
             ),
             Refusal::Unsupported(what) => f.write_str(what),
-            Refusal::TooLarge { bytes_max } => {
-                write!(
-                    f,
-                    "The request is larger than {bytes_max} bytes; make it smaller, or split it if \
-                     it is a batch"
-                )
+            Refusal::TooLarge { bytes_max } | Refusal::OverRequestLimit { bytes_max } => {
+                write!(f, "The request is larger than {}", ByteSize(*bytes_max as u64))?;
+                if matches!(self, Refusal::OverRequestLimit { .. }) {
+                    f.write_str(", the node's request_bytes_max")?;
+                }
+                f.write_str("; make it smaller, or split it if it is a batch")
             }
-            Refusal::WebhookTooLarge { bytes_max, is_quota } => {
-                write!(f, "The webhook body is larger than the limit of {bytes_max} bytes")?;
-                if *is_quota { write!(f, ". {}", QuotaHint("webhook-bytes-max")) } else { Ok(()) }
-            }
+            Refusal::WebhookTooLarge { bytes_max, is_quota: true } => write!(
+                f,
+                "The webhook body is larger than the limit of {}. {}",
+                ByteSize(*bytes_max as u64),
+                QuotaHint::webhook_bytes(*bytes_max as u64)
+            ),
+            Refusal::WebhookTooLarge { is_quota: false, .. } => write!(
+                f,
+                "The webhook body is larger than the fixed limit of {} for a message",
+                ByteSize(BODY_BYTES_MAX as u64)
+            ),
             Refusal::TooSlow => f.write_str("Timed out reading the request body"),
             Refusal::NoRoute => f.write_str("Not found"),
             Refusal::WrongVerb => f.write_str("Method not allowed"),
@@ -177,6 +189,7 @@ impl Refusal {
             Refusal::NoRevision(_) => "RevisionMissing",
             Refusal::Unsupported(_) => "Unsupported",
             Refusal::TooLarge { .. }
+            | Refusal::OverRequestLimit { .. }
             | Refusal::WebhookTooLarge { .. }
             | Refusal::PackageTooLarge { .. } => "RequestTooLarge",
             Refusal::TooSlow => "RequestTooSlow",
@@ -201,6 +214,7 @@ impl Refusal {
             Refusal::RouteRateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Refusal::NoLog | Refusal::NoPackage | Refusal::NoRevision(_) => StatusCode::NOT_FOUND,
             Refusal::TooLarge { .. }
+            | Refusal::OverRequestLimit { .. }
             | Refusal::WebhookTooLarge { .. }
             | Refusal::PackageTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
@@ -267,6 +281,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
+        | Rejection::NotificationMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::MoveMissing { .. }
         | Rejection::EgressAddressMissing { .. }
@@ -274,6 +289,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::PackageMissing { .. } => StatusCode::NOT_FOUND,
         // The IronWorker API has no 409.
         Rejection::TaskEnded { .. }
+        | Rejection::RunBusy { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::PoolRestricted { .. }
             if door == DoorKind::IronWorker =>
@@ -286,6 +302,9 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         Rejection::ProjectExists { .. }
         | Rejection::TokenExists { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::TaskSuspending { .. }
+        | Rejection::WaitTimedOut { .. }
+        | Rejection::RunBusy { .. }
         | Rejection::TaskGroupExists { .. }
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
@@ -315,6 +334,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::SecretInvalid { .. }
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::StepInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }

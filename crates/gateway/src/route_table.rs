@@ -51,6 +51,8 @@ impl RouteTable {
         self.router
             .method_not_allowed_fallback(door.refusing("none", || Refusal::WrongVerb))
             .fallback(door.refusing("none", || Refusal::NoRoute))
+            // Builds each route now. Otherwise axum builds it for every request.
+            .with_state(())
     }
 }
 

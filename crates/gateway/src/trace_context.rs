@@ -31,6 +31,15 @@ pub(crate) fn shown(trace: Option<&TraceContext>) -> (Option<String>, Option<Str
     (trace.map(TraceContext::traceparent), state)
 }
 
+/// For a route's caller, who has no token: without the `tracestate` members that the SDKs trust.
+pub(crate) fn of_public_headers(headers: &HeaderMap) -> Option<TraceContext> {
+    let trace = of_headers(headers)?;
+    let members = trace.tracestate().unwrap_or_default().split(',');
+    let kept: Vec<&str> =
+        members.filter(|member| !member.trim_start().starts_with("bessemer-")).collect();
+    TraceContext::from_headers(&trace.traceparent(), &kept.join(","))
+}
+
 #[cfg(test)]
 mod tests {
     use http::HeaderValue;

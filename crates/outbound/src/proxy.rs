@@ -140,13 +140,21 @@ fn failed(error: std::io::Error) -> String {
 pub(crate) async fn read_connect_response(socket: impl AsyncRead + Unpin) -> Result<(), String> {
     // In TLS the client sends first, so the buffer takes nothing that belongs to the tunnel.
     let mut reader = BufReader::new(socket.take(HEAD_BYTES_MAX as u64));
-    let mut head = Vec::new();
-    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
-        if reader.read_until(b'\n', &mut head).await.map_err(failed)? == 0 {
-            return Err("the proxy sent no complete response".to_owned());
+    let status = loop {
+        let mut head = Vec::new();
+        while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
+            if reader.read_until(b'\n', &mut head).await.map_err(failed)? == 0 {
+                return Err("the proxy sent no complete response".to_owned());
+            }
         }
-    }
-    match status_of(&String::from_utf8_lossy(&head)) {
+        let status = status_of(&String::from_utf8_lossy(&head));
+        // Interim responses precede the final one. After a 101, no more HTTP follows.
+        if !status.is_some_and(|it| it.is_informational() && it != StatusCode::SWITCHING_PROTOCOLS)
+        {
+            break status;
+        }
+    };
+    match status {
         Some(status) if status.is_success() => Ok(()),
         Some(StatusCode::PROXY_AUTHENTICATION_REQUIRED) => Err(UNAUTHORIZED.to_owned()),
         Some(status) => Err(format!("the proxy responded to CONNECT with {status}")),
@@ -171,6 +179,22 @@ mod tests {
         }
         for wrong in ["", "*", "a.test:80", "http://a.test", "10.0.0.0/33", "10.*"] {
             assert!(Exception::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[tokio::test]
+    async fn interim_responses_to_connect_are_skipped_within_the_size_limit() {
+        let interim = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: <a>\r\n\r\n";
+        for (count, last, expected) in [
+            (1, 200, "Ok"),
+            (1, 403, "with 403"),
+            (1, 101, "with 101"),
+            (1, 102, "no complete response"),
+            (HEAD_BYTES_MAX / interim.len() + 1, 200, "no complete response"),
+        ] {
+            let response = format!("{}HTTP/1.1 {last} X\r\n\r\n", interim.repeat(count));
+            let result = read_connect_response(response.as_bytes()).await;
+            assert!(format!("{result:?}").contains(expected), "{last}: {result:?}");
         }
     }
 

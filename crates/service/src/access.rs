@@ -26,6 +26,9 @@ pub enum Action {
     Run,
     Identify,
     Scale,
+    Reference,
+    Signal,
+    Checkpoint,
 }
 
 /// What an action applies to. Names and ids are as the request gave them.
@@ -84,6 +87,9 @@ impl Caller {
             (Action::Invoke, Some(project)) => (ScopedAction::Invoke, project),
             (Action::Deploy, Some(project)) => (ScopedAction::Deploy, project),
             (Action::Manage, Some(project)) => (ScopedAction::Manage, project),
+            (Action::Reference, Some(project)) => (ScopedAction::Reference, project),
+            (Action::Signal, Some(project)) => (ScopedAction::Signal, project),
+            (Action::Checkpoint, Some(_)) => return deny(Denial::AttemptRequired),
             (Action::Transact, Some(project)) => {
                 let may = |action| self.check(action, project, name, Freshness::Current);
                 return may(ScopedAction::Post)
@@ -99,11 +105,13 @@ impl Caller {
         self.check(scoped, project, name, Freshness::Stale)
     }
 
-    /// Whether this is a task that may be reporting its progress or acknowledging its message.
+    /// Whether this is a task that may be reporting progress, saving a step or acking its message.
     fn is_own(&self, action: Action, resource: Resource<'_>) -> bool {
         let Some(attempt) = self.attempt() else { return false };
         match (action, resource) {
-            (Action::Manage, Resource::Task(_, id)) => id.parse() == Ok(attempt.id.task),
+            (Action::Manage | Action::Checkpoint, Resource::Task(_, id)) => {
+                id.parse() == Ok(attempt.id.task)
+            }
             (Action::Consume | Action::Transact, Resource::Queue(_, name)) => {
                 attempt.messages.as_ref().is_some_and(|(queue, _)| queue.as_str() == name)
             }
@@ -270,9 +278,20 @@ impl Caller {
         }
     }
 
-    /// `may_enter` for an action. Only `Scale` is open both to runners and to others.
+    /// `may_enter` for an action. `Scale` is open both to runners and to others, and `Run` also to
+    /// workers.
     pub fn may_attempt(&self, action: Action) -> Result<(), ServiceError> {
-        if action == Action::Scale { Ok(()) } else { self.may_enter(action == Action::Run) }
+        match action {
+            Action::Scale => Ok(()),
+            Action::Run if self.is_worker() => Ok(()),
+            _ => self.may_enter(action == Action::Run),
+        }
+    }
+
+    /// Whether it is a project's token that may run some functions.
+    pub(crate) fn is_worker(&self) -> bool {
+        matches!(&self.principal, Principal::Token { allow, .. }
+            if allow.iter().any(|one| one.action == ScopedAction::Work))
     }
 
     /// Refuses unless the caller is an operator, or may run tasks of `pool`.
@@ -310,14 +329,17 @@ impl Caller {
     }
 }
 
-/// The lowest role that includes all of `action`; `manage` includes deleting queues.
+/// The lowest role that includes all of `action`; `manage` includes deleting queues. No role
+/// includes `work`, but an owner can grant it.
 pub fn role_for(action: ScopedAction) -> Role {
     match action {
         ScopedAction::Read => Role::Reader,
-        ScopedAction::Manage => Role::Owner,
+        ScopedAction::Manage | ScopedAction::Work => Role::Owner,
         ScopedAction::Post
         | ScopedAction::Consume
         | ScopedAction::Invoke
+        | ScopedAction::Reference
+        | ScopedAction::Signal
         | ScopedAction::Deploy => Role::Member,
     }
 }

@@ -147,6 +147,8 @@ pub enum Denial {
     SignInRefused(Box<str>),
     OtherProject,
     AdminRequired,
+    /// Only a task's current attempt writes its journal.
+    AttemptRequired,
     RunnerRequired,
     /// A runner's token was used for another API.
     RunnerOnly,
@@ -233,7 +235,14 @@ impl fmt::Display for Denial {
             Denial::AdminRequired => {
                 f.write_str("This operation requires the admin token or an operator token")
             }
-            Denial::RunnerRequired => f.write_str("This operation requires a runner token"),
+            Denial::AttemptRequired => f.write_str(
+                "Only a task's own token may save its steps or start its waits. Use the token that \
+                 the attempt was given, and do not set BESSEMER_TOKEN in the code package",
+            ),
+            Denial::RunnerRequired => f.write_str(
+                "This operation requires a runner token, or for a worker a project token with the \
+                 permission `work`. Create that with `bessemer token create --worker`",
+            ),
             Denial::RunnerOnly => f.write_str("This is a runner token; it can only run tasks"),
             Denial::RunnerScope => {
                 f.write_str("This runner token does not cover the requested pools or tasks")

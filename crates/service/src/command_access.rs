@@ -2,10 +2,12 @@
 //! whichever protocol, stream or transaction it came by.
 
 use bessemer_engine::read_work;
-use bessemer_model::ScopedAction::{Consume, Deploy, Invoke, Manage, Post};
+use bessemer_model::ScopedAction::{Consume, Deploy, Invoke, Manage, Post, Signal};
+use bessemer_model::notify::NotifyAction;
 use bessemer_model::permission::pool_resource;
 use bessemer_model::push::Destination;
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
+use bessemer_model::work::step::StepAction;
 use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
 use bessemer_model::{
     CodeName, Command, DeadLetterPatch, Handle, Permission, PoolName, ProjectId, QueueCommand,
@@ -15,7 +17,9 @@ use bessemer_model::{
 
 use crate::caller::{Caller, Denial};
 use crate::failure::ServiceError;
+use crate::notify::may_subscribe;
 use crate::service::{Freshness, Service};
+use crate::work::may_link;
 
 /// What a command names instead of a code's name.
 #[derive(Clone, Copy)]
@@ -59,6 +63,9 @@ impl Service {
             WorkCommand::PutCode { name, settings, .. } => {
                 return self.may_deploy(caller, project, name, settings).await;
             }
+            WorkCommand::MoveWaitingTasks { code } => {
+                return self.may_move(caller, project, code).await;
+            }
             WorkCommand::PauseCode { code, .. }
             | WorkCommand::SetCodeLimits { code, .. }
             | WorkCommand::DeleteCode { code } => (&[Deploy], Subject::Code(code)),
@@ -71,7 +78,11 @@ impl Service {
             }
             WorkCommand::SubmitTasks { tasks } => {
                 caller.check(Invoke, project, None, Freshness::Current)?;
-                return tasks.iter().try_for_each(may_start);
+                tasks.iter().try_for_each(may_start)?;
+                return tasks.iter().try_for_each(|task| may_link(caller, project, task));
+            }
+            WorkCommand::ChangeReference { name, change } => {
+                return self.authorize_reference(caller, project, name, change).await;
             }
             WorkCommand::TaskGroup(command) => {
                 return self.authorize_task_group(caller, project, command).await;
@@ -85,6 +96,12 @@ impl Service {
             WorkCommand::CancelTask { task } | WorkCommand::SetProgress { task, .. } => {
                 (&[Manage], Subject::Task(*task))
             }
+            WorkCommand::Step(step) => match step.action {
+                StepAction::Signal { .. } => (&[Signal], Subject::Task(step.task)),
+                StepAction::Save { .. } | StepAction::Wait { .. } => {
+                    return caller.attempt_of(step.task).and_then(|_| caller.is_in(project));
+                }
+            },
             WorkCommand::RetryTask { task, .. } => (&[Invoke, Manage], Subject::Task(*task)),
             WorkCommand::CreateSchedules { schedules } => {
                 caller.check(Manage, project, None, Freshness::Current)?;
@@ -113,6 +130,7 @@ impl Service {
             | WorkCommand::LoseRunner { .. }
             | WorkCommand::DrainRunner { .. }
             | WorkCommand::AssignTasks { .. }
+            | WorkCommand::EnableRefill { .. }
             | WorkCommand::AssignMessages { .. }
             | WorkCommand::ReportAttempts { .. } => return caller.may_operate(),
         };
@@ -176,7 +194,10 @@ impl Service {
         if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds_in(project, one)) {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
-        let has_destination = settings.on_success.is_some() || settings.on_failure.is_some();
+        self.may_move_by_upload(caller, project, name, settings).await?;
+        let has_destination = settings.on_success.is_some()
+            || settings.on_failure.is_some()
+            || settings.on_abort.is_some();
         let pool = settings.defaults.pool.as_ref();
         if caller.permissions().is_none()
             || (settings.secrets.is_empty() && !has_destination && pool.is_none())
@@ -189,6 +210,11 @@ impl Service {
         let before = newest.map(|code| code.settings);
         for to in settings.changed_destinations(before.as_ref()) {
             may_send(caller, project, to)?;
+        }
+        if let Some(hook) = &settings.on_abort
+            && before.as_ref().is_none_or(|before| before.on_abort != settings.on_abort)
+        {
+            caller.may_do(Invoke, project, hook.as_str())?;
         }
         if pool != before.as_ref().and_then(|before| before.defaults.pool.as_ref())
             && let Some(resource) = pool.and_then(|pool| pool_resource(pool.as_str()))
@@ -262,6 +288,12 @@ fn authorize_plain(
             authorize_route(caller, project, route)
         }
         Command::Routing(RoutingCommand::DeleteRoute(_)) => may_manage_routes(caller, project),
+        Command::Routing(RoutingCommand::Notify { action, .. }) => match action {
+            NotifyAction::Put(_) | NotifyAction::Delete | NotifyAction::Test { .. } => {
+                may_subscribe(caller, project)
+            }
+            NotifyAction::Report { .. } | NotifyAction::Heartbeat => caller.may_operate(),
+        },
         Command::Transaction { commands } => {
             caller.authorize(crate::Action::Transact, crate::Resource::Project(project))?;
             commands.iter().try_for_each(|command| authorize_plain(caller, project, command))
@@ -343,7 +375,7 @@ pub(crate) fn may_manage_routes(caller: &Caller, project: &ProjectId) -> Result<
 }
 
 /// Refuses a scoped caller unless it has `action` for every name.
-fn may_do_all(
+pub(crate) fn may_do_all(
     caller: &Caller,
     project: &ProjectId,
     action: ScopedAction,

@@ -129,7 +129,7 @@ impl fmt::Display for ServiceError {
             ServiceError::TooManyWaiters { limit } => write!(
                 f,
                 "The project's limit of {limit} waiting long polls is reached. Use a shorter \
-                 wait, or ask the operator to raise the limit"
+                 wait, or ask an operator to raise the quota waiters_max"
             ),
             ServiceError::TooManyBackups { limit } => write!(
                 f,

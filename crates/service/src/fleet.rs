@@ -24,6 +24,8 @@ pub struct RunnerSummary {
     pub pools: Vec<PoolName>,
     pub slots: u32,
     pub used: u32,
+    /// Tasks that it holds in addition to `used`, because they share slots.
+    pub extra_tasks: u32,
     /// Memory that it offers to tasks that declare theirs, and that its tasks declare.
     pub memory_mib: u64,
     pub memory_used_mib: u64,
@@ -47,6 +49,13 @@ pub struct Pause {
 }
 
 impl RunnerSummary {
+    /// Of a worker, which joins one group.
+    pub(crate) fn of_worker(view: RunnerView, now: Millis) -> RunnerSummary {
+        let mut summary = RunnerSummary::empty();
+        summary.add(view, now);
+        summary
+    }
+
     /// The sum of no groups.
     fn empty() -> RunnerSummary {
         let (pools, version, last_contact) = Default::default();
@@ -54,6 +63,7 @@ impl RunnerSummary {
             pools,
             slots: 0,
             used: 0,
+            extra_tasks: 0,
             memory_mib: 0,
             memory_used_mib: 0,
             drained: true,
@@ -68,6 +78,7 @@ impl RunnerSummary {
     fn add(&mut self, view: RunnerView, now: Millis) {
         self.slots += view.slots;
         self.used += view.used;
+        self.extra_tasks += view.shared.extra_tasks();
         self.memory_mib += u64::from(RunnerMemory::of(view.capabilities.as_ref()).total_mib);
         self.memory_used_mib += u64::from(view.memory_used_mib);
         self.drained &= view.drained;
@@ -163,10 +174,11 @@ impl Service {
     }
 
     /// Why a waiting task of `project` cannot start in `pool`, if a pause or a drain is the reason.
+    /// `pool` is `None` for a function of workers, which no drain affects.
     pub fn maintenance_hint(
         &self,
         project: &ProjectId,
-        pool: &PoolName,
+        pool: Option<&PoolName>,
     ) -> Result<Option<String>, ServiceError> {
         if self.groups.of_project(project).consensus.cluster().tasks_paused {
             return Ok(Some(
@@ -175,6 +187,7 @@ impl Service {
                     .to_owned(),
             ));
         }
+        let Some(pool) = pool else { return Ok(None) };
         let (drained, serving) = self.drained_in(project, pool)?;
         Ok((drained > 0 && drained == serving).then(|| {
             format!(

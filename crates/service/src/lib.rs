@@ -34,6 +34,7 @@ mod messages;
 mod monitoring;
 mod moves;
 mod node_policies;
+mod notify;
 mod operators;
 mod options;
 mod projects;
@@ -71,9 +72,11 @@ pub use bessemer_duties::sqs::{self, account_number};
 pub use bessemer_engine::read_activity::{Consumers, QueueHistory, TokenView};
 pub use bessemer_engine::read_applications::ApplicationView;
 pub use bessemer_engine::read_blocked::BoundedCount;
+pub use bessemer_engine::read_deployments::{DeploymentRow, LeftReason, TaskCounts};
 pub use bessemer_engine::read_keys::{KeyLimit, KeyView};
 pub use bessemer_engine::read_messages::{BuriedPage, MessageStatus, Peek, Stage};
 pub use bessemer_engine::read_scan::{Filter as MessageFilter, StageKind};
+pub use bessemer_engine::read_workers::WorkerPool;
 pub use bessemer_model::QuotaPatch;
 pub use caller::{Caller, Credential, Denial, Principal};
 pub use cluster::{ClusterView, GroupView};
@@ -96,6 +99,10 @@ pub use monitoring::{
 pub use monitoring::{Blocker, QueueExplanation, QueueRoute, QueueRoutes, WaitCause, WaitKind};
 pub use moves::NewMove;
 pub use node_policies::{PolicyComparison, PolicyDifference};
+pub use notify::{
+    DeliveryStatus, NotifyFormat, NotifyObserver, NotifyOptions, OpenItem, SubscriptionChange,
+    SubscriptionView, notification_kinds,
+};
 pub use options::Options;
 pub use projects::{ProjectListing, ProjectView};
 pub use push::{PushObserver, PushOptions};
@@ -110,7 +117,7 @@ pub use scan::{Excerpt, FoundMessage, MessagePage, MessageSearch, TextMatcher};
 pub use secrets::{KeyMissing, Rotated, SecretView};
 pub use service::{Duty, Freshness, Service};
 pub use sessions::{SESSION_LIFE, SealedSession, SessionView, Sessions};
-pub use sign_ins::{GroupRole, Person, SignInPolicy};
+pub use sign_ins::{GroupRole, Person, PersonMapping, SignInPolicy};
 pub use signing::AccessKey;
 pub use stats::{
     CodeUsage, DailyUsage, Point, ProjectHistory, QueueStats, UsageCursor, UsagePage, UsageQuery,
@@ -119,12 +126,15 @@ pub use subscribers::{LastAttempt, PushStatus, SubscriberView};
 pub use tokens::{MintedToken, NewToken};
 pub use traces::{SpanOutcome, SpanSink, TaskSpan};
 pub use work::lineage;
+pub use work::{AddedPart, FoundReference, ReadReferences};
 pub use work::{
     AttemptView, CodeView, HandedTo, HeldTasks, Invocation, Keep, ListTasks, LogPiece, LoginView,
     NewRevision, OpenPackage, PackageChange, PackageSource, Page, Part, PendingInvocation,
     PoolView, Revised, RevisionView, RolledBack, RunnerDesk, RunnerStart, RunnerView, ScheduleView,
     Slots, Spent, StateSet, StoredPackage, TaskView, UpcomingRun, parse_cron,
 };
-pub use work::{BulkAction, BulkOutcome, FoundTask, FoundTasks};
+pub use work::{BulkAction, BulkOutcome, FoundTask, FoundTasks, RetryOptions};
 pub use work::{Cause, FailureGroup, Failures, TaskSearch};
+pub use work::{Deployments, DescribeCode, Rollback, RollbackRequest};
 pub use work::{GroupRow, MemberQuery, MemberView};
+pub use work::{WorkerFunctions, WorkerJoin, WorkerSupply, Workers};

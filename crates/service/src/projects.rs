@@ -25,6 +25,8 @@ pub struct ProjectView {
     pub share: Share,
     /// Tasks that runners have.
     pub running: u64,
+    /// Slots that they use.
+    pub slots_used: u64,
     pub history: History,
 }
 
@@ -80,10 +82,11 @@ impl Service {
         let view = self.view(id, freshness).await?;
         let found = read::project(view.as_ref(), id)?.ok_or_else(|| project_missing(id))?;
         let work = read_waiting::share(view.as_ref(), id)?;
+        let slots_used = read_waiting::slots_used(view.as_ref(), id)?;
         let history = read_work::history(view.as_ref(), id)?;
         let ((share, running), id) = (work.unwrap_or_default(), id.clone());
         let ProjectInfo { name, quota, usage, .. } = found;
-        Ok(ProjectView { id, name, quota, usage, share, running, history })
+        Ok(ProjectView { id, name, quota, usage, share, running, slots_used, history })
     }
 
     /// The project's id and name, which every token of it may know.

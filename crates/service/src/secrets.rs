@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bessemer_duties::{EncryptionKey, Owner};
-use bessemer_engine::{read, read_logins, read_security};
+use bessemer_engine::{read, read_logins, read_notify, read_security};
 use bessemer_model::limits::{SECRET_BYTES_MAX, SECRETS_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::security::check_secret_name;
@@ -199,8 +199,8 @@ impl Service {
         (with, without)
     }
 
-    /// Activates this node's first key, and re-encrypts every secret, access key and registry
-    /// password with it. Repeating a call that failed part-way finishes it.
+    /// Activates this node's first key, and re-encrypts every stored value with it.
+    /// Repeating a call that failed part-way finishes it.
     /// Refuses: `KeyMissing`; with `force`, values that no member can decrypt are skipped instead.
     pub async fn rotate_key(&self, caller: &Caller, force: bool) -> Result<Rotated, ServiceError> {
         caller.may_operate()?;
@@ -242,22 +242,23 @@ impl Service {
             Rotated { key: key.id(), reencrypted: 0, unreadable: 0, was_active: false };
         for group in self.groups.all() {
             self.catch_up(group, Freshness::Current).await?;
-            let mut previous = cluster();
+            // The cluster itself can have subscriptions.
+            let mut project = cluster();
             loop {
-                let next =
-                    group.consensus.find(|rows| read::list_projects(rows, previous.as_str(), 1));
-                let Some(project) = next?.pop() else { break };
-                for command in self.reencryptions(group, &project.id, key)? {
+                for command in self.reencryptions(group, &project, key)? {
                     let Some(command) = command else {
                         rotated.unreadable += 1;
                         continue;
                     };
                     rotated.reencrypted += 1;
                     if writes {
-                        self.apply_in(group, &project.id, command).await?;
+                        self.apply_in(group, &project, command).await?;
                     }
                 }
-                previous = project.id;
+                let next =
+                    group.consensus.find(|rows| read::list_projects(rows, project.as_str(), 1));
+                let Some(next) = next?.pop() else { break };
+                project = next.id;
             }
         }
         Ok(rotated)
@@ -297,7 +298,16 @@ impl Service {
                 let what = Encrypted::AccessKey { id: row.token.id };
                 Some(SecurityCommand::Reencrypt { what, from: row.ciphertext, to })
             });
-        Ok(secrets.chain(logins).chain(access_keys).collect())
+        let mut all: Vec<_> = secrets.chain(logins).chain(access_keys).collect();
+        for row in group.consensus.find(|rows| read_notify::subscriptions(rows, project))? {
+            let owner = Owner::Subscription { project, name: &row.name };
+            all.extend(row.ciphertexts().filter(|from| is_old(from)).map(|from| {
+                let to = key.encrypt(owner, &self.keyring.decrypt(owner, from)?);
+                let what = Encrypted::Subscription { name: row.name.clone() };
+                Some(SecurityCommand::Reencrypt { what, from: from.clone(), to })
+            }));
+        }
+        Ok(all)
     }
 
     async fn apply_in(

@@ -34,8 +34,8 @@ use crate::runner_tokens::RunnerTokens;
 use crate::scan::Pacer;
 use crate::traces::without_traces;
 use crate::waiters::Waiters;
-use crate::work::Watched;
 use crate::work::defaults::with_fallbacks;
+use crate::work::{Subject, Watched};
 
 /// How often the lines of waiters are compared with the state: hints may be lost.
 const PATROL_PERIOD: Duration = Duration::from_secs(1);
@@ -313,6 +313,9 @@ impl Service {
                 Effect::TokenRevoked { token, .. } => tokens.forget(token),
                 Effect::TaskChanged { task } => self.watched.changed(*task),
                 Effect::TaskGroupEnded { group } => self.watched.changed(*group),
+                Effect::ReferenceChanged { project, name } => {
+                    self.watched.changed(Subject::reference(*project, name));
+                }
                 // Not asked for.
                 Effect::GarbageLeft
                 | Effect::MoveStarted
@@ -372,6 +375,7 @@ fn concerns_us(effect: &Effect) -> bool {
             | Effect::TokenRevoked { .. }
             | Effect::TaskChanged { .. }
             | Effect::TaskGroupEnded { .. }
+            | Effect::ReferenceChanged { .. }
     )
 }
 

@@ -1,4 +1,4 @@
-//! Sign-ins of people: maps a provider's groups to roles, and stores, checks and ends sign-ins.
+//! Sign-ins of people: maps groups and people to roles, and stores, checks and ends sign-ins.
 //!
 //! Not here: verifying who a person is (`IdentityProvider`), and cookies (`sessions.rs`).
 //! Invariants: a sign-in is valid only while its record exists; its rights come from this node's
@@ -25,6 +25,8 @@ use crate::projects::ProjectListing;
 use crate::service::{Freshness, Service};
 
 const PREFIX: &str = "bsm_user_";
+/// Precedes the email address in `SignInRecord::groups`.
+const EMAIL_MARK: char = ' ';
 
 /// Who may sign in, and with which rights. The default admits nobody.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -32,8 +34,28 @@ pub struct SignInPolicy {
     pub issuer: String,
     pub operator_groups: Vec<String>,
     pub roles: Vec<GroupRole>,
+    /// By verified email address, without regard to ASCII case.
+    pub emails: PersonMapping,
+    pub subjects: PersonMapping,
     /// How long a sign-in lasts.
     pub life_ms: u64,
+}
+
+/// The rights of individual people. Each is treated as a group of one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PersonMapping {
+    pub operators: Vec<String>,
+    pub roles: Vec<GroupRole>,
+}
+
+impl PersonMapping {
+    pub fn is_empty(&self) -> bool {
+        self.names().next().is_none()
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.operators.iter().chain(self.roles.iter().map(|one| &one.group))
+    }
 }
 
 /// The members of `group` have at least `role` in `project`.
@@ -67,6 +89,14 @@ impl Person {
         }
     }
 
+    fn grant(&mut self, operators: &[String], roles: &[GroupRole], is_own: impl Fn(&str) -> bool) {
+        self.is_operator |= operators.iter().any(|name| is_own(name));
+        for one in roles.iter().filter(|one| is_own(&one.group)) {
+            let role = self.roles.entry(one.project.clone()).or_insert(one.role);
+            *role = one.role.max(*role);
+        }
+    }
+
     fn at(self, address: Arc<str>) -> Caller {
         Caller { address, ..Caller::new(Principal::Person(Arc::new(self))) }
     }
@@ -78,21 +108,57 @@ impl SignInPolicy {
     }
 
     fn person(&self, record: &SignInRecord) -> Person {
-        // Another provider's groups mean nothing here, even if their names are the same.
-        let groups = if *record.issuer == *self.issuer { &record.groups[..] } else { &[] };
-        let is_in = |group: &str| groups.iter().any(|own| **own == *group);
-        let mut roles = BTreeMap::new();
-        for one in self.roles.iter().filter(|one| is_in(&one.group)) {
-            let role = roles.entry(one.project.clone()).or_insert(one.role);
-            *role = one.role.max(*role);
-        }
-        Person {
+        let mut person = Person {
             id: record.id.clone(),
             subject: record.subject.clone(),
             name: record.name.clone(),
-            is_operator: self.operator_groups.iter().any(|group| is_in(group)),
-            roles,
+            is_operator: false,
+            roles: BTreeMap::new(),
+        };
+        // Another provider's groups and people mean nothing here, even if their names are the same.
+        if *record.issuer != *self.issuer {
+            return person;
         }
+        let email = record.groups.iter().find_map(|group| group.strip_prefix(EMAIL_MARK));
+        person.grant(&self.operator_groups, &self.roles, |name| {
+            record.groups.iter().any(|own| **own == *name)
+        });
+        person.grant(&self.emails.operators, &self.emails.roles, |name| {
+            email.is_some_and(|own| own.eq_ignore_ascii_case(name))
+        });
+        person
+            .grant(&self.subjects.operators, &self.subjects.roles, |name| *record.subject == *name);
+        person
+    }
+
+    /// Why a person has no role in an existing project, and the remedy.
+    fn explain_refusal(&self, identity: &VerifiedIdentity, person: &Person) -> String {
+        if !person.roles.is_empty() {
+            return "the projects of your roles do not exist. Ask an operator to check oidc_roles, \
+                    oidc_email_roles and oidc_subject_roles, which take the ids of projects and \
+                    not their names"
+                .to_owned();
+        }
+        let of_groups = if identity.has_group_overage {
+            "you are in more groups than fit in an ID token (Microsoft Entra's group overage). Ask \
+             an operator to emit only the groups that are assigned to the application, or to use \
+             app roles with oidc_groups_claim = \"roles\""
+        } else if identity.groups.is_empty() {
+            "the identity provider reported no groups. Ask an operator to check your groups, \
+             oidc_scopes and oidc_groups_claim"
+        } else {
+            "none of your groups is mapped to a role. Ask an operator to add one to oidc_roles"
+        };
+        let of_email = match identity.email {
+            Some(_) => ", or your email address to oidc_email_roles",
+            None if self.emails.is_empty() => "",
+            None => ". The provider reported no verified email address",
+        };
+        let subject = &person.subject;
+        format!(
+            "{of_groups}. An operator can also add your subject {subject:?} to \
+             oidc_subject_roles{of_email}"
+        )
     }
 }
 
@@ -121,15 +187,7 @@ impl Service {
             .with_list("roles", roles);
         self.catch_up_all().await?;
         if !person.is_operator && self.projects_of(&person)?.is_empty() {
-            let why = if identity.groups.is_empty() {
-                "the identity provider reported no groups. Ask an operator to check your groups, \
-                 oidc_scopes and oidc_groups_claim"
-            } else if person.roles.is_empty() {
-                "none of your groups is mapped to a role. Ask an operator to add one to oidc_roles"
-            } else {
-                "the projects of your groups do not exist. Ask an operator to check oidc_roles, \
-                 which takes the ids of projects and not their names"
-            };
+            let why = self.options.sign_in.explain_refusal(&identity, &person);
             let change = change.with_list("groups", &identity.groups);
             self.audit_failure(&person.at(address), &cluster(), &[change], "Forbidden").await;
             return Err(refused(format!("{} has no access: {why}", record.name)));
@@ -152,7 +210,12 @@ impl Service {
             return Err(refused(format!("The ID token's subject must have {rule}")));
         }
         let mapped = identity.groups.iter().filter(|group| policy.maps(group));
-        let groups: Vec<Box<str>> = mapped.map(|group| group.as_str().into()).collect();
+        let mut groups: Vec<Box<str>> = mapped.map(|group| group.as_str().into()).collect();
+        if let Some(email) = &identity.email
+            && policy.emails.names().any(|name| name.eq_ignore_ascii_case(email))
+        {
+            groups.push(format!("{EMAIL_MARK}{email}").into());
+        }
         if groups.len() > SIGN_IN_GROUPS_MAX {
             return Err(refused(format!(
                 "You are in more than {SIGN_IN_GROUPS_MAX} mapped groups. Ask an operator to \
@@ -284,7 +347,13 @@ mod tests {
             role,
         });
         let (roles, operator_groups) = (roles.into(), vec!["ops".into()]);
-        let policy = SignInPolicy { issuer: "own".into(), operator_groups, roles, life_ms: 1 };
+        let policy = SignInPolicy {
+            issuer: "own".into(),
+            operator_groups,
+            roles,
+            life_ms: 1,
+            ..Default::default()
+        };
         let record = SignInRecord {
             id: TokenId::new("t"),
             secret_hash: [0; 32],

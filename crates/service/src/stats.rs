@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use bessemer_engine::read_activity::{self, Consumers, QueueHistory};
 use bessemer_engine::read_blocked::{self, BoundedCount};
+use bessemer_engine::read_outcomes::{self, CodeSums};
 use bessemer_engine::read_stats::{self, ProjectStats};
 pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
-use bessemer_engine::{read, read_queue_admin, read_work};
+use bessemer_engine::{read, read_queue_admin};
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{StatsRange, TaskTotals, day_of};
-use bessemer_model::work::CodeRef;
 use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, QueueName, Rejection, TextMap};
 use bessemer_seam::kv::KvRead;
 
@@ -72,6 +72,8 @@ pub struct CodeUsage {
     pub totals: TaskTotals,
     /// One for each day, oldest first.
     pub days: Vec<DailyUsage>,
+    /// Failures of the last 24 hours that have no retry.
+    pub unresolved_failures: u64,
 }
 
 /// A view of a project that exists.
@@ -239,9 +241,9 @@ impl Service {
         let name = code.as_str();
         caller.may_read_named(project, name, freshness)?;
         let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
-        if read_work::code(rows.as_ref(), project, &CodeRef::Name(code.clone()))?.is_none() {
+        let Some(stats) = read_stats::code(rows.as_ref(), project, code, now)? else {
             return Err(Rejection::CodeMissing { code: name.into() }.into());
-        }
+        };
         let (today, mut usage) = (day_of(now), CodeUsage::default());
         for day in first_of(days.min(USAGE_DAYS_KEPT), today)..=today {
             let found = read_stats::usage_of_code(rows.as_ref(), project, day, name)?;
@@ -249,7 +251,27 @@ impl Service {
             usage.totals.merge(&totals);
             usage.days.push(DailyUsage { day, code: name.into(), totals });
         }
-        Ok(usage)
+        Ok(CodeUsage { unresolved_failures: stats.unresolved_failures, ..usage })
+    }
+
+    /// `read_outcomes::code_sums` of the code packages that the caller may read.
+    pub async fn code_sums(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        days: u64,
+        freshness: Freshness,
+    ) -> Result<CodeSums, ServiceError> {
+        caller.may_read_some(project, freshness)?;
+        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        if days == 0 {
+            self.require_version(Some(project), ClusterVersion::V4).await?;
+        }
+        let id = project.clone();
+        let read = move || read_outcomes::code_sums(rows.as_ref(), &id, days, now);
+        let mut found = self.paced(project, read).await??;
+        found.codes.retain(|(code, _)| caller.sees(code.name.as_str()));
+        Ok(found)
     }
 
     async fn stats_view(

@@ -54,6 +54,8 @@ pub enum SpanOutcome {
     Ended(End),
     /// The attempt has no result, for this reason if one is recorded.
     Lost(Option<&'static str>),
+    /// The attempt ended to let the task wait.
+    Suspended,
 }
 
 /// Takes the spans that this node reports. Its methods must not wait.
@@ -184,6 +186,7 @@ fn spans(traced: &TracedTask, number: u32) -> impl Iterator<Item = TaskSpan> + u
             (TaskSpan { outcome, ..span(SpanPhase::Wait, since, end) }, None)
         }
         Some(ran) => {
+            let outcome = if ran.suspended { Some(SpanOutcome::Suspended) } else { outcome };
             let run = TaskSpan {
                 runner: Some(ran.runner.clone()),
                 worker_started_at: ran.started_at,

@@ -38,6 +38,13 @@ groups:
           summary: One more node failure stops cluster {{ $labels.cluster }}.
           runbook: docs/runbooks.md#bessemerquorumatrisk
 
+      - alert: BessemerReplicaDiverged
+        expr: bessemer_replica_diverged == 1
+        labels: {severity: page}
+        annotations:
+          summary: Node {{ $labels.instance }} of cluster {{ $labels.cluster }} diverged, and may hold the only copy of some writes.
+          runbook: docs/runbooks.md#bessemerreplicadiverged
+
       - alert: BessemerNodeDown
         expr: up{job="bessemer"} == 0 and on (cluster) up{job="bessemer"} == 1
         for: 5m

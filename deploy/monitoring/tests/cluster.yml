@@ -233,6 +233,20 @@ tests:
               summary: Node n4 of cluster a is running out of disk space, with 10GiB left.
               runbook: docs/runbooks.md#bessemerdiskfilling
 
+  - name: a replica diverges
+    interval: 1m
+    input_series:
+      - {series: 'bessemer_replica_diverged{cluster="a", instance="n1"}', values: 0x4 1x4}
+    alert_rule_test:
+      - {alertname: BessemerReplicaDiverged, eval_time: 4m, exp_alerts: []}
+      - alertname: BessemerReplicaDiverged
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a, instance: n1}
+            exp_annotations:
+              summary: Node n1 of cluster a diverged, and may hold the only copy of some writes.
+              runbook: docs/runbooks.md#bessemerreplicadiverged
+
   - name: a clock drifts
     interval: 1m
     input_series:

@@ -179,7 +179,7 @@ impl Door {
             Kind::Upload => UPLOAD_BYTES_MAX,
             _ if rpc.is_for_runners() => runners::REQUEST_BYTES_MAX,
             Kind::Look | Kind::Change | Kind::Watch | Kind::Stream => {
-                self.options().request_bytes_max
+                self.options().native_bytes_max(rpc.path)
             }
         }
     }

@@ -6,15 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES, RESULT_BYTES_MAX};
-use bessemer_model::{PackageId, RunnerId, TaskId};
+use bessemer_model::{CodeName, PackageId, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_remote::warm;
-use bessemer_service::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
+use bessemer_service::{
+    HeldTasks, OpenPackage, RunnerDesk, RunnerStart, WorkerFunctions, WorkerJoin,
+};
 use bessemer_wire_core::Message;
 use bessemer_wire_core::v1::{
     GetGroupsRequest, GetGroupsResponse, GetJobRequest, GetJobResponse, GetWarmPlanRequest,
-    RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerPackagePart,
-    RunnerPackageRequest, RunnerReportRequest, RunnerReportResponse, RunnerStart as Start,
+    RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerJoinResponse,
+    RunnerPackagePart, RunnerPackageRequest, RunnerReportRequest, RunnerReportResponse,
+    RunnerStart as Start,
 };
 use futures_util::future::{Either, select};
 use futures_util::stream::unfold;
@@ -30,7 +33,7 @@ use crate::respond::{Refusal, log};
 
 /// Of one request. The largest has one part of an attempt's log and its result; a runner merges only
 /// smaller reports.
-pub(super) const REQUEST_BYTES_MAX: usize = 1 << 20;
+pub(super) const REQUEST_BYTES_MAX: usize = 2 << 20;
 const _: () = assert!(LOG_PART_BYTES_MAX + RESULT_BYTES_MAX + (64 << 10) <= REQUEST_BYTES_MAX);
 
 fn unreadable(why: Unreadable) -> Refusal {
@@ -47,16 +50,32 @@ fn desk(cx: &Context, start: Option<Start>) -> Result<RunnerDesk, Refusal> {
 
 impl Handler for GetGroupsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        Ok(GetGroupsResponse { groups: cx.service.group_count() as u32 })
+        let worker_group = cx.service.worker_group(&cx.caller)?.map(|group| group as u32);
+        let leads_worker_group = worker_group.is_some_and(|it| cx.service.leads_group(it as usize));
+        let groups = cx.service.group_count() as u32;
+        Ok(GetGroupsResponse { groups, worker_group, leads_worker_group })
     }
 }
 
 impl Handler for RunnerJoinRequest {
-    async fn handle(self, cx: &Context) -> Handled<Self> {
+    async fn handle(mut self, cx: &Context) -> Handled<Self> {
         let desk = desk(cx, self.start.clone())?;
-        let again = self.again;
+        let (again, functions) = (self.again, self.functions.take());
         let offer = shapes::offer(desk.runner().clone(), self).map_err(unreadable)?;
-        Ok(shapes::grant_of(desk.join(offer, again).await?))
+        let Some(functions) = functions else {
+            return Ok(shapes::grant_of(desk.join(offer, again).await?));
+        };
+        let names = functions.names.into_iter().map(CodeName::new).collect();
+        let functions = WorkerFunctions { digest: functions.digest.to_vec(), names };
+        Ok(match desk.join_worker(offer, again, functions).await? {
+            WorkerJoin::NeedsFunctions => {
+                RunnerJoinResponse { needs_functions: true, ..Default::default() }
+            }
+            WorkerJoin::Joined { grant, uncovered } => RunnerJoinResponse {
+                uncovered_functions: uncovered.iter().map(ToString::to_string).collect(),
+                ..shapes::grant_of(grant)
+            },
+        })
     }
 }
 
@@ -93,7 +112,7 @@ const LIST_JOBS_BYTES_MAX: usize = 128 << 10;
 struct Lists {
     held: HeldTasks,
     with_jobs: bool,
-    /// The attempts of the previous list. The first list has no jobs: after a reconnect, its
+    /// The attempts that the runner knows. The first list has no jobs: after a reconnect, its
     /// attempts are running already.
     listed: Option<BTreeSet<(TaskId, u32)>>,
 }
@@ -103,8 +122,7 @@ impl Lists {
         let tasks = self.held.next().await?;
         let (mut jobs, mut bytes) = (Vec::new(), 0);
         if self.with_jobs
-            && let Some(listed) =
-                self.listed.replace(tasks.iter().map(|it| (it.task, it.attempt)).collect())
+            && let Some(listed) = &self.listed
         {
             for held in &tasks {
                 if listed.contains(&(held.task, held.attempt)) {
@@ -118,7 +136,12 @@ impl Lists {
                 jobs.push(job);
             }
         }
-        Some(RunnerHeldResponse { jobs, ..shapes::list_of(tasks) })
+        let (partial, listed) = (self.held.is_partial(), self.listed.get_or_insert_default());
+        if !partial {
+            listed.clear();
+        }
+        listed.extend(tasks.iter().map(|it| (it.task, it.attempt)));
+        Some(RunnerHeldResponse { jobs, partial, ..shapes::list_of(tasks) })
     }
 }
 
@@ -129,7 +152,7 @@ impl StreamHandler for RunnerHeldRequest {
         cx: Context,
         entered: Arc<Entered>,
     ) -> Result<Frames<RunnerHeldResponse>, Refusal> {
-        let held = desk(&cx, self.start)?.held().await?;
+        let held = desk(&cx, self.start)?.held(self.allow_partial).await?;
         let held = Lists { held, with_jobs: self.with_jobs, listed: None };
         let ending = ending(entered);
         Ok(Box::pin(unfold(Some((held, ending)), |state| async move {

@@ -99,6 +99,7 @@ fn code_of(refusal: &Refusal) -> Code {
         Refusal::NotMessageId(_) => Code::NotFound,
         Refusal::Unsupported(_) | Refusal::NoRoute | Refusal::WrongVerb => Code::Unimplemented,
         Refusal::TooLarge { .. }
+        | Refusal::OverRequestLimit { .. }
         | Refusal::WebhookTooLarge { .. }
         | Refusal::PackageTooLarge { .. } => Code::ResourceExhausted,
         Refusal::TooSlow | Refusal::DeadlineOver { .. } => Code::DeadlineExceeded,
@@ -153,6 +154,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::PoolMissing { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::SecretMissing { .. }
+        | Rejection::NotificationMissing { .. }
         | Rejection::RouteUnknown { .. }
         | Rejection::EgressAddressMissing { .. }
         | Rejection::EgressSetMissing { .. }
@@ -162,6 +164,9 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         Rejection::ReservationRequired { .. }
         | Rejection::ReservationStale { .. }
         | Rejection::TaskEnded { .. }
+        | Rejection::TaskSuspending { .. }
+        | Rejection::WaitTimedOut { .. }
+        | Rejection::RunBusy { .. }
         | Rejection::TaskGroupExists { .. }
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
@@ -191,6 +196,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::RetryKeyMismatch
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::StepInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }
@@ -255,6 +261,7 @@ fn outcome_of(refusal: &Refusal) -> Outcome {
         | Refusal::PackageTooLarge { .. }
         | Refusal::Unsupported(_)
         | Refusal::TooLarge { .. }
+        | Refusal::OverRequestLimit { .. }
         | Refusal::WebhookTooLarge { .. }
         | Refusal::NoRoute
         | Refusal::WrongVerb => Outcome::Refused,
@@ -320,6 +327,8 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::CodeMissing { code } => vec![("code", code.to_string())],
         Rejection::TaskMissing { task }
         | Rejection::TaskEnded { task }
+        | Rejection::TaskSuspending { task }
+        | Rejection::RunBusy { task }
         | Rejection::AttemptEnded { task } => {
             vec![("task", task.to_string())]
         }
@@ -351,7 +360,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::TaskGroupExists { group }
         | Rejection::TaskGroupClosed { group, .. }
         | Rejection::TaskGroupBusy { group } => vec![("task_group", group.to_string())],
+        Rejection::WaitTimedOut { name } => vec![("step", name.to_string())],
         Rejection::MoveMissing { id } => vec![("move_task", id.to_string())],
+        Rejection::NotificationMissing { name } => vec![("notification", name.to_string())],
         Rejection::RouteUnknown { route } => vec![("route", route.to_string())],
         Rejection::EgressAddressTaken { address, .. }
         | Rejection::EgressAddressMissing { address } => vec![("address", address.to_string())],
@@ -364,6 +375,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::TransactionMember
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
+        | Rejection::StepInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }

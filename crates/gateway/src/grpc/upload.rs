@@ -53,7 +53,7 @@ async fn next(
     held.free(held.of_next());
     message.map_err(|_| Refusal::TooSlow)?.map_err(|status| match status.code() {
         Code::OutOfRange | Code::ResourceExhausted => {
-            Refusal::TooLarge { bytes_max: options.request_bytes_max }
+            Refusal::OverRequestLimit { bytes_max: options.request_bytes_max }
         }
         Code::Unavailable => ServiceError::NotDone(NotDone::Overloaded).into(),
         Code::DeadlineExceeded => Refusal::TooSlow,

@@ -29,6 +29,7 @@ fn shown(ApplicationView { row, resources }: ApplicationView, now: Millis) -> Ap
         holder: row.holder.into(),
         locked: row.locked_until > now,
         locked_at_ms: row.locked_at.0,
+        registrations: row.registrations.into_iter().map(Into::into).collect(),
     }
 }
 
@@ -52,6 +53,8 @@ impl Handler for UpdateApplicationRequest {
             environment: self.environment.map(Into::into),
             own: resources(self.own)?,
             disown: resources(self.disown)?,
+            registration: self.registration.into(),
+            deployment: self.deployment.map(super::deployments::report).transpose()?,
         };
         cx.service.update_application(&cx.caller, &cx.project, update, cx.key()).await?;
         Ok(UpdateApplicationResponse {})

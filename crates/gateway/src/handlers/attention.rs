@@ -67,7 +67,11 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::TaskGroupFailed => v1::AttentionKind::TaskGroupFailed,
         AttentionKind::CodeMissing => v1::AttentionKind::CodeMissing,
         AttentionKind::NodesDiffer => v1::AttentionKind::NodesDiffer,
+        AttentionKind::NoWorker => v1::AttentionKind::NoWorker,
+        AttentionKind::TasksFailed => v1::AttentionKind::TasksFailed,
+        AttentionKind::ScheduleSkipped => v1::AttentionKind::ScheduleSkipped,
     };
-    let AttentionItem { subject, count, age, detail, .. } = item;
-    v1::AttentionItem { kind: kind.into(), subject, count, age_ms: age.map(|age| age.0), detail }
+    let AttentionItem { subject, count, age, detail, error, task, .. } = item;
+    let (age_ms, task) = (age.map(|age| age.0), task.map(|id| id.to_string()));
+    v1::AttentionItem { kind: kind.into(), subject, count, age_ms, detail, error, task }
 }

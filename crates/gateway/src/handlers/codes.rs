@@ -50,6 +50,12 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
         warm: settings.warm,
         handler: settings.handler.into(),
         warm_min: settings.warm_min,
+        lambda_compat: settings.lambda_compat,
+        on_workers: settings.on_workers,
+        at_most_once: settings.at_most_once,
+        revision_policy: if settings.runs_latest { v1::RevisionPolicy::Latest.into() } else { 0 },
+        instance_concurrency: settings.instance_concurrency,
+        on_abort: settings.on_abort.map(|code| code.to_string()).unwrap_or_default(),
         pool: settings.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         timeout_ms: settings.defaults.timeout.map(|timeout| timeout.0),
         memory_mib: settings.defaults.memory_mib,
@@ -68,7 +74,7 @@ fn checksum(digest: Option<[u8; 32]>) -> String {
     digest.map(|digest| blake3::Hash::from(digest).to_string()).unwrap_or_default()
 }
 
-fn code(cx: &Context, view: CodeView) -> Code {
+pub(super) fn code(cx: &Context, view: CodeView) -> Code {
     Code {
         limits: (view.limits != Default::default()).then(|| code_limits::shown(&view)),
         name: view.name.to_string(),
@@ -82,6 +88,8 @@ fn code(cx: &Context, view: CodeView) -> Code {
         changed_at_ms: view.changed_at.0,
         waiting: view.waiting,
         running: view.running,
+        application: String::new(),
+        waiting_on_older_revisions: 0,
     }
 }
 
@@ -98,10 +106,12 @@ impl Handler for ListCodesRequest {
 
 impl Handler for GetCodeRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        Ok(code(
-            cx,
-            cx.service.code(&cx.caller, &cx.project, &named(&self.code), cx.freshness).await?,
-        ))
+        let view =
+            cx.service.code(&cx.caller, &cx.project, &named(&self.code), cx.freshness).await?;
+        let older = cx.service.waiting_on_older_revisions(&cx.project, view.id)?;
+        let owner = cx.service.application_of(&cx.caller, &cx.project, &view.name)?;
+        let application = owner.unwrap_or_default();
+        Ok(Code { waiting_on_older_revisions: older, application, ..code(cx, view) })
     }
 }
 

@@ -25,13 +25,14 @@ fn state(runner: &RunnerSummary) -> RunnerState {
     }
 }
 
-fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
+pub(super) fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
     RunnerInfo {
         name: name.to_string(),
         state: state(&runner).into(),
         pools: runner.pools.iter().map(ToString::to_string).collect(),
         slots: runner.slots,
         used: runner.used,
+        extra_tasks: runner.extra_tasks,
         memory_mib: runner.memory_mib,
         memory_used_mib: runner.memory_used_mib,
         drained: runner.drained,

@@ -3,8 +3,8 @@
 use bessemer_model::push::PushState;
 use bessemer_model::work::failure::summary;
 use bessemer_model::work::{End, TaskState};
-use bessemer_model::{DeadLetterReason, QueueName};
-use bessemer_service::lineage::{Link, Presence, Present, Start, Subject};
+use bessemer_model::{DeadLetterReason, QueueName, TaskId};
+use bessemer_service::lineage::{Link, Presence, Present, Start, Step, Subject};
 use bessemer_service::{GroupRow, PushStatus, Stage, TaskView};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::tasks::shown_state;
 use super::{Handled, Handler};
+use crate::arguments;
 use crate::names::task_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -37,8 +38,11 @@ impl Handler for GetMessageLineageRequest {
 async fn lineage(cx: &Context, start: Start) -> Result<Lineage, Refusal> {
     let found = cx.service.lineage(&cx.caller, &cx.project, start, cx.freshness).await?;
     let (mut steps, mut last_error) = (Vec::<LineageStep>::new(), None);
+    let calls = found.steps.iter().filter_map(call).collect();
+    let payloads = cx.service.payload_starts(&cx.caller, &cx.project, calls).await?;
     for step in found.steps {
-        let is_nested = matches!(step.link, Link::Delivery | Link::Member | Link::Batch);
+        let is_nested =
+            matches!(step.link, Link::Delivery | Link::Member | Link::Batch | Link::Started);
         let shown = LineageStep {
             link: link(step.link).into(),
             parent: step.parent.map(|at| at as u32),
@@ -46,6 +50,7 @@ async fn lineage(cx: &Context, start: Start) -> Result<Lineage, Refusal> {
             requested: found.requested == Some(steps.len()),
             failed: step.is_failed,
             omitted: step.omitted as u32,
+            arguments: call(&step).and_then(|id| payloads.get(&id)).map(|it| arguments::shown(it)),
             ..subject(&step.subject)
         };
         if step.is_last_error {
@@ -54,6 +59,14 @@ async fn lineage(cx: &Context, start: Start) -> Result<Lineage, Refusal> {
         steps.push(shown);
     }
     Ok(Lineage { steps, last_error, partial: found.is_partial, restricted: found.is_restricted })
+}
+
+/// The step's task, if only its arguments may distinguish it from its siblings.
+fn call(step: &Step) -> Option<TaskId> {
+    match (&step.subject, step.link) {
+        (Subject::Task(task), Link::Member | Link::Started) => Some(task.id),
+        _ => None,
+    }
 }
 
 fn link(link: Link) -> LineageLink {
@@ -69,6 +82,7 @@ fn link(link: Link) -> LineageLink {
         Link::DeadLetter => LineageLink::DeadLetter,
         Link::Moved => LineageLink::Moved,
         Link::Batch => LineageLink::Batch,
+        Link::Started => LineageLink::Started,
     }
 }
 
@@ -124,6 +138,7 @@ fn message(presence: &Presence) -> LineageStep {
     match presence {
         Presence::Present(it) => present(it),
         Presence::DeadLettered => described("dead_lettered", []),
+        Presence::Redriven(at) => LineageStep { at_ms: Some(at.0), ..described("redriven", []) },
         Presence::Moved => described("moved", []),
         Presence::Processed => described("processed", []),
         Presence::Gone => described("gone", ["It was acknowledged or deleted, or it has expired"]),
@@ -131,7 +146,7 @@ fn message(presence: &Presence) -> LineageStep {
     }
 }
 
-fn present(Present { status, origin, report, is_redriven }: &Present) -> LineageStep {
+fn present(Present { status, origin, report, is_redriven, .. }: &Present) -> LineageStep {
     let state = match status.stage {
         Stage::Ready => "ready",
         Stage::Blocked => "blocked",

@@ -1,7 +1,7 @@
 //! List pages cut to what a client accepts: for gRPC, 4 MiB per message by default.
 //!
-//! Only lists of codes, revisions, schedules and pools can reach that size. The others have at most
-//! 100 entries of a few KiB, and reserve and peek return at most `RESERVE_BYTES_MAX`.
+//! Only lists of codes, revisions, schedules, pools and references can reach that size. The others
+//! have at most 100 entries of a few KiB, and reserve and peek return at most `RESERVE_BYTES_MAX`.
 //! Invariant: a page that was cut keeps at least one entry, and its `next` names the last one.
 
 use bessemer_wire_core::Message;

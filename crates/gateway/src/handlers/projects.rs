@@ -89,6 +89,7 @@ impl Handler for GetProjectRequest {
             retry_keys: found.usage.retry_keys,
             tokens: found.usage.tokens,
             running_tasks: found.running,
+            slots_used: Some(found.slots_used).filter(|slots| *slots < found.running),
             short_keys: found.usage.short_keys,
             history_tasks: history.map(|history| history.tasks),
             history_bytes: history.map(|history| history.bytes),

@@ -1,4 +1,4 @@
-//! New revisions of a code: uploads and rollbacks.
+//! New revisions of a code: uploads and rollbacks, and moves of waiting tasks to them.
 //!
 //! Invariant: a package is validated before any of it is stored, so a bad one replaces nothing.
 
@@ -11,12 +11,13 @@ use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runti
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire_core::v1::{
-    self, PutCodeRequest, PutCodeResponse, RollbackCodeRequest, RollbackCodeResponse,
+    self, MoveWaitingTasksRequest, MoveWaitingTasksResponse, PutCodeRequest, PutCodeResponse,
+    RevisionPolicy, RollbackCodeRequest, RollbackCodeResponse,
 };
 
 use super::tokens::permissions;
 use super::{Handled, Handler};
-use super::{code_limits, priority};
+use super::{code_limits, listed, priority};
 use crate::names::pool;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -51,6 +52,13 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         warm: given.warm,
         handler: given.handler.into(),
         warm_min: given.warm_min,
+        lambda_compat: given.lambda_compat,
+        on_workers: given.on_workers,
+        at_most_once: given.at_most_once,
+        runs_latest: listed("revision_policy", given.revision_policy)?
+            == Some(RevisionPolicy::Latest),
+        instance_concurrency: given.instance_concurrency,
+        on_abort: Some(given.on_abort).filter(|code| !code.is_empty()).map(CodeName::new),
         defaults: TaskDefaults {
             pool: Some(pool(&given.pool)).filter(|pool| !pool.is_inherited()),
             timeout: given.timeout_ms.map(Millis),
@@ -138,13 +146,19 @@ impl Handler for PutCodeRequest {
 /// `PutCode`, with the package in `spool` instead of `body`.
 pub(crate) async fn put(
     cx: &Context,
-    body: PutCodeRequest,
+    mut body: PutCodeRequest,
     spool: Option<Spool>,
 ) -> Result<PutCodeResponse, Refusal> {
-    let settings = settings(body.settings.unwrap_or_default())?;
+    let given = body.settings.unwrap_or_default();
+    // `keep_settings` would otherwise take the default for an omitted setting.
+    if given.revision_policy == i32::from(RevisionPolicy::Pinned) {
+        body.drop_settings.push("revision_policy".into());
+    }
+    let settings = settings(given)?;
     let settings = CodeSettings {
         limits: code_limits::patch(body.limits)?,
         git_commit: body.git_commit.into(),
+        moves_waiting: body.move_waiting,
         ..settings
     };
     let name = CodeName::new(body.code.as_str());
@@ -160,8 +174,16 @@ pub(crate) async fn put(
     let source = CodeName::new(body.package_from.as_str());
     let package = package_from(&source, body.package_from_revision, spool.is_some())?;
     let new = NewRevision { package, ..new };
-    let (Revised { revision, dropped, .. }, warnings) = store(cx, new, merged, spool).await?;
-    Ok(PutCodeResponse { name: body.code, revision, dropped_settings: dropped, warnings })
+    let (Revised { revision, dropped, moved, waiting_older, .. }, warnings) =
+        store(cx, new, merged, spool).await?;
+    Ok(PutCodeResponse {
+        name: body.code,
+        revision,
+        dropped_settings: dropped,
+        warnings,
+        moved,
+        waiting_on_older_revisions: waiting_older,
+    })
 }
 
 /// The upload's settings, with those that it keeps.
@@ -224,7 +246,10 @@ pub(crate) async fn store(
     mut merged: CodeSettings,
     mut spool: Option<Spool>,
 ) -> Result<(Revised, Vec<String>), Refusal> {
-    if merged.implies_warm() {
+    // A zip ends an `on_workers` that would only be kept.
+    let has_zip = spool.is_some() || matches!(new.package, PackageChange::From { .. });
+    merged.on_workers &= new.settings.on_workers || !has_zip;
+    if merged.implies_warm() && !merged.on_workers {
         complete_warm(cx, &mut new, &mut merged, spool.as_mut()).await?;
     }
     let merged = &merged;
@@ -259,8 +284,10 @@ impl Handler for RollbackCodeRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = CodeName::new(self.code.as_str());
         let revision = (self.revision > 0).then_some(self.revision);
-        let done =
-            cx.service.roll_back_code(&cx.caller, &cx.project, name, revision, cx.key()).await?;
+        let done = cx
+            .service
+            .roll_back_code(&cx.caller, &cx.project, name, revision, self.move_waiting, cx.key())
+            .await?;
         let done = done.ok_or(Refusal::NoRevision(revision))?;
         let pinned = done.pinned.map(|image| {
             let restored = done.restored;
@@ -275,6 +302,17 @@ impl Handler for RollbackCodeRequest {
             restored_revision: done.restored,
             dropped_settings: done.revised.dropped,
             warnings: pinned.into_iter().collect(),
+            moved: done.revised.moved,
+            waiting_on_older_revisions: done.revised.waiting_older,
         })
+    }
+}
+
+impl Handler for MoveWaitingTasksRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let code = CodeRef::Name(CodeName::new(self.code));
+        let (revision, moved) =
+            cx.service.move_waiting_tasks(&cx.caller, &cx.project, code, cx.key()).await?;
+        Ok(MoveWaitingTasksResponse { revision, moved })
     }
 }

@@ -1,7 +1,9 @@
 //! Routes: put, list, delete. `routed` serves them.
 
 use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
-use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme};
+use bessemer_model::route::{
+    EventFormat, FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme,
+};
 use bessemer_model::{CodeName, Millis, QueueName, Quota, Rejection};
 use bessemer_wire_core::v1::{
     self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
@@ -22,6 +24,11 @@ const SCHEMES: [(v1::RouteAuth, SignatureScheme); 4] = [
     (v1::RouteAuth::StandardWebhooks, SignatureScheme::StandardWebhooks),
 ];
 
+const FORMATS: [(v1::EventFormat, EventFormat); 2] = [
+    (v1::EventFormat::HttpApi, EventFormat::HttpApi),
+    (v1::EventFormat::FunctionUrl, EventFormat::FunctionUrl),
+];
+
 fn invalid<T>(why: &str) -> Result<T, Refusal> {
     Err(Rejection::setting(why).into())
 }
@@ -38,6 +45,8 @@ fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> 
         None if content_type.is_empty() => None,
         None => return invalid("reply_content_type is only for a fixed reply. Set reply"),
     };
+    let named = listed::<v1::EventFormat>("event_format", given.event_format)?;
+    let event_format = FORMATS.iter().find(|(name, _)| Some(*name) == named).map(|(_, it)| *it);
     match (given.code.as_str(), given.queue.as_str()) {
         ("", "") => invalid("A route needs a target. Set code or queue"),
         (code, "") => Ok(RouteTarget::Code {
@@ -46,9 +55,11 @@ fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> 
             timeout: quota.trigger_timeout(given.timeout_ms.map(Millis)),
             wait: given.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis),
             reply,
+            event_format,
         }),
         ("", _) if is_for_code => invalid("A route to a queue has no pool, timeout_ms or wait_ms"),
         ("", _) if reply.is_some() => invalid("A route to a queue has no reply"),
+        ("", _) if event_format.is_some() => invalid("A route to a queue has no event_format"),
         ("", queue) => Ok(RouteTarget::Queue(QueueName::new(queue))),
         _ => invalid("A route has one target. Set either code or queue"),
     }
@@ -94,7 +105,9 @@ fn shown(cx: &Context, route: Route) -> HttpRoute {
     };
     match route.target {
         RouteTarget::Queue(queue) => settings.queue = queue.to_string(),
-        RouteTarget::Code { code, mut pool, mut timeout, wait, reply } => {
+        RouteTarget::Code { code, mut pool, mut timeout, wait, reply, event_format } => {
+            let named = FORMATS.iter().find(|(_, known)| Some(*known) == event_format);
+            settings.event_format = named.map_or(0, |(name, _)| (*name).into());
             cx.show_trigger(&code, &mut pool, Some(&mut timeout));
             (settings.code, settings.pool) = (code.to_string(), pool.to_string());
             (settings.timeout_ms, settings.wait_ms) = (timeout.unless_inherited(), Some(wait.0));

@@ -128,6 +128,7 @@ fn schedule_patch(
         pool: task.pool.as_deref().map(pool),
         label: task.label.map(Into::into),
         key: task.key.map(Into::into),
+        expires: task.expires_ms.map(|after| Some(Millis(after))),
         start: moment("start_at_ms", given.start_at_ms)?,
         timetable: changed_timetable(&old.asked.timetable, every, cron, time_zone)?,
         end: moment("end_at_ms", given.end_at_ms)?.map(Some),
@@ -142,6 +143,7 @@ fn schedule_patch(
             "priority" => patch.priority.replace(None).is_some(),
             "pool" => patch.pool.replace(PoolName::inherited()).is_some(),
             "timeout_ms" => patch.timeout.replace(quota.inherited_timeout()).is_some(),
+            "expires_ms" => patch.expires.replace(None).is_some(),
             "repeat" => {
                 patch.start = patch.start.or(old.next);
                 patch.timetable.replace(Timetable::Once).is_some()
@@ -149,7 +151,7 @@ fn schedule_patch(
             _ => {
                 let why = format!(
                     "clear contains {name:.32}; allowed values are end_at_ms, runs_max, priority, \
-                     pool, timeout_ms and repeat"
+                     pool, timeout_ms, expires_ms and repeat"
                 );
                 return Err(Refusal::Bad(why));
             }
@@ -215,6 +217,10 @@ fn schedule(cx: &Context, mut view: ScheduleView) -> Schedule {
         runs: view.runs,
         errors: view.errors,
         skipped: view.skipped,
+        skipped_in_a_row: view.recent.skipped.count,
+        running_task: view.running.map(|task| task.to_string()),
+        last_success_at_ms: view.recent.last_success.map(|(at, _)| at.0),
+        last_success_task: view.recent.last_success.map(|(_, task)| task.to_string()),
         queued: view.queued,
         message: view.message.into(),
     }

@@ -1,13 +1,15 @@
 //! Statistics: history, a queue's consumers, daily usage, and the timings of a code package.
 
+use std::cmp::Reverse;
+
 use bessemer_model::activity::CONSUMERS_MAX;
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{DAY_MS, Histogram, StatsRange, TaskTotals};
 use bessemer_model::{CodeName, QueueName};
 use bessemer_service::{DailyUsage, Point, ProjectHistory, UsageCursor, UsageQuery};
 use bessemer_wire_core::v1::{
-    self, GetCodeStatsRequest, GetQueueStatsRequest, GetStatsRequest, ListConsumersRequest,
-    ListUsageRequest, ListUsageResponse,
+    self, CodeSort, GetCodeStatsRequest, GetQueueStatsRequest, GetStatsRequest,
+    ListCodeStatsRequest, ListConsumersRequest, ListUsageRequest, ListUsageResponse,
 };
 use chrono::{DateTime, NaiveDate};
 
@@ -18,6 +20,8 @@ use crate::respond::Refusal;
 const USAGE_PAGE_DEFAULT: u64 = 100;
 const USAGE_PAGE_MAX: u64 = 1_000;
 const CODE_DAYS_DEFAULT: u64 = 7;
+/// A list reads one row per day and code package.
+const LIST_DAYS_MAX: u64 = 31;
 
 impl Handler for GetStatsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
@@ -116,7 +120,7 @@ impl Handler for GetCodeStatsRequest {
         let code = CodeName::new(self.code.as_str());
         let usage =
             cx.service.code_usage(&cx.caller, &cx.project, &code, days, cx.freshness).await?;
-        let TaskTotals { ended, wait, run } = &usage.totals;
+        let TaskTotals { ended, wait, run, .. } = &usage.totals;
         let percentile = |of: &Histogram, percent| of.percentile(percent).map(|time| time.0);
         Ok(v1::CodeStats {
             code: self.code,
@@ -132,8 +136,44 @@ impl Handler for GetCodeStatsRequest {
             wait_ms_p50: percentile(wait, 50),
             wait_ms_p95: percentile(wait, 95),
             wait_ms_p99: percentile(wait, 99),
+            final_failures: usage.totals.final_failures(),
+            unresolved_failures: usage.unresolved_failures,
             days: usage.days.iter().map(shown_day).collect(),
         })
+    }
+}
+
+impl Handler for ListCodeStatsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let days = bounded("days", self.days, 0, LIST_DAYS_MAX)?;
+        let sort = listed::<CodeSort>("sort", self.sort)?.unwrap_or_default();
+        let found = cx.service.code_sums(&cx.caller, &cx.project, days, cx.freshness).await?;
+        let codes = found.codes.iter().map(|(code, sums)| v1::CodeSummary {
+            code: code.name.to_string(),
+            revision: code.revision,
+            paused: code.paused,
+            changed_at_ms: code.changed_at.0,
+            waiting: code.delayed + code.waiting,
+            running: code.running,
+            complete: sums.complete,
+            failed: sums.failed,
+            final_failures: sums.final_failures,
+            unresolved_failures: code.unresolved_failures,
+            wait_ms_mean: sums.wait_ms.checked_div(sums.started),
+            run_ms_mean: sums.run_ms.checked_div(sums.started),
+        });
+        let mut codes: Vec<_> = codes.collect();
+        // Stable, so equal ones stay in the order of their names.
+        codes.sort_by_key(|code| {
+            Reverse(match sort {
+                CodeSort::Unspecified | CodeSort::Name => (None, 0),
+                CodeSort::Rate => (Some(code.complete + code.failed), 0),
+                CodeSort::Failures => (Some(code.final_failures), code.failed),
+                CodeSort::Wait => (code.wait_ms_mean, 0),
+                CodeSort::Run => (code.run_ms_mean, 0),
+            })
+        });
+        Ok(v1::ListCodeStatsResponse { codes, from_ms: found.from.0, now_ms: found.now.0 })
     }
 }
 
@@ -188,17 +228,19 @@ fn shown_point(point: &Point) -> v1::StatsPoint {
         push_failed: point.activity.push_failed,
         tasks_complete: point.tasks_complete,
         tasks_failed: point.tasks_failed,
+        tasks_final_failures: point.tasks_final_failures,
         messages: point.messages,
         tasks_waiting: point.tasks_waiting,
     }
 }
 
 fn shown_day(row: &DailyUsage) -> v1::UsageDay {
-    let TaskTotals { ended, wait, run } = &row.totals;
+    let TaskTotals { ended, wait, run, .. } = &row.totals;
     let start = i64::try_from(row.day * DAY_MS).ok().and_then(DateTime::from_timestamp_millis);
     v1::UsageDay {
         day: start.unwrap_or_default().date_naive().to_string(),
         code: row.code.to_string(),
+        final_failures: row.totals.final_failures(),
         complete: ended.complete,
         error: ended.error,
         timed_out: ended.timed_out,

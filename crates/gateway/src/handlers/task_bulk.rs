@@ -1,7 +1,7 @@
 //! Retrying and cancelling several tasks in one request.
 
 use bessemer_model::{PoolName, TaskId};
-use bessemer_service::BulkAction;
+use bessemer_service::{BulkAction, RetryOptions};
 use bessemer_wire_core::v1::{BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse};
 
 use super::{Handled, Handler};
@@ -27,6 +27,7 @@ async fn change(
     Ok(BulkTasksResponse {
         changed: outcome.changed.len() as u32,
         skipped: outcome.skipped,
+        early: outcome.early,
         remaining: outcome.remaining.iter().map(TaskId::to_string).collect(),
     })
 }
@@ -34,7 +35,13 @@ async fn change(
 impl Handler for BulkRetryTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
-        change(cx, &self.tasks, BulkAction::Retry { pool }).await
+        let options = RetryOptions {
+            pool,
+            keeps_due: self.keep_due,
+            fresh: self.fresh,
+            ..Default::default()
+        };
+        change(cx, &self.tasks, BulkAction::Retry(options)).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Task groups: create, fill, seal, cancel, delete and read.
+//! Task groups: create, fill, seal, cancel, retry, delete and read.
 
 use std::str::FromStr;
 
@@ -17,6 +17,7 @@ use super::codes::shown_destination;
 use super::revisions::destination;
 use super::tasks::{handed_to, new_task};
 use super::{Handled, Handler, listed, page};
+use crate::arguments;
 use crate::names::number;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -50,6 +51,7 @@ impl Handler for v1::CreateTaskGroupRequest {
             name: self.name.as_str().into(),
             then: self.then.map(|given| destination("then", given)).transpose()?,
             payload: self.then_payload.into(),
+            callback_on_success: self.callback_on_success,
             seal_within: self.seal_within_ms.map_or(TASK_GROUP_SEAL_DEFAULT, Millis),
             trace: None,
         };
@@ -84,6 +86,14 @@ impl Handler for v1::CancelTaskGroupRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let command = TaskGroupCommand::Cancel { group: GroupRef::named(&self.group) };
         Ok(change(cx, &self.group, command).await?.1)
+    }
+}
+
+impl Handler for v1::RetryTaskGroupRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let command = TaskGroupCommand::Retry { group: GroupRef::named(&self.group) };
+        let (outcome, group) = change(cx, &self.group, command).await?;
+        Ok(v1::RetryTaskGroupResponse { group: Some(group), created: outcome.created })
     }
 }
 
@@ -131,7 +141,13 @@ impl Handler for v1::ListTaskGroupMembersRequest {
             .task_group_members(&cx.caller, &cx.project, &self.group, &query, cx.freshness)
             .await?;
         let next = page.members.last().filter(|_| page.has_more).map(|last| last.index.to_string());
-        let members = page.members.into_iter().map(shown_member).collect();
+        let tasks = page.members.iter().filter(|_| self.arguments).map(|it| it.row.task).collect();
+        let payloads = cx.service.payload_starts(&cx.caller, &cx.project, tasks).await?;
+        let member = |it: MemberView| v1::TaskGroupMember {
+            arguments: payloads.get(&it.row.task).map(|payload| arguments::shown(payload)),
+            ..shown_member(it)
+        };
+        let members = page.members.into_iter().map(member).collect();
         Ok(v1::ListTaskGroupMembersResponse { members, next })
     }
 }
@@ -142,20 +158,27 @@ fn cursor<T: FromStr>(previous: &str) -> Result<Option<T>, Refusal> {
 }
 
 fn shown(row: GroupRow) -> TaskGroup {
+    let uncopied = row.retry.progress.map_or(0, |it| it.total.saturating_sub(row.counts.total()));
     TaskGroup {
         name: row.name.into(),
         state: shown_state(row.state).into(),
         message: row.message.into(),
-        total: row.counts.total(),
-        pending: row.counts.pending,
+        total: row.counts.total() + uncopied,
+        pending: row.counts.pending + uncopied,
         complete: row.counts.complete,
         failed: row.counts.failed,
         cancelled: row.counts.cancelled,
         results_dropped: row.results_dropped,
         then: row.then.map(shown_destination),
+        callback_on_success: row.callback_on_success,
         callback: row.callback.map(handed_to),
         codes: row.codes.iter().map(CodeName::to_string).collect(),
+        retry_of: row.retry.of.map(|group| group.name.into()).unwrap_or_default(),
+        retried_as: row.retry.by.map(|group| group.name.into()).unwrap_or_default(),
+        not_rerun: row.retry.not_rerun,
+        preparing: row.retry.progress.is_some(),
         created_at_ms: row.created_at.0,
+        started_by: row.started_by.map(|id| id.to_string()),
         seal_by_ms: (row.state == GroupState::Open).then_some(row.seal_by.0),
         ended_at_ms: row.ended_at.map(|at| at.0),
     }
@@ -172,6 +195,7 @@ fn shown_member(MemberView { index, row, result }: MemberView) -> v1::TaskGroupM
         message: row.message.into(),
         result: result.map(Into::into),
         result_dropped: row.is_result_dropped,
+        arguments: None,
     }
 }
 

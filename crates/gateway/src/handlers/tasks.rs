@@ -5,6 +5,7 @@ use bessemer_model::work::{CodeRef, End, NewTask, RetryHint, TaskOptions, TaskSt
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
     AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
+    WorkerSupply,
 };
 use bessemer_wire_core::v1::{
     self, Attempt, CancelTaskRequest, CancelTaskResponse, ExplainTaskRequest, Explanation,
@@ -36,7 +37,14 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
         pool: pool(&given.pool),
         label: given.label.into(),
         trace: trace_context::of_fields(&given.traceparent, &given.tracestate)?,
-        options: TaskOptions { key: given.key.into(), unique },
+        options: TaskOptions {
+            key: given.key.into(),
+            unique,
+            expires: given.expires_ms.map(Millis),
+            reference: given.reference.into(),
+            once: given.once.into(),
+            retry_of: (!given.retry_of.is_empty()).then(|| task_id(&given.retry_of)),
+        },
     })
 }
 
@@ -51,6 +59,7 @@ pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
         pool: task.pool.to_string(),
         label: task.label.into(),
         key: task.options.key.into(),
+        expires_ms: task.options.expires.map(|after| after.0),
         ..v1::NewTask::default()
     }
 }
@@ -112,6 +121,7 @@ fn summary(task: &TaskView) -> Option<String> {
 
 /// A task as a list has it.
 pub(super) fn task(view: TaskView) -> Task {
+    let due = view.created_at.after(view.delay);
     let (traceparent, tracestate) = trace_context::shown(view.trace.as_ref());
     Task {
         warning: warning(&view),
@@ -139,19 +149,36 @@ pub(super) fn task(view: TaskView) -> Task {
         again: view.again.map(|id| id.to_string()),
         payload: None,
         attempts: Vec::new(),
+        run_ms: view
+            .attempts
+            .last()
+            .filter(|it| it.ended_at.is_some() && !it.lost && it.took.run > Millis::ZERO)
+            .map(|it| it.took.run.0),
         batch: view.batch.map(|it| v1::TaskBatch { messages: it.messages, failed: it.failed }),
         message_id: view.message_id.map(|id| id.to_string()),
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),
+        started_by: view.started_by.map(|id| id.to_string()),
+        failed_groups: Vec::new(),
+        failed_tasks: Vec::new(),
         handed_to: view.handed_to.map(handed_to),
         group_index: view.group.as_ref().and_then(|link| link.member),
         group: view.group.map(|link| link.name.into()),
         unique: view.unique.into(),
+        reference: view.reference.into(),
         after: view.after.map(|id| id.to_string()),
+        due_at_ms: view
+            .ended_at
+            .and_then(|ended| (view.delay > Millis::ZERO && due > ended).then_some(due.0)),
         delayed_until_ms: match view.state {
             TaskState::Delayed { until } => Some(until.0),
             _ => None,
         },
+        expires_at_ms: view.expires_at.map(|at| at.0),
+        expired: view.has_expired,
+        wait: view.wait.map(super::steps::shown_wait),
+        has_steps: view.has_steps,
+        error: None,
         no_retry: view.retry_hint == Some(RetryHint::Never),
         retry_after_ms: view.retry_hint.and_then(RetryHint::delay).map(|delay| delay.0),
         traceparent,
@@ -177,6 +204,7 @@ fn attempt(view: AttemptView) -> Attempt {
         started_at_ms: view.started_at.map(|at| at.0),
         ended_at_ms: view.ended_at.map(|at| at.0),
         lost: view.lost,
+        suspended: view.suspended,
         lost_reason: view.lost_reason.map(str::to_owned),
         code_ms: view.took.code.0,
         create_ms: view.took.create.0,
@@ -188,13 +216,32 @@ fn attempt(view: AttemptView) -> Attempt {
     }
 }
 
+pub(super) fn shown_error(document: &[u8]) -> Option<v1::TaskError> {
+    let error: serde_json::Value = serde_json::from_slice(document).ok()?;
+    let text = |key: &str| error[key].as_str().unwrap_or_default().to_owned();
+    Some(v1::TaskError {
+        kind: text("type"),
+        message: text("message"),
+        traceback: text("traceback"),
+    })
+}
+
 impl Handler for GetTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (id, wait) = (task_id(&self.task), Millis(self.wait_ms));
-        let (mut view, payload) =
+        let (view, payload) =
             cx.service.task_after(&cx.caller, &cx.project, id, wait, cx.freshness).await?;
-        let attempts = std::mem::take(&mut view.attempts).into_iter().map(attempt).collect();
-        Ok(Task { payload: Some(payload.into()), attempts, ..task(view) })
+        let attempts = view.attempts.iter().cloned().map(attempt).collect();
+        let error = cx.service.task_error(&cx.project, &view)?.as_deref().and_then(shown_error);
+        let failed = cx.service.failed_children(&cx.caller, &cx.project, &view)?;
+        Ok(Task {
+            payload: Some(payload.into()),
+            attempts,
+            error,
+            failed_groups: failed.groups.into_iter().map(|group| group.name.into()).collect(),
+            failed_tasks: failed.tasks.iter().map(|task| task.id.to_string()).collect(),
+            ..task(view)
+        })
     }
 }
 
@@ -214,6 +261,7 @@ impl Handler for ExplainTaskRequest {
                 Part::Run => TaskPart::Run,
                 Part::Report => TaskPart::Report,
                 Part::Lost => TaskPart::Lost,
+                Part::Wait => TaskPart::Suspended,
             };
             v1::Spent { part: part.into(), ms: spent.ms.0 }
         };
@@ -232,6 +280,9 @@ pub(crate) async fn hint(
     project: &ProjectId,
     task: &TaskView,
 ) -> Result<String, Refusal> {
+    if let Some(wait) = &task.wait {
+        return Ok(super::steps::wait_hint(task.id, wait));
+    }
     if let Some(before) = task.after {
         let value = &task.unique;
         return Ok(format!("It starts after task {before}, which has the unique value {value:?}"));
@@ -240,6 +291,7 @@ pub(crate) async fn hint(
         TaskState::Waiting => {}
         // Its runner reports what it waits for, such as an image.
         TaskState::Assigned | TaskState::Preparing => return Ok(task.message.to_string()),
+        TaskState::Ended(_) if task.has_expired => return Ok(task.message.to_string()),
         TaskState::Delayed { .. } | TaskState::Running | TaskState::Ended(_) => {
             return Ok(String::new());
         }
@@ -247,13 +299,19 @@ pub(crate) async fn hint(
     if let Some(hint) = service.restriction_hint(project, &task.pool)? {
         return Ok(hint);
     }
-    if let Some(hint) = service.maintenance_hint(project, &task.pool)? {
+    let workers = service.worker_supply(project, task.code, &task.pool)?;
+    if let Some(hint) =
+        service.maintenance_hint(project, workers.is_none().then_some(&task.pool))?
+    {
+        return Ok(hint);
+    }
+    if let Some(WorkerSupply::Missing(hint)) = workers {
         return Ok(hint);
     }
     // A node without slots joins too, if it holds egress addresses.
     let serves =
         |runner: &RunnerView| !runner.lost && runner.slots > 0 && runner.pools.contains(&task.pool);
-    if !service.runners(Freshness::Stale).await?.iter().any(serves) {
+    if workers.is_none() && !service.runners(Freshness::Stale).await?.iter().any(serves) {
         let pool = &task.pool;
         return Ok(format!(
             "No runner serves pool {pool}. Add it to the runner_pools of a node or the pools of a \
@@ -262,7 +320,7 @@ pub(crate) async fn hint(
     }
     // A scoped token may not see the project's limits.
     if let Ok(found) = service.project(caller, project, Freshness::Stale).await
-        && let Some(max) = found.share.running_max.filter(|max| found.running >= u64::from(*max))
+        && let Some(max) = found.share.running_max.filter(|max| found.slots_used >= u64::from(*max))
     {
         return Ok(format!(
             "The project is at its concurrency limit of {max}. Change it with `bessemer project \
@@ -279,6 +337,12 @@ pub(crate) async fn hint(
         Ok(code) if code.settings.concurrency_max.is_some_and(|max| code.running >= max.into()) => {
             let (name, running) = (&task.code_name, code.running);
             format!("The code {name} is at its concurrency limit, with {running} running")
+        }
+        Ok(_) | Err(_) if workers.is_some() => {
+            match (service.limit_hint(project, task).await?, workers) {
+                (Some(hint), _) | (None, Some(WorkerSupply::Busy(hint))) => hint,
+                (None, _) => String::new(),
+            }
         }
         Ok(_) | Err(_) => {
             let restriction = match service.egress_hint(project, &task.pool)? {
@@ -309,8 +373,14 @@ impl Handler for RetryTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (task, delay) = (task_id(&self.task), Millis(self.delay_ms));
         let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
+        let options = bessemer_service::RetryOptions {
+            delay,
+            pool,
+            keeps_due: self.keep_due,
+            fresh: self.fresh,
+        };
         let (id, existed) =
-            cx.service.retry_task(&cx.caller, &cx.project, task, delay, pool, cx.key()).await?;
+            cx.service.retry_task(&cx.caller, &cx.project, task, options, cx.key()).await?;
         Ok(RetryTaskResponse { id: id.to_string(), existed })
     }
 }

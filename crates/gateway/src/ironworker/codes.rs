@@ -96,6 +96,13 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         warm: false,
         handler: "".into(),
         warm_min: 0,
+        lambda_compat: false,
+        on_workers: false,
+        at_most_once: false,
+        runs_latest: false,
+        moves_waiting: false,
+        instance_concurrency: None,
+        on_abort: None,
         defaults: Default::default(),
         limits: Default::default(),
     };

@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::SCHEDULES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
+use bessemer_model::work::{Bounds, CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
 use bessemer_model::{Millis, ProjectId};
 use bessemer_service::{Freshness, ScheduleView};
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,8 @@ impl Asked {
         let once = (timetable == Timetable::Once).then_some(1);
         let mut task = self.task.read(timeouts)?;
         task.delay = self.task_delay.seconds().unwrap_or(Millis::ZERO);
+        Bounds::V3.check_delay(task.delay)?;
+        Bounds::V3.check_interval(&timetable)?;
         Ok(NewSchedule {
             name: "".into(),
             requested_start: None,
@@ -90,6 +92,13 @@ impl Asked {
             runs_max: self.run_times.positive().map(Some),
             ..self.task.read_patch(timeouts)
         };
+        // A client may send back the wider values of a schedule that `/v1` created.
+        if let Some(delay) = patch.delay.filter(|new| *new != old.task.delay) {
+            Bounds::V3.check_delay(delay)?;
+        }
+        if let Some(timetable) = patch.timetable.as_ref().filter(|new| **new != old.timetable) {
+            Bounds::V3.check_interval(timetable)?;
+        }
         Ok(patch.apply_to(old))
     }
 }

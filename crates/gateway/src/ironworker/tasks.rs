@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::TASKS_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{End, NewTask, SchedulePatch, TaskState};
+use bessemer_model::work::{Bounds, End, NewTask, SchedulePatch, TaskState};
 use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{Freshness, ListTasks, ServiceError, StateSet, TaskView};
 use serde::{Deserialize, Serialize};
@@ -80,11 +80,14 @@ impl AskedTask {
         })
     }
 
-    /// As `read`, with the trace context.
+    /// As `read`, for a submit: with the trace context, and within the limits of this API.
     fn read_traced(mut self, timeouts: Timeouts) -> Result<NewTask, Refusal> {
         let [parent, state] = [&mut self.traceparent, &mut self.tracestate].map(std::mem::take);
         let trace = trace_context::of_fields(&parent.or_empty(), &state.or_empty())?;
-        Ok(NewTask { trace, ..self.read(timeouts)? })
+        let task = NewTask { trace, ..self.read(timeouts)? };
+        Bounds::V3.check_payload(&task.payload)?;
+        Bounds::V3.check_delay(task.delay)?;
+        Ok(task)
     }
 
     /// The given fields as changes to a schedule, without the delay.
@@ -150,6 +153,7 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         trace: None,
         options: Default::default(),
     };
+    Bounds::V3.check_delay(task.delay)?;
     let (project, headers) = (call.project(), webhook::headers(&call));
     let id = call.service.submit_webhook(&call.caller, &project, task, headers, call.key()).await?;
     Ok(Reply::ok(&Hooked { id: id.to_string(), msg: "Queued up." }))
@@ -351,9 +355,11 @@ pub(super) async fn retry(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
     let body: RetryBody = parse(&call.body)?;
     let delay = body.delay.seconds().unwrap_or(Millis::ZERO);
+    Bounds::V3.check_delay(delay)?;
     let (project, task) = (call.project(), task(&call));
+    let options = bessemer_service::RetryOptions { delay, ..Default::default() };
     let (id, _) =
-        call.service.retry_task(&call.caller, &project, task, delay, None, call.key()).await?;
+        call.service.retry_task(&call.caller, &project, task, options, call.key()).await?;
     Ok(submitted(&[id]))
 }
 

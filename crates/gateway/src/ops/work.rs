@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bessemer_model::stats::{Activity, BUCKET_BOUNDS_MS, EndCounts, Histogram};
-use bessemer_model::{Millis, NodeId};
-use bessemer_service::{CodeSample, PeerSample, ProjectSample, QueueSample, WorkSamples};
+use bessemer_model::{Millis, NodeId, PoolName, ProjectId};
+use bessemer_service::{
+    CodeSample, PeerSample, ProjectSample, QueueSample, WorkSamples, WorkerPool,
+};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -32,6 +34,12 @@ impl Collector for WorkCollector {
         write_queues(&mut Writer { encoder: &mut encoder, rows: of_queues })?;
         write_codes(&mut Writer { encoder: &mut encoder, rows: of_codes })?;
         write_projects(&mut Writer { encoder: &mut encoder, rows: of_projects })?;
+        let pools = projects
+            .iter()
+            .flat_map(|it| it.worker_pools.iter().map(|(name, pool)| (&it.project, name, pool)));
+        let pools = Vec::from_iter(pools);
+        let pools = labeled(&pools, |(project, name, _)| vec![project.as_str(), name.as_str()]);
+        write_worker_pools(&mut Writer { encoder: &mut encoder, rows: pools })?;
         let names = labeled(&self.work.project_names, |(id, name)| vec![id.as_str(), &**name]);
         write_names(&mut Writer { encoder: &mut encoder, rows: names })?;
         write_peers(&mut Writer { encoder: &mut encoder, rows: peers.collect() })?;
@@ -175,6 +183,20 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         &["project", "code", "state"],
     );
     out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.totals.ended)))?;
+    let final_failures = Family::counter(
+        "bessemer_task_final_failures",
+        "Errors and timeouts that no automatic retry or redelivery followed",
+        &["project", "code"],
+    );
+    out.each(final_failures, |it| {
+        it.is_counted.then_some(Value::Count(it.stats.totals.final_failures()))
+    })?;
+    let unresolved = Family::gauge(
+        "bessemer_code_unresolved_failures",
+        "Tasks that failed in the last 24 hours and have not been retried",
+        &["project", "code"],
+    );
+    out.each(unresolved, |it| Some(Value::Count(it.stats.unresolved_failures)))?;
     let wait = Family::histogram(
         "bessemer_task_wait_seconds",
         "Time from the end of a task's delay to its first start, recorded when the task ends",
@@ -258,7 +280,8 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     let used = Family::gauge(
         "bessemer_quota_used",
         "What the project holds, by quota: messages, bytes, queues, retry_keys, tokens, schedules, \
-         codes, tasks, package_storage_bytes, task_groups, task_group_members or task_group_bytes",
+         codes, tasks, package_storage_bytes, task_groups, task_group_members, task_group_bytes, \
+         references, reference_bytes or step_bytes",
         &["project", "quota"],
     );
     out.split(used, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.used))))?;
@@ -269,6 +292,8 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     );
     out.split(limit, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.limit))))?;
     write_task_groups(out)?;
+    write_references(out)?;
+    write_steps(out)?;
     write_history(out)
 }
 
@@ -281,6 +306,23 @@ fn write_names<T>(out: &mut Writer<'_, '_, T>) -> fmt::Result {
     out.each(info, |_| Some(Value::Count(1)))
 }
 
+fn write_worker_pools(
+    out: &mut Writer<'_, '_, (&ProjectId, &PoolName, &WorkerPool)>,
+) -> fmt::Result {
+    let slots = Family::gauge(
+        "bessemer_worker_slots",
+        "Processes of the project's workers that serve the pool",
+        &["project", "pool"],
+    );
+    out.each(slots, |(.., pool)| Some(Value::Count(pool.slots.into())))?;
+    let demand = Family::gauge(
+        "bessemer_worker_demand_slots",
+        "Processes that the project's workers could use in the pool now",
+        &["project", "pool"],
+    );
+    out.each(demand, |(.., pool)| Some(Value::Count(pool.demand.slots(1))))
+}
+
 fn write_task_groups(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     let ended = Family::counter(
         "bessemer_task_groups",
@@ -290,6 +332,24 @@ fn write_task_groups(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     out.split(ended, |ProjectSample { task_groups: it, .. }| {
         Some([("complete", it.complete), ("failed", it.failed), ("cancelled", it.cancelled)])
     })
+}
+
+fn write_references(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
+    let evicted = Family::counter(
+        "bessemer_references_evicted",
+        "References of finished tasks that were removed before their expiry, for lack of space",
+        &["project"],
+    );
+    out.each(evicted, |it| Some(Value::Count(it.references.evicted)))
+}
+
+fn write_steps(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
+    let suspended = Family::gauge(
+        "bessemer_project_suspended_tasks",
+        "Tasks that sleep, or wait for a signal or for other tasks. They also count as delayed",
+        &["project"],
+    );
+    out.each(suspended, |it| Some(Value::Count(it.steps.suspended)))
 }
 
 /// Not part of `bessemer_quota_used`, on which operators alert: a full history is normal.

@@ -76,6 +76,14 @@ fn query_without(query: &str, tokens: &[&str]) -> String {
     query.split('&').filter(|pair| !is_credential(pair)).collect::<Vec<_>>().join("&")
 }
 
+fn parameters_json(route: &Route, path: &str) -> Option<String> {
+    let captured = route.key.capture(path)?.into_iter();
+    let decoded: BTreeMap<_, _> = captured
+        .map(|(name, value)| (name, percent_decode_str(value).decode_utf8_lossy()))
+        .collect();
+    (!decoded.is_empty()).then(|| serde_json::to_string(&decoded).expect("the keys are text"))
+}
+
 pub(super) fn for_target(head: &Parts, path: &str, route: &Route, body: Vec<u8>) -> RouteRequest {
     let tokens: Vec<String> =
         bearer(&head.headers).into_iter().chain(tokens_in_url(head)).collect();
@@ -98,12 +106,13 @@ pub(super) fn for_target(head: &Parts, path: &str, route: &Route, body: Vec<u8>)
         client_ip: address.0.to_string(),
         method: head.method.to_string(),
         path: path.to_owned(),
+        parameters_json: parameters_json(route, path),
         query: query_without(head.uri.query().unwrap_or_default(), &tokens),
         headers,
         headers_json,
         body,
         delivery_id: delivery_id.filter(|id| !id.is_empty()).map(|id| id.as_bytes().to_vec()),
-        trace: trace_context::of_headers(&head.headers),
+        trace: trace_context::of_public_headers(&head.headers),
     }
 }
 

@@ -56,7 +56,9 @@ async fn a_node_without_replication_ends_the_task_lists_of_remote_runners() {
     let start = Some(RunnerStart { group: 0, runner: "remote".into(), boot: 1 });
     let token = format!("Bearer {}", runners::TOKEN.replace(' ', "-"));
     let mut client = RunnerServiceClient::new(server.channel());
-    let held = client.held(bearing(&token, RunnerHeldRequest { start, with_jobs: false })).await;
+    let held = client
+        .held(bearing(&token, RunnerHeldRequest { start, with_jobs: false, allow_partial: false }))
+        .await;
     let mut lists = held.unwrap().into_inner();
     assert!(lists.message().await.unwrap().is_some());
     server.world.node.stalled.store(true, Ordering::SeqCst);

@@ -37,7 +37,7 @@ impl Server {
             pools,
         });
         let task = task.parse().expect("an id");
-        let assignments = vec![Assignment { task, runner, incarnation: INCARNATION }];
+        let assignments = vec![Assignment { task, runner, incarnation: INCARNATION, slot: None }];
         let assigned = self.of_runner(WorkCommand::AssignTasks { assignments });
         assert_eq!(assigned, WorkOutcome::Assigned { attempts: vec![Some(1)] });
         self.report(task, Event::Running(Took::default()));

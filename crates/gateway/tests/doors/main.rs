@@ -43,3 +43,4 @@ mod rust_client;
 mod task_failures;
 mod tls;
 mod uploads;
+mod worker_joins;

@@ -353,7 +353,7 @@ async fn schedules_are_made_shown_and_cancelled() {
     );
 
     for (schedule, code) in [
-        (json!({"task": task, "every_ms": 59_999}), "TimeOutOfRange"),
+        (json!({"task": task, "every_ms": 9_999}), "TimeOutOfRange"),
         (json!({"task": task, "every_ms": 60_000, "cron": "* * * * *"}), "RequestMalformed"),
         (json!({"task": task, "time_zone": "UTC"}), "RequestMalformed"),
         (json!({"task": task, "overlap": "never"}), "RequestMalformed"),

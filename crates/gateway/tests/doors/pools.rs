@@ -16,8 +16,15 @@ async fn join(server: &Server, token: &str, runner: &str, pools: &[&str]) -> Res
     let mut runners = RunnerServiceClient::new(server.channel());
     let start = Some(RunnerStart { group: 0, runner: runner.into(), boot: 1 });
     let pools = pools.iter().map(|pool| (*pool).to_owned()).collect();
-    let body =
-        RunnerJoinRequest { capabilities: None, start, again: false, boot: 1, slots: 2, pools };
+    let body = RunnerJoinRequest {
+        capabilities: None,
+        functions: None,
+        start,
+        again: false,
+        boot: 1,
+        slots: 2,
+        pools,
+    };
     let joined = runners.join(bearing(&format!("Bearer {token}"), body)).await;
     joined.map(|_| ()).map_err(|status| reason(&status).1)
 }

@@ -81,7 +81,7 @@ async fn a_task_shows_its_message() {
         pools,
     });
     let (project, queue) = (ProjectId::new("p"), QueueName::new("q"));
-    let slots = vec![MessageSlot { project, queue, runner, incarnation: 1 }];
+    let slots = vec![MessageSlot { project, queue, runner, incarnation: 1, slot: None }];
     server.lead(WorkCommand::AssignMessages { slots });
     let tasks = server.call("GET", "/2/projects/p/tasks?label=q", "").await.json();
     let id = tasks["tasks"][0]["id"].as_str().expect("a task").to_owned();

@@ -63,6 +63,7 @@ fn join(runner: &str, boot: u64, again: bool) -> RunnerJoinRequest {
     let pools = vec!["default".into()];
     RunnerJoinRequest {
         capabilities: None,
+        functions: None,
         start: start(runner, boot),
         again,
         boot,
@@ -140,7 +141,7 @@ async fn first_held(
     start: Option<RunnerStart>,
 ) -> HeldTask {
     let held = runners
-        .held(with(TOKEN, RunnerHeldRequest { start, with_jobs: false }))
+        .held(with(TOKEN, RunnerHeldRequest { start, with_jobs: false, allow_partial: false }))
         .await
         .expect("a stream");
     let mut held = held.into_inner();
@@ -219,7 +220,7 @@ async fn of_two_with_one_name_the_later_goes_on() {
 #[tokio::test]
 async fn what_a_runner_has_is_told_until_the_door_closes() {
     let (mut server, mut runners) = opened().await;
-    let held = RunnerHeldRequest { start: start("a", 1), with_jobs: false };
+    let held = RunnerHeldRequest { start: start("a", 1), with_jobs: false, allow_partial: false };
     let mut held = runners.held(with(TOKEN, held)).await.expect("a stream").into_inner();
     assert_eq!(held.message().await.expect("no error").expect("no end").tasks, []);
     server.closing.take().expect("open").send(()).expect("it listens");
@@ -233,12 +234,37 @@ async fn what_a_runner_has_is_told_until_the_door_closes() {
 }
 
 #[tokio::test]
+async fn a_partial_list_has_only_the_new_attempt_and_a_complete_one_follows() {
+    let (server, mut runners) = opened().await;
+    let offer = RunnerJoinRequest { slots: 100, ..join("a", 1, false) };
+    runners.join(with(TOKEN, offer)).await.expect("joined");
+    let request = RunnerHeldRequest { start: start("a", 1), with_jobs: true, allow_partial: true };
+    let mut held = runners.held(with(TOKEN, request)).await.expect("a stream").into_inner();
+    let mut next = async || held.message().await.expect("no error").expect("no end");
+    let (mut list, mut count) = (next().await, 0);
+    assert!(!list.partial);
+    // A periodic list may announce a task first.
+    while count < 4 || !list.partial {
+        let TaskId(task) = submit(&server.world, "hello", None).await;
+        count += 1;
+        assert!(count < 100, "no list is partial");
+        while list.jobs.iter().all(|job| job.task != task) {
+            list = next().await;
+        }
+    }
+    assert_eq!(list.jobs.len(), 1);
+    assert!(list.tasks.len() < count);
+    let list = next().await;
+    assert_eq!((list.partial, list.tasks.len(), list.jobs.len()), (false, count, 0));
+}
+
+#[tokio::test]
 async fn a_job_comes_once_with_its_assignment_if_the_runner_asks_for_that() {
     for with_jobs in [true, false] {
         let (server, mut runners) = opened().await;
         let offer = RunnerJoinRequest { slots: 2, ..join("a", 1, false) };
         runners.join(with(TOKEN, offer)).await.expect("joined");
-        let request = RunnerHeldRequest { start: start("a", 1), with_jobs };
+        let request = RunnerHeldRequest { start: start("a", 1), with_jobs, allow_partial: false };
         let mut held = runners.held(with(TOKEN, request)).await.expect("a stream").into_inner();
         let mut list = held.message().await.expect("no error").expect("no end");
         for count in 1..=2 {

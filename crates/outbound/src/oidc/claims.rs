@@ -13,6 +13,7 @@ use openidconnect::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::{OidcOptions, issuer_remedy};
 use crate::response::one_line;
 
 /// Never `none`, and no HMAC, whose key would be the client secret.
@@ -43,6 +44,12 @@ pub(super) struct OtherClaims {
 impl AdditionalClaims for OtherClaims {}
 
 impl OtherClaims {
+    /// Whether Microsoft Entra replaced the groups with a reference to its Graph API.
+    pub fn has_group_overage(&self, claim: &str) -> bool {
+        self.all.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
+            || (claim == "groups" && self.all.contains_key("hasgroups"))
+    }
+
     /// The string or strings in `claim`, which is a name or else a path with dots.
     pub fn groups(&self, claim: &str) -> Option<Vec<String>> {
         let nested = || {
@@ -64,14 +71,22 @@ impl OtherClaims {
 pub(super) fn verify<'a>(
     token: &'a Token,
     provider: &CoreProviderMetadata,
-    client_id: &str,
+    options: &OidcOptions,
     nonce: &Nonce,
 ) -> Result<&'a IdTokenClaims<OtherClaims, CoreGenderClaim>, Invalid> {
+    let client_id = options.client_id.as_str();
     let (id, issuer) = (ClientId::new(client_id.to_owned()), provider.issuer().clone());
-    let verifier = CoreIdTokenVerifier::new_public_client(id, issuer, provider.jwks().clone());
+    let verifier = CoreIdTokenVerifier::new_public_client(id, issuer, provider.jwks().clone())
+        .set_other_audience_verifier_fn(|other| {
+            options.extra_audiences.iter().any(|it| it == other.as_str())
+        });
     let claims = token.claims(&verifier.set_allowed_algs(ALGORITHMS), nonce)?;
     if claims.authorized_party().is_some_and(|party| party.as_str() != client_id) {
         return Err(Invalid::InvalidAudience("it was issued to another client".to_owned()));
+    }
+    let is_shared = claims.audiences().iter().any(|audience| audience.as_str() != client_id);
+    if is_shared && claims.authorized_party().is_none() {
+        return Err(Invalid::InvalidAudience("it has several audiences, but no azp".to_owned()));
     }
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let not_before_s = claims.additional_claims().all.get("nbf").and_then(Value::as_f64);
@@ -85,8 +100,13 @@ pub(super) fn verify<'a>(
 pub(super) fn refusal(error: Invalid) -> IdentityError {
     let clocks = "Check the clocks of the node and the provider";
     let (fact, detail, remedy) = match error {
-        Invalid::InvalidIssuer(why) => ("has the wrong issuer", why, "Check oidc_issuer"),
-        Invalid::InvalidAudience(why) => ("has the wrong audience", why, "Check oidc_client_id"),
+        Invalid::InvalidIssuer(why) => {
+            let remedy = issuer_remedy(&why);
+            ("has the wrong issuer", why, remedy)
+        }
+        Invalid::InvalidAudience(why) => {
+            ("has the wrong audience", why, "Check oidc_client_id and oidc_extra_audiences")
+        }
         Invalid::InvalidNonce(why) => ("has the wrong nonce", why, "Sign in again"),
         Invalid::Expired(why) => ("has expired", why, clocks),
         Invalid::Other(why) => ("is not acceptable", why, clocks),

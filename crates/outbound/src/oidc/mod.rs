@@ -40,6 +40,8 @@ const FAILURE_LIFE: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(12);
 const EXCHANGES_MAX: usize = 8;
 const CALLBACK_PATH: &str = "/ui/callback";
+const ENTRA_V1_REMEDY: &str = "Microsoft Entra's v1 endpoint is not supported. Set oidc_issuer to \
+                               https://login.microsoftonline.com/TENANT_ID/v2.0";
 
 type Client = CoreClient<
     EndpointSet,
@@ -61,6 +63,9 @@ pub struct OidcOptions {
     pub ca_file: Option<PathBuf>,
     pub scopes: Vec<String>,
     pub groups_claim: String,
+    pub extra_audiences: Vec<String>,
+    /// Not a key: whether any role is mapped to an email address.
+    pub needs_email: bool,
 }
 
 pub struct OidcProvider {
@@ -116,8 +121,9 @@ impl OidcProvider {
         let found = CoreProviderMetadata::discover_async(self.issuer.clone(), &self.transport);
         let result = found.await.map_err(|error| match error {
             DiscoveryError::Validation(why) => IdentityError::Refused(format!(
-                "The identity provider has the wrong issuer: {}. Check oidc_issuer",
-                one_line(&why)
+                "The identity provider has the wrong issuer: {}. {}",
+                one_line(&why),
+                issuer_remedy(&why)
             )),
             other => unavailable("discovery", &other),
         });
@@ -179,6 +185,14 @@ impl OidcProvider {
                     "The identity provider refused the authorization code ({code}). {remedy}"
                 ))
             }
+            // Entra's v1 endpoint sends it as a string.
+            RequestTokenError::Parse(error, body)
+                if error.path().to_string() == "expires_in" && is_from_entra(&body) =>
+            {
+                IdentityError::Refused(format!(
+                    "The token response has an expires_in that is not a number. {ENTRA_V1_REMEDY}"
+                ))
+            }
             RequestTokenError::Parse(error, _) => IdentityError::Unavailable(format!(
                 "the token response is malformed at `{}`",
                 one_line(&error.path().to_string())
@@ -198,18 +212,21 @@ impl OidcProvider {
         let token = token.ok_or_else(|| {
             IdentityError::Refused("The identity provider returned no ID token".to_owned())
         })?;
-        let (client_id, nonce) = (&self.options.client_id, Nonce::new(flow.nonce));
-        let mut verified = claims::verify(&token, &metadata, client_id, &nonce);
+        let (options, nonce) = (&self.options, Nonce::new(flow.nonce));
+        let mut verified = claims::verify(&token, &metadata, options, &nonce);
         if matches!(verified, Err(ClaimsVerificationError::SignatureVerification(_))) {
             // The provider may have rotated its keys.
             let metadata = self.metadata(Duration::ZERO).await?;
-            verified = claims::verify(&token, &metadata, client_id, &nonce);
+            verified = claims::verify(&token, &metadata, options, &nonce);
         }
         let claims = verified.map_err(claims::refusal)?;
 
         let mut name = claims::name!(claims);
         let mut groups = claims.additional_claims().groups(&self.options.groups_claim);
-        if groups.is_none() || name.is_none() {
+        let has_group_overage = claims.additional_claims().has_group_overage(&options.groups_claim);
+        // An address and its verification must come from the same source.
+        let mut email = claims.email().cloned().zip(claims.email_verified());
+        if groups.is_none() || name.is_none() || (options.needs_email && email.is_none()) {
             let (access, subject) = (response.access_token().clone(), claims.subject().clone());
             if let Ok(request) = client.user_info(access, Some(subject)) {
                 let info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request
@@ -217,12 +234,16 @@ impl OidcProvider {
                     .await
                     .map_err(|error| unavailable("the UserInfo request", &error))?;
                 name = name.or(claims::name!(info));
+                email = email.or(info.email().cloned().zip(info.email_verified()));
                 groups = groups.or(info.additional_claims().groups(&self.options.groups_claim));
             }
         }
         let subject = claims.subject().as_str().to_owned();
+        let has_group_overage = has_group_overage && groups.is_none();
+        let email =
+            email.filter(|(_, is_verified)| *is_verified).map(|(it, _)| it.as_str().to_owned());
         let (name, groups) = (name.unwrap_or_default(), groups.unwrap_or_default());
-        Ok(VerifiedIdentity { subject, name, groups })
+        Ok(VerifiedIdentity { subject, name, groups, has_group_overage, email })
     }
 }
 
@@ -255,6 +276,22 @@ async fn in_time<T>(
     call: impl Future<Output = Result<T, IdentityError>>,
 ) -> Result<T, IdentityError> {
     timeout(CALL_TIMEOUT, call).await.map_err(|error| unavailable("the sign-in", &error))?
+}
+
+/// `mismatch` quotes the expected issuer and the provider's.
+fn issuer_remedy(mismatch: &str) -> &'static str {
+    if mismatch.contains("//sts.windows.net/") {
+        ENTRA_V1_REMEDY
+    } else if mismatch.contains("{tenantid}") {
+        "Microsoft Entra's multi-tenant endpoints are not supported. Put the tenant id in oidc_issuer"
+    } else {
+        "Check oidc_issuer"
+    }
+}
+
+fn is_from_entra(token_response: &[u8]) -> bool {
+    let fields: serde_json::Value = serde_json::from_slice(token_response).unwrap_or_default();
+    fields.get("ext_expires_in").or(fields.get("expires_on")).is_some()
 }
 
 fn unavailable(step: &str, error: &dyn Error) -> IdentityError {

@@ -80,6 +80,9 @@ pub(crate) fn changes(command: &Command) -> Vec<Change> {
         Command::Routing(command) => match command {
             RoutingCommand::PutRoute(new) => route(new),
             RoutingCommand::DeleteRoute(key) => Change::new(Resources, "delete_route", key),
+            RoutingCommand::Notify { name, action } => {
+                return Vec::from_iter(crate::notify::describe(name, action));
+            }
             RoutingCommand::StartMove { queue, target, per_second, mode } => {
                 Change::new(Resources, "start_move", queue)
                     .with("source", mode.origin())
@@ -145,7 +148,16 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         WorkCommand::SetCodeLimits { code, patch } => {
             limits(Change::new(Resources, "set_code_limits", code), patch)
         }
+        WorkCommand::MoveWaitingTasks { code } => {
+            Change::new(Resources, "move_waiting_tasks", code)
+        }
         WorkCommand::DeleteCode { code } => Change::new(Resources, "delete_code", code),
+        WorkCommand::UpdateApplication(update)
+            if update.deployment.as_ref().is_some_and(|it| it.restored > 0 && it.complete) =>
+        {
+            Change::new(Resources, "rollback_application", &update.name)
+                .with("to", update.deployment.as_ref().map(|report| report.restored))
+        }
         // A deploy renews its lock every few seconds.
         WorkCommand::UpdateApplication(update)
             if update.renew && update.own.is_empty() && update.disown.is_empty() =>
@@ -176,6 +188,9 @@ fn work(command: &WorkCommand) -> Vec<Change> {
             TaskGroupCommand::Cancel { group } => {
                 Change::new(Resources, "cancel_task_group", &group.name)
             }
+            TaskGroupCommand::Retry { group } => {
+                Change::new(Resources, "retry_task_group", &group.name)
+            }
             TaskGroupCommand::Delete { group } => {
                 Change::new(Resources, "delete_task_group", &group.name)
             }
@@ -202,9 +217,11 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         WorkCommand::BeginPackage { .. }
         | WorkCommand::AppendPackage { .. }
         | WorkCommand::SubmitTasks { .. }
+        | WorkCommand::ChangeReference { .. }
         | WorkCommand::SubmitWebhook { .. }
         | WorkCommand::CancelTask { .. }
         | WorkCommand::SetProgress { .. }
+        | WorkCommand::Step(_)
         | WorkCommand::RetryTask { .. }
         | WorkCommand::RunSchedule { .. }
         | WorkCommand::PlanSlots { .. }
@@ -212,6 +229,7 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::LoseRunner { .. }
         | WorkCommand::DrainRunner { .. }
         | WorkCommand::AssignTasks { .. }
+        | WorkCommand::EnableRefill { .. }
         | WorkCommand::PutPool { .. }
         | WorkCommand::DeletePool { .. }
         | WorkCommand::AssignMessages { .. }
@@ -268,12 +286,19 @@ fn code(change: Change, settings: &CodeSettings) -> Change {
         .with("handler", Some(&settings.handler).filter(|handler| !handler.is_empty()))
         .with("warm", settings.warm.then_some(true))
         .with("warm_min", Some(settings.warm_min).filter(|count| *count > 0))
+        .with("instance_concurrency", settings.instance_concurrency)
+        .with("lambda_compat", settings.lambda_compat.then_some(true))
+        .with("on_workers", settings.on_workers.then_some(true))
         .with("pool", settings.defaults.pool.as_ref())
         .with("timeout_ms", settings.defaults.timeout.map(|timeout| timeout.0))
         .with("memory_mib", settings.defaults.memory_mib)
         .with_list("env", settings.env.iter().map(|(name, _)| name))
         .with("on_success", settings.on_success.as_ref().map(destination))
         .with("on_failure", settings.on_failure.as_ref().map(destination))
+        .with("on_abort", settings.on_abort.as_ref())
+        .with("at_most_once", settings.at_most_once.then_some(true))
+        .with("revision_policy", settings.runs_latest.then_some("latest"))
+        .with("move_waiting", settings.moves_waiting.then_some(true))
 }
 
 fn destination(to: &Destination) -> String {
@@ -287,7 +312,9 @@ fn route(route: &Route) -> Change {
     let change = Change::new(AuditClass::Resources, "put_route", &route.key);
     let change = match &route.target {
         RouteTarget::Queue(queue) => change.with("queue", Some(queue)),
-        RouteTarget::Code { code, .. } => change.with("code", Some(code)),
+        RouteTarget::Code { code, event_format, .. } => {
+            change.with("code", Some(code)).with("event_format", event_format.map(|it| it.name()))
+        }
     };
     match &route.auth {
         RouteAuth::Token => change.with("auth", Some("token")),

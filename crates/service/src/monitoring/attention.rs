@@ -12,12 +12,14 @@ use bessemer_engine::Fault;
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_dependents::{self, Dependent, Dependents};
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
+use bessemer_engine::read_outcomes;
 use bessemer_engine::read_stats::{self, CodeStats};
 use bessemer_engine::read_task_groups;
 use bessemer_engine::read_work::{self, Page, ScheduleView};
+use bessemer_engine::read_workers;
 use bessemer_model::limits::CODES_MAX;
 use bessemer_model::work::task_group::GroupState;
-use bessemer_model::{Millis, ProjectId, QueueName};
+use bessemer_model::{Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::KvRead;
 
 use super::QUEUES_EXAMINED_MAX;
@@ -27,6 +29,7 @@ use crate::failure::ServiceError;
 use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
 use crate::work::sees_group;
+use crate::work::workers::{WorkerSupply, supply};
 
 const QUOTA_PERCENT_MIN: u128 = 80;
 /// A message or task that has waited this long is old.
@@ -36,6 +39,8 @@ const FAILURE_AGE_MAX: Millis = Millis::from_secs(3_600);
 pub(super) const FAILURES_IN_A_ROW_MIN: u64 = 3;
 const FAILED_PERCENT_MIN: u64 = 10;
 const MISSED_RUN_AGE_MAX: Millis = Millis::from_secs(86_400);
+/// Fewer are reported after `OLD_AGE`, so that a task that just overruns its interval is not.
+const SKIPPED_RUNS_MIN: u64 = 2;
 const FAILED_GROUP_AGE_MAX: Millis = Millis::from_secs(86_400);
 
 const ITEMS_PER_KIND_MAX: usize = 20;
@@ -66,6 +71,9 @@ pub enum AttentionKind {
     TaskGroupFailed,
     CodeMissing,
     NodesDiffer,
+    NoWorker,
+    TasksFailed,
+    ScheduleSkipped,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,6 +83,10 @@ pub struct AttentionItem {
     pub count: u64,
     pub age: Option<Millis>,
     pub detail: String,
+    /// Why `task` failed. Its code wrote this text, so it can contain application data.
+    pub error: Option<String>,
+    /// The newest failure, or the task that blocks a schedule.
+    pub task: Option<TaskId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -111,6 +123,11 @@ impl Service {
 impl Examination {
     /// Blocks on the disk. Rejects: `ProjectMissing`.
     pub fn run(self) -> Result<Attention, ServiceError> {
+        self.run_up_to(ITEMS_PER_KIND_MAX)
+    }
+
+    /// As `run`, with this many items of each kind. Only the first ones get their full detail.
+    pub(crate) fn run_up_to(self, per_kind_max: usize) -> Result<Attention, ServiceError> {
         let view = self.view.as_ref();
         let project = read::project(view, &self.project)?;
         let project = project.ok_or_else(|| project_missing(&self.project))?;
@@ -127,15 +144,17 @@ impl Examination {
         search.missing_codes(&dependents);
         search.paused_workers(&dependents)?;
         search.node_policies();
-        let mut found = search.finish();
-        // After `finish`, which bounds their number.
-        for item in found.items.iter_mut().filter(|item| item.kind == AttentionKind::DeadLetters) {
+        let mut found = search.finish(per_kind_max);
+        // After `finish`, which sorts them.
+        let dead = found.items.iter_mut().filter(|item| item.kind == AttentionKind::DeadLetters);
+        for item in dead.take(ITEMS_PER_KIND_MAX) {
             let queue = QueueName::new(item.subject.as_str());
             if let Some(sources) = describe_sources(view, &self.caller, &self.project, &queue)? {
                 item.detail += &format!(" {sources}");
             }
         }
-        for item in found.items.iter_mut().filter(|item| item.kind == AttentionKind::OldMessages) {
+        let old = found.items.iter_mut().filter(|item| item.kind == AttentionKind::OldMessages);
+        for item in old.take(ITEMS_PER_KIND_MAX) {
             if let Some(cause) = self.main_cause(&QueueName::new(item.subject.as_str()))? {
                 item.detail = format!("{} {}", cause.detail, cause.advice).trim_end().to_owned();
             }
@@ -178,8 +197,10 @@ impl Search<'_> {
         count: u64,
         age: Option<Millis>,
         detail: String,
-    ) {
-        self.found.items.push(AttentionItem { kind, subject: subject.into(), count, age, detail });
+    ) -> &mut AttentionItem {
+        let (subject, items) = (subject.into(), &mut self.found.items);
+        items.push(AttentionItem { kind, subject, count, age, detail, error: None, task: None });
+        items.last_mut().expect("it was just added")
     }
 
     fn age_of(&self, time: Millis) -> Millis {
@@ -306,6 +327,7 @@ impl Search<'_> {
         if !self.of.caller.sees(name) {
             return Ok(());
         }
+        self.unresolved_failures(code)?;
         let failure_age = code.last_failure.map(|(at, _)| self.age_of(at));
         let failed = code.failed_last_hour.max(1);
         let ended = failed + code.completed_last_hour;
@@ -321,11 +343,42 @@ impl Search<'_> {
         if code.paused {
             let detail = format!("Paused, with {} waiting.", tasks());
             self.add((AttentionKind::CodePaused, name), code.waiting, age, detail);
+        } else if let Some(why) = self.missing_worker(code)? {
+            let detail = format!("{} waiting. {why}.", tasks());
+            self.add((AttentionKind::NoWorker, name), code.waiting, age, detail);
         } else if age >= Some(OLD_AGE) {
             let detail = format!("{} waiting to start. `task explain` shows why.", tasks());
             self.add((AttentionKind::TasksWaiting, name), code.waiting, age, detail);
         }
         Ok(())
+    }
+
+    fn unresolved_failures(&mut self, code: &CodeStats) -> Result<(), Fault> {
+        let newest = read_outcomes::newest_unresolved(self.view, &self.of.project, code, self.now)?;
+        let Some(task) = newest else { return Ok(()) };
+        let (count, age) = (code.unresolved_failures, task.ended_at.map(|at| self.age_of(at)));
+        let detail = format!(
+            "{} failed in the last 24 hours with no retry left, the newest on revision {}. Fix \
+             the cause, then retry.",
+            counted(count, "task"),
+            task.revision
+        );
+        let item = self.add((AttentionKind::TasksFailed, code.name.as_str()), count, age, detail);
+        item.task = Some(task.id);
+        item.error = (!task.message.is_empty()).then(|| task.message.into());
+        Ok(())
+    }
+
+    fn missing_worker(&self, code: &CodeStats) -> Result<Option<String>, Fault> {
+        if code.waiting == 0 || read_workers::function(self.view, code.id)?.is_none() {
+            return Ok(None);
+        }
+        for pool in read_workers::waiting_pools(self.view, code.id)? {
+            if let Some(WorkerSupply::Missing(why)) = supply(self.view, code.id, &pool)? {
+                return Ok(Some(why));
+            }
+        }
+        Ok(None)
     }
 
     fn schedules(&mut self) -> Result<(), Fault> {
@@ -349,10 +402,11 @@ impl Search<'_> {
         if schedule.cancelled || schedule.paused || !self.of.caller.sees(code) {
             return Ok(());
         }
+        self.skipped_runs(schedule);
         let Some(missed) = read_stats::missed_runs(self.view, schedule.id)? else { return Ok(()) };
         let age = self.age_of(missed.last_at);
         if age <= MISSED_RUN_AGE_MAX {
-            let mut detail = format!("Missed {} of {code}.", counted(missed.count, "run"));
+            let mut detail = format!("Missed {}.", runs_of(schedule, missed.count));
             if !schedule.message.is_empty() {
                 detail += &format!(" Last run: {}", schedule.message);
             }
@@ -362,11 +416,25 @@ impl Search<'_> {
         Ok(())
     }
 
+    fn skipped_runs(&mut self, schedule: &ScheduleView) {
+        let skipped = schedule.recent.skipped;
+        let Some(task) = schedule.running.filter(|_| skipped.count > 0) else { return };
+        let age = self.age_of(skipped.last_at);
+        if skipped.count >= SKIPPED_RUNS_MIN || age >= OLD_AGE {
+            let runs = runs_of(schedule, skipped.count);
+            let detail = format!(
+                "Skipped {runs} because task {task} has not ended. If it hangs, cancel it."
+            );
+            let subject = (AttentionKind::ScheduleSkipped, &*schedule.id.to_string());
+            self.add(subject, skipped.count, Some(age), detail).task = Some(task);
+        }
+    }
+
     fn task_groups(&mut self) -> Result<(), Fault> {
         let (project, failed) = (&self.of.project, Some(GroupState::Failed));
         let groups = read_task_groups::list(self.view, project, failed, None, GROUPS_EXAMINED_MAX)?;
         self.found.is_partial |= groups.len() == GROUPS_EXAMINED_MAX;
-        for group in groups {
+        for group in groups.into_iter().filter(|group| group.retry.by.is_none()) {
             let age = group.ended_at.map(|at| self.age_of(at));
             if age <= Some(FAILED_GROUP_AGE_MAX) && sees_group(&self.of.caller, &group) {
                 let (count, detail) = (group.counts.total().into(), format!("{}.", group.message));
@@ -432,16 +500,24 @@ impl Search<'_> {
         }
     }
 
-    fn finish(self) -> Attention {
+    fn finish(self, per_kind_max: usize) -> Attention {
         let Attention { mut items, is_partial } = self.found;
         items.sort_by_key(|item| (item.kind, Reverse(item.count)));
         let (found, mut counts) = (items.len(), BTreeMap::<AttentionKind, usize>::new());
         items.retain(|item| {
             let count = counts.entry(item.kind).or_default();
             *count += 1;
-            *count <= ITEMS_PER_KIND_MAX
+            *count <= per_kind_max
         });
         Attention { is_partial: is_partial || items.len() < found, items }
+    }
+}
+
+fn runs_of(schedule: &ScheduleView, count: u64) -> String {
+    let (runs, code) = (counted(count, "run"), &schedule.asked.task.code);
+    match &*schedule.asked.name {
+        "" => format!("{runs} of {code}"),
+        name => format!("{runs} of {code} (schedule {name})"),
     }
 }
 

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::read_monitoring::{self as reads, ProjectLoad, QuotaUse};
+use bessemer_engine::read_references::{self, ReferenceUsage};
 use bessemer_engine::read_stats::{self, CodeStats, ProjectStats, QueueStats};
+use bessemer_engine::read_steps::{self, StepUsage};
 use bessemer_engine::read_task_groups::{self, GroupUsage};
 use bessemer_engine::read_work::{self, Page};
+use bessemer_engine::read_workers::{self, WorkerPool};
 use bessemer_engine::{Fault, read};
-use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, ProjectId, QueueName};
+use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, PoolName, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::health::Health;
@@ -70,6 +73,9 @@ pub struct ProjectSample {
     pub stats: ProjectStats,
     pub quotas: Vec<QuotaUse>,
     pub task_groups: GroupUsage,
+    pub references: ReferenceUsage,
+    pub steps: StepUsage,
+    pub worker_pools: BTreeMap<PoolName, WorkerPool>,
 }
 
 /// Another member, as the leaders report it, in the group where it is worst.
@@ -282,6 +288,10 @@ impl Scrape {
             omitted: None,
             stale_groups: self.views.iter().filter(|view| view.is_none()).count() as u64,
         };
+        let paused = service.paused().tasks;
+        for pool in samples.projects.iter_mut().flat_map(|it| it.worker_pools.values_mut()) {
+            pool.demand = pool.demand.unless_paused(paused);
+        }
         let needs_ranking = queues.needs_ranking || codes.needs_ranking || projects.needs_ranking;
         if samples.stale_groups == 0 {
             samples.omitted = Some(ByKind {
@@ -332,11 +342,16 @@ fn project_sample(
     let Some((info, stats)) = found else { return Ok(None) };
     let quotas = reads::project_load(group.view, &info)?.quotas.to_vec();
     let task_groups = read_task_groups::usage(group.view, project)?;
+    let Some(number) = read_workers::project_number(group.view, project)? else { return Ok(None) };
+    let worker_pools = read_workers::pools(group.view, number, group.now)?;
     Ok(Some(ProjectSample {
         project: info.id,
         is_counted: group.is_counted,
         stats,
         quotas,
         task_groups,
+        references: read_references::usage(group.view, number)?,
+        steps: read_steps::usage(group.view, project)?,
+        worker_pools,
     }))
 }

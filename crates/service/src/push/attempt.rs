@@ -11,6 +11,7 @@ use std::time::Duration;
 use bessemer_duties::Owner;
 use bessemer_engine::{read, read_routing, read_security};
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PUSH_LEASE_MARGIN};
+use bessemer_model::notify::is_outbox;
 use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatched, Lease, PushSettings, Subscriber,
 };
@@ -20,7 +21,7 @@ use bessemer_seam::outbound::{OutboundRequest, Signing};
 
 use super::egress::{self, Exit};
 use super::url::{self, Target};
-use super::{Pusher, QueueKey, headers};
+use super::{Pusher, QueueKey, headers, notification};
 use crate::failure::ServiceError;
 use crate::race::{First, race};
 use crate::service::{Service, project_missing};
@@ -45,6 +46,8 @@ pub(super) struct Batch {
 
 struct Endpoint {
     target: Target,
+    /// For a notification, the URL that replaces the subscriber's.
+    secret_url: Option<Sensitive>,
     secret: Option<Sensitive>,
 }
 
@@ -57,10 +60,11 @@ impl Batch {
     ) -> Arc<Batch> {
         let is_leased = |id| leases.iter().any(|lease| lease.subscriber == id);
         let leased = settings.subscribers.iter().filter(|(id, _)| is_leased(*id));
-        let endpoints = leased.map(|(id, it)| (*id, endpoint(&pusher.service, &key.0, it)));
+        let endpoints = leased.map(|(id, it)| (*id, endpoint(&pusher.service, &key, it)));
         let (endpoints, settings) = (endpoints.collect(), settings.clone());
-        let group = &*pusher.service.groups.of_project(&key.0).consensus;
-        let exit = (!leases.is_empty()).then(|| egress::exit(group, &key.0, group.status().me));
+        let owner = notification::owner(&key);
+        let group = &*pusher.service.groups.of_project(&owner).consensus;
+        let exit = (!leases.is_empty()).then(|| egress::exit(group, &owner, group.status().me));
         Arc::new(Batch { pusher, key, settings, endpoints, exit: exit.flatten(), proposed_at })
     }
 
@@ -74,6 +78,11 @@ impl Batch {
         };
         if let Some(observer) = observer {
             observer.attempt_ended(&result, runtime.elapsed().saturating_sub(started));
+            if is_outbox(&self.key.0) && result != AttemptResult::NotSent {
+                let is_delivered =
+                    matches!(result, AttemptResult::Response { status: 200..300, .. });
+                observer.notification_attempted(is_delivered);
+            }
         }
         AttemptReport { message, reservation, result }
     }
@@ -85,7 +94,7 @@ impl Batch {
     async fn send(&self, lease: Lease) -> AttemptResult {
         let subscriber = self.settings.subscriber(lease.subscriber);
         let subscriber = subscriber.expect("a lease comes with the settings that name it");
-        let Endpoint { target, secret } = match &self.endpoints[&lease.subscriber] {
+        let Endpoint { target, secret_url, secret } = match &self.endpoints[&lease.subscriber] {
             Ok(endpoint) => endpoint,
             Err(detail) => return failed(detail),
         };
@@ -94,9 +103,12 @@ impl Batch {
             Target::Remote { destination: Destination::Queue(_), .. } => headers::WEBHOOK_PREFIX,
             _ => "",
         };
-        let mut headers = headers::for_lease(public_url, &self.key, subscriber, &lease, prefix);
+        let mut headers = match secret_url {
+            Some(_) => notification::headers(&lease),
+            None => headers::for_lease(public_url, &self.key, subscriber, &lease, prefix),
+        };
         let url = match target {
-            Target::Http => subscriber.url.clone(),
+            Target::Http => secret_url.as_ref().map_or(&subscriber.url, |url| &url.0).clone(),
             Target::Remote { url, token, .. } => {
                 headers::set(&mut headers, "Authorization", format!("OAuth {token}"));
                 headers::set(&mut headers, "Idempotency-Key", self.idempotency_key(&lease));
@@ -115,7 +127,7 @@ impl Batch {
             headers::set(&mut headers, "webhook-id", &*id);
         }
         let request = OutboundRequest {
-            project: self.key.0.clone(),
+            project: notification::owner(&self.key),
             url,
             headers,
             body: lease.body,
@@ -124,7 +136,9 @@ impl Batch {
             source,
             rules,
         };
-        self.pusher.outbound.post(request).await
+        let mut result = self.pusher.outbound.post(request).await;
+        secret_url.iter().for_each(|url| notification::redact(&mut result, &url.0));
+        result
     }
 
     /// The same in every attempt of a delivery, on every node.
@@ -227,13 +241,17 @@ fn failed(detail: &str) -> AttemptResult {
 
 fn endpoint(
     service: &Service,
-    project: &ProjectId,
+    (project, queue): &QueueKey,
     subscriber: &Subscriber,
 ) -> Result<Endpoint, String> {
+    if is_outbox(project) {
+        let (url, secret) = notification::credentials(service, queue)?;
+        return Ok(Endpoint { target: Target::Http, secret_url: Some(url), secret });
+    }
     let target = url::parse(project, &subscriber.url).map_err(|why| why.to_string())?;
     let target = service.localize(target).map_err(|error| error.to_string())?;
     let secret = subscriber.signing_secret.as_deref().map(|name| secret(service, project, name));
-    Ok(Endpoint { target, secret: secret.transpose()? })
+    Ok(Endpoint { target, secret_url: None, secret: secret.transpose()? })
 }
 
 fn secret(service: &Service, project: &ProjectId, name: &str) -> Result<Sensitive, String> {

@@ -28,6 +28,10 @@ pub(super) fn exit(group: &dyn Consensus, project: &ProjectId, node: NodeId) -> 
 }
 
 fn read_exit(rows: &dyn KvRead, project: &ProjectId, node: NodeId) -> Result<Option<Exit>, Fault> {
+    // The cluster's own notifications have no project, and so no egress settings.
+    if project.as_str().is_empty() {
+        return Ok(Some(Exit::default()));
+    }
     let Some(number) = read_routing::project_number(rows, project)? else { return Ok(None) };
     let Some(settings) = read_egress::project(rows, number)? else {
         return Ok(Some(Exit::default()));

@@ -9,6 +9,7 @@ mod attempt;
 mod budget;
 mod egress;
 mod headers;
+mod notification;
 mod queue;
 mod turns;
 pub(crate) mod url;
@@ -63,6 +64,9 @@ pub trait PushObserver: Send + Sync + 'static {
     fn attempt_started(&self);
 
     fn attempt_ended(&self, result: &AttemptResult, took: Duration);
+
+    /// Follows `attempt_ended` for a notification, test message or heartbeat.
+    fn notification_attempted(&self, is_delivered: bool);
 
     /// Called on the leader only, so that the sum over all nodes counts each alert once.
     fn alert_fired(&self);

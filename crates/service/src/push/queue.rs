@@ -12,14 +12,14 @@ use std::time::Duration;
 use bessemer_engine::read_push::{self, PushWork};
 use bessemer_model::limits::DISPATCH_COUNT_MAX;
 use bessemer_model::push::{AttemptReport, Dispatch, Dispatched};
-use bessemer_model::{Command, Failure, Outcome, RoutingCommand, SubscriberId};
+use bessemer_model::{Command, Failure, Outcome, ProjectId, RoutingCommand, SubscriberId};
 use bessemer_seam::consensus::Consensus;
 
 use super::attempt::Batch;
 use super::budget::{DISPATCH_BYTES, Demand, Permit, Usage};
 use super::turns::{self, Peers};
 use super::url::{self, Target};
-use super::{Pusher, QueueKey};
+use super::{Pusher, QueueKey, notification};
 use crate::bell::Bell;
 use crate::race::race;
 use crate::service::{keyed, mismatched};
@@ -56,6 +56,8 @@ pub(super) struct QueueTask {
     pusher: Arc<Pusher>,
     group: Arc<dyn Consensus>,
     key: QueueKey,
+    /// See `notification::owner`.
+    owner: ProjectId,
     inbox: Arc<Inbox>,
     /// Only subscribers that have an attempt in flight on this node.
     in_flight: BTreeMap<SubscriberId, Usage>,
@@ -70,8 +72,10 @@ pub(super) struct QueueTask {
 
 impl QueueTask {
     pub fn new(pusher: Arc<Pusher>, key: QueueKey, inbox: Arc<Inbox>) -> QueueTask {
+        let owner = notification::owner(&key);
         QueueTask {
-            group: pusher.service.groups.of_project(&key.0).consensus.clone(),
+            group: pusher.service.groups.of_project(&owner).consensus.clone(),
+            owner,
             pusher,
             key,
             inbox,
@@ -141,7 +145,7 @@ impl QueueTask {
     fn peers(&mut self, now: Duration) -> Peers {
         match self.peers {
             Some((peers, read_at)) if now < read_at + PEERS_AGE_MAX => peers,
-            _ => self.peers.insert((Peers::of(&*self.group, &self.key.0), now)).0,
+            _ => self.peers.insert((Peers::of(&*self.group, &self.owner), now)).0,
         }
     }
 
@@ -215,7 +219,7 @@ impl QueueTask {
 
     async fn dispatch(&mut self, work: &PushWork, demands: &[Demand]) {
         let (service, (project, queue)) = (self.pusher.service.clone(), &self.key);
-        let (wants, permit) = self.pusher.budget.reserve(project, demands).unzip();
+        let (wants, permit) = self.pusher.budget.reserve(&self.owner, demands).unzip();
         if permit.is_none() && self.reports.is_empty() && !work.has_chores {
             // At a random time, so that the queues that found the budget full do not meet again.
             let jitter = GRACE * (1 + (service.runtime.random() % 100) as u32) / 100;

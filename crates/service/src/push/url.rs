@@ -63,7 +63,7 @@ pub(super) fn segment(text: &str) -> String {
 }
 
 /// Errors here and below complete the sentence "The subscriber's URL".
-fn check_http(url: &str) -> Result<(), String> {
+pub(crate) fn check_http(url: &str) -> Result<(), String> {
     if !url.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err("contains a space or a non-ASCII character. Percent-encode it, or write the \
                     host in Punycode"

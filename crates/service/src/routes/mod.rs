@@ -12,8 +12,8 @@ pub(crate) mod signature;
 use bessemer_duties::Owner;
 use bessemer_engine::{Fault, read_routing, read_security};
 use bessemer_model::route::{
-    CLIENT_VARIABLE, METHOD_VARIABLE, PATH_VARIABLE, QUERY_VARIABLE, Route, RouteAuth, RouteKey,
-    RouteTarget,
+    CLIENT_VARIABLE, FORMAT_VARIABLE, METHOD_VARIABLE, PARAMETERS_VARIABLE, PATH_VARIABLE,
+    QUERY_VARIABLE, ROUTE_VARIABLE, Route, RouteAuth, RouteKey, RouteTarget,
 };
 use bessemer_model::work::{Headers, NewTask, TaskOptions};
 use bessemer_model::{
@@ -64,6 +64,8 @@ pub struct RouteRequest {
     pub method: String,
     /// Below the project, as it was sent.
     pub path: String,
+    /// The decoded path parameters as a JSON object, if the route has any.
+    pub parameters_json: Option<String>,
     pub query: String,
     /// Of the TCP peer.
     pub client_ip: String,
@@ -143,7 +145,7 @@ impl Service {
         routes.retain(|route| route.key.matches_path(path));
         let best = |method: &str| {
             let ranked = routes.iter().filter_map(|one| Some((one.key.rank(method, path)?, one)));
-            ranked.max_by_key(|(rank, _)| *rank).map(|(_, route)| Box::new(route.clone()))
+            ranked.max_by(|a, b| a.0.cmp(&b.0)).map(|(_, route)| Box::new(route.clone()))
         };
         if let Some(route) = best(method) {
             return Ok(RouteMatch::Found(route));
@@ -246,12 +248,15 @@ impl Service {
         };
         match grant.route.target.clone() {
             RouteTarget::Queue(queue) => {
-                let attributes = vec![
+                let mut attributes = vec![
                     Attribute::text("http.method", method),
                     Attribute::text("http.path", path),
                     Attribute::text("http.query", query),
                     Attribute::text(HEADERS_ATTRIBUTE, headers_json),
                 ];
+                if let Some(json) = request.parameters_json {
+                    attributes.push(Attribute::text("http.path_parameters", json));
+                }
                 let messages = vec![NewMessage {
                     body,
                     extras: Extras { attributes, trace, ..Extras::default() },
@@ -262,7 +267,7 @@ impl Service {
                     _ => mismatched("PostMessages"),
                 }
             }
-            RouteTarget::Code { code, pool, timeout, wait, .. } => {
+            RouteTarget::Code { code, pool, timeout, wait, event_format, .. } => {
                 // No signature covers the header, so only a caller with a token chooses a key.
                 let key = grant.caller().and(headers.iter().find(|it| *it.0 == *TASK_KEY_HEADER));
                 let key = key.map(|(_, key)| key.clone()).unwrap_or_default();
@@ -281,13 +286,19 @@ impl Service {
                     trace,
                     options: TaskOptions { key, ..Default::default() },
                 });
-                let env = [
+                let mut env = vec![
                     (CLIENT_VARIABLE, request.client_ip),
                     (QUERY_VARIABLE, query),
                     (METHOD_VARIABLE, method),
                     (PATH_VARIABLE, path),
                 ];
-                let env = env.map(|(name, value)| (name.into(), value.into())).into();
+                env.extend(request.parameters_json.map(|json| (PARAMETERS_VARIABLE, json)));
+                if let Some(format) = event_format {
+                    env.push((FORMAT_VARIABLE, format.name().to_owned()));
+                    env.push((ROUTE_VARIABLE, grant.route.key.to_string()));
+                }
+                let env =
+                    env.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
                 let command = Command::Work(WorkCommand::SubmitWebhook { task, headers, env });
                 let submit = async {
                     match propose(command).await? {

@@ -3,6 +3,7 @@
 use bessemer_engine::read_applications::{self, ApplicationView};
 use bessemer_engine::read_work;
 use bessemer_model::ScopedAction::{Deploy, Manage};
+use bessemer_model::audit::bounded;
 use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, ResourceKind};
 use bessemer_model::{ProjectId, WorkCommand};
 use bessemer_seam::kv::KvRead;
@@ -33,9 +34,14 @@ impl Service {
         &self,
         caller: &Caller,
         project: &ProjectId,
-        update: ApplicationUpdate,
+        mut update: ApplicationUpdate,
         key: Option<&str>,
     ) -> Result<(), ServiceError> {
+        if let Some(report) = &mut update.deployment {
+            let (actor, name) = caller.actor();
+            (report.actor, report.actor_name) = (bounded(&actor), bounded(name));
+            report.truncate();
+        }
         // Bounds the lookups of the authorization.
         update.check()?;
         self.do_work(caller, project, WorkCommand::UpdateApplication(update.into()), key).await

@@ -53,12 +53,18 @@ const SETTINGS: &[Setting] = &[
     setting!("allow", allow, IronUpload::Replaces),
     setting!("on_success", on_success, IronUpload::Keeps),
     setting!("on_failure", on_failure, IronUpload::Keeps),
+    setting!("on_abort", on_abort, IronUpload::Keeps),
+    setting!("at_most_once", at_most_once, IronUpload::Keeps),
     setting!("handler", handler, IronUpload::Keeps),
     setting!("warm", warm, IronUpload::Keeps),
     setting!("warm_min", warm_min, IronUpload::Keeps),
+    setting!("instance_concurrency", instance_concurrency, IronUpload::Keeps),
+    setting!("lambda_compat", lambda_compat, IronUpload::Keeps),
+    setting!("on_workers", on_workers, IronUpload::Replaces),
     setting!("pool", defaults.pool, IronUpload::Keeps),
     setting!("timeout_ms", defaults.timeout, IronUpload::Keeps),
     setting!("memory_mib", defaults.memory_mib, IronUpload::Keeps),
+    setting!("revision_policy", runs_latest, IronUpload::Keeps),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -101,9 +107,11 @@ impl Keep {
         // Without its handler, a code that used a loader has no client of the Runtime API.
         let ends_warm = !given.implies_warm()
             && (!is_kept("warm") || (previous.uses_loader() && !is_kept("handler")));
+        let leaves_workers = given.has_program() || ends_warm;
         for &Setting { name, is_set, copy, .. } in SETTINGS {
             let is_replaced = match name {
-                "handler" | "warm" | "warm_min" => ends_warm,
+                "handler" | "warm" | "warm_min" | "instance_concurrency" => ends_warm,
+                "on_workers" => leaves_workers,
                 "command" if becomes_handler => true,
                 "runtime" if becomes_handler => runtimes::loader_of(&previous.runtime).is_none(),
                 "command" | "file_name" => says_what_to_run,
@@ -175,7 +183,7 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 mod tests {
     use bessemer_model::push::Destination;
     use bessemer_model::work::{Priority, TaskDefaults};
-    use bessemer_model::{Millis, PoolName, QueueName};
+    use bessemer_model::{CodeName, Millis, PoolName, QueueName};
 
     use super::*;
 
@@ -206,6 +214,13 @@ mod tests {
             warm: true,
             handler: "a.handler".into(),
             warm_min: 1,
+            instance_concurrency: Some(8),
+            lambda_compat: true,
+            at_most_once: true,
+            runs_latest: true,
+            on_abort: Some(CodeName::new("aborted")),
+            on_workers: true,
+            moves_waiting: false,
             limits: Default::default(),
             defaults: TaskDefaults {
                 pool: Some(PoolName::new("gpu")),
@@ -223,9 +238,9 @@ mod tests {
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
              retry_delay_max_ms \
-             priority reuse allow on_success on_failure handler warm warm_min pool timeout_ms \
-             memory_mib iron_flags \
-             env.A env.C secrets.S"
+             priority reuse allow on_success on_failure on_abort at_most_once handler warm \
+             warm_min instance_concurrency lambda_compat on_workers pool timeout_ms memory_mib \
+             revision_policy iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
         let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
@@ -248,6 +263,11 @@ mod tests {
             handler,
             warm,
             warm_min,
+            instance_concurrency: Some(8),
+            lambda_compat: true,
+            at_most_once: true,
+            runs_latest: true,
+            on_abort: Some(CodeName::new("aborted")),
             defaults,
             ..given.clone()
         };
@@ -293,8 +313,14 @@ mod tests {
         let env = vec![("B".into(), "2".into()), ("C".into(), "new".into())];
         let given = CodeSettings { command: "x".into(), env: env.clone(), ..Default::default() };
         let keep = Keep { except: vec!["retries".into(), "env.A".into()] };
-        let expected =
-            CodeSettings { command: "x".into(), file_name: "".into(), retries: 0, env, ..full() };
+        let expected = CodeSettings {
+            command: "x".into(),
+            file_name: "".into(),
+            retries: 0,
+            env,
+            on_workers: false,
+            ..full()
+        };
         assert_eq!(keep.merge(&full(), given), expected);
         let other = CodeSettings { file_name: "b.rb".into(), ..CodeSettings::default() };
         assert_eq!(&*Keep::default().merge(&full(), other.clone()).runtime, "pypy");

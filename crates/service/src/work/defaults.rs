@@ -58,6 +58,10 @@ impl Service {
         if let Some(hint) = self.restriction_hint(project, &pool)? {
             return Ok(Some(hint));
         }
+        // A worker registers its functions before it joins.
+        if settings.on_workers {
+            return Ok(None);
+        }
         let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
         if settings.defaults.pool.is_some()
             && !self.look(project, read_work::runners)?.iter().any(serves)

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_duties::Desk;
-use bessemer_engine::{Fault, read_work};
+use bessemer_engine::{Fault, read_work, read_workers};
 use bessemer_model::limits::RUNNER_ID_BYTES_MAX;
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
@@ -19,6 +19,7 @@ use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::{Dispatcher, HeldStream};
 use bessemer_seam::kv::KvRead;
 
+use super::worker_joins::{self, Worker, WorkerFunctions, WorkerJoin};
 use crate::caller::{Caller, Denial, Principal};
 use crate::failure::ServiceError;
 use crate::groups::Group;
@@ -39,6 +40,8 @@ pub struct RunnerDesk {
     patience: Duration,
     start: RunnerStart,
     pools: Pools,
+    /// Set if the caller has a project's token.
+    worker: Option<Worker>,
 }
 
 impl Service {
@@ -47,24 +50,33 @@ impl Service {
         self.groups.all().len()
     }
 
+    /// Whether this node leads the group at `place`.
+    pub fn leads_group(&self, place: usize) -> bool {
+        let status = self.groups.all().get(place).map(|group| group.consensus.status());
+        status.is_some_and(|status| status.leader == Some(status.me))
+    }
+
     /// The desk of the group at `place`, for the runner of `start`; `None` when there is no such group.
-    /// Refuses: `Forbidden` to whoever bears no runner's token; a runner's id that cannot be one, or is a
-    /// node's.
+    /// Refuses: `Forbidden` to whoever bears no token of a runner or worker; a runner's id that
+    /// cannot be one, or is reserved. A worker's id gets the prefix of its project.
     pub fn desk(
         &self,
         caller: &Caller,
         place: usize,
-        start: RunnerStart,
+        mut start: RunnerStart,
     ) -> Result<Option<RunnerDesk>, ServiceError> {
-        let Principal::Runner { pools } = &caller.principal else {
-            return Err(ServiceError::Forbidden(Denial::RunnerRequired));
+        let (pools, worker) = match &caller.principal {
+            Principal::Runner { pools } => (pools.clone(), None),
+            _ => (None, Some(self.worker(caller)?)),
         };
         let (bytes, bytes_max) = (start.runner.as_str().len() as u64, RUNNER_ID_BYTES_MAX as u64);
         if !(1..=bytes_max).contains(&bytes) {
             let what = Named::RunnerId;
             return Err(Rejection::LengthOutOfRange { what, bytes, bytes_max }.into());
         }
-        if start.runner.is_of_node() {
+        if let Some(worker) = &worker {
+            start.runner = worker.id(place, start.runner.as_str())?;
+        } else if start.runner.is_of_node() || start.runner.as_worker().is_some() {
             return Err(ServiceError::RunnerTaken { runner: start.runner });
         }
         let desk = |group: &Group| RunnerDesk {
@@ -72,7 +84,8 @@ impl Service {
             group: group.consensus.clone(),
             patience: self.options.patience,
             start,
-            pools: pools.clone(),
+            pools,
+            worker,
         };
         Ok(self.groups.all().get(place).map(desk))
     }
@@ -88,6 +101,31 @@ impl RunnerDesk {
     /// Refuses: `Forbidden` for a pool that the token does not name; `RunnerTaken` when another runner has
     /// joined under its id since: so of two with one id the later goes on, and the other hears why.
     pub async fn join(&self, offer: Offer, again: bool) -> Result<Grant, ServiceError> {
+        if self.worker.is_some() {
+            let why = "This token is for `bessemer worker`. Give `bessemer runner` a runner token";
+            return Err(Rejection::setting(why).into());
+        }
+        self.propose_join(offer, again).await
+    }
+
+    /// `join` for a worker. Also refuses: `Forbidden` if the token covers none of its functions,
+    /// `OverQuota`, `PoolRestricted`, and `SettingInvalid` under egress settings.
+    pub async fn join_worker(
+        &self,
+        mut offer: Offer,
+        again: bool,
+        functions: WorkerFunctions,
+    ) -> Result<WorkerJoin, ServiceError> {
+        let worker = self.worker.as_ref().ok_or(ServiceError::Forbidden(Denial::RunnerScope))?;
+        let stored = self.group.find(|rows| read_workers::digest(rows, self.runner()))?;
+        if functions.names.is_empty() && stored != Some(worker.digest(&functions)) {
+            return Ok(WorkerJoin::NeedsFunctions);
+        }
+        let uncovered = worker.confine(&mut offer, functions)?;
+        Ok(WorkerJoin::Joined { grant: self.propose_join(offer, again).await?, uncovered })
+    }
+
+    async fn propose_join(&self, offer: Offer, again: bool) -> Result<Grant, ServiceError> {
         let may = |pools: &Arc<[PoolName]>| offer.pools.iter().all(|pool| pools.contains(pool));
         if offer.runner != self.start.runner || !self.pools.as_ref().is_none_or(may) {
             return Err(ServiceError::Forbidden(Denial::RunnerScope));
@@ -107,12 +145,12 @@ impl RunnerDesk {
         self.group.find(|rows| read_work::is_replaced(rows, runner, *boot))
     }
 
-    /// What the runner has from now on.
-    pub async fn held(self) -> Result<HeldTasks, ServiceError> {
+    /// What the runner has from now on. Without `allows_partial`, every list is complete.
+    pub async fn held(self, allows_partial: bool) -> Result<HeldTasks, ServiceError> {
         // Without what another node has told of already, its workers would be ended, and begin twice.
         self.group.barrier(self.patience).await?;
-        let lists = self.desk.held(self.start.runner.clone());
-        Ok(HeldTasks { desk: self, lists, was_unhealthy: false })
+        let lists = self.desk.held_lists(self.start.runner.clone(), allows_partial);
+        Ok(HeldTasks { desk: self, lists, was_unhealthy: false, is_partial: false })
     }
 
     /// `None` when the runner has no such task. Attempt 0, of an older runner, gets no credential.
@@ -132,6 +170,10 @@ impl RunnerDesk {
 
     /// As `Dispatcher::warm_plan`. For a start that is not the present one, everything is stale.
     pub async fn warm_plan(&self, versions: Vec<WarmVersion>) -> Result<WarmPlan, ServiceError> {
+        // A worker's processes belong to no revision.
+        if self.worker.is_some() {
+            return Ok(WarmPlan::default());
+        }
         let cluster = self.group.cluster();
         let found = self
             .find(|rows, runner| {
@@ -155,7 +197,10 @@ impl RunnerDesk {
     }
 
     /// As `Dispatcher::report`.
-    pub async fn report(&self, reports: Vec<Report>) -> Result<Vec<bool>, ServiceError> {
+    pub async fn report(&self, mut reports: Vec<Report>) -> Result<Vec<bool>, ServiceError> {
+        if self.worker.is_some() {
+            reports.iter_mut().for_each(worker_joins::bound_report);
+        }
         if reports.iter().any(|report| report.runner != self.start.runner) {
             return Err(ServiceError::Forbidden(Denial::RunnerScope));
         }
@@ -189,8 +234,9 @@ impl RunnerDesk {
 pub struct HeldTasks {
     desk: RunnerDesk,
     lists: Box<dyn HeldStream>,
-    /// This node was not healthy at the previous list.
+    /// This node was not healthy at the previous complete list.
     was_unhealthy: bool,
+    is_partial: bool,
 }
 
 impl HeldTasks {
@@ -205,13 +251,21 @@ impl HeldTasks {
     pub async fn next(&mut self) -> Option<Vec<HeldTask>> {
         let tasks = self.lists.next().await?;
         let RunnerDesk { group, start, .. } = &self.desk;
-        let is_unhealthy = !group.status().health.is_healthy();
-        if std::mem::replace(&mut self.was_unhealthy, is_unhealthy) && is_unhealthy {
-            return None;
+        if !self.lists.is_partial() {
+            let is_unhealthy = !group.status().health.is_healthy();
+            if std::mem::replace(&mut self.was_unhealthy, is_unhealthy) && is_unhealthy {
+                return None;
+            }
         }
         let is_present =
             group.find(|rows| read_work::is_present(rows, &start.runner, start.boot)).ok()?;
+        self.is_partial = is_present && self.lists.is_partial();
         Some(if is_present { tasks } else { Vec::new() })
+    }
+
+    /// As `HeldStream::is_partial`.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
     }
 }
 

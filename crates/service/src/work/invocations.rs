@@ -68,7 +68,21 @@ impl Service {
         id: TaskId,
         freshness: Freshness,
     ) -> Result<Option<TaskResult>, ServiceError> {
-        Ok(self.look_at_task(caller, project, id, freshness, read_routing::result).await?.1)
+        let (task, result) =
+            self.look_at_task(caller, project, id, freshness, read_routing::result).await?;
+        Ok(result.filter(|_| !task.has_error))
+    }
+
+    /// The exception of a task that the caller has read, as `TaskResult::ERROR_CONTENT_TYPE`.
+    pub fn task_error(
+        &self,
+        project: &ProjectId,
+        task: &read_work::TaskView,
+    ) -> Result<Option<Vec<u8>>, ServiceError> {
+        if !task.has_error {
+            return Ok(None);
+        }
+        Ok(self.look(project, |rows| read_routing::result(rows, task.id))?.map(|it| it.body))
     }
 
     /// Submits a task as a webhook does. Refuses before that: `WaitOutOfRange`, `TooManyWaiters`.

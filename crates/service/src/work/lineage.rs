@@ -2,15 +2,22 @@
 //!
 //! Invariant: of the steps that it may not read, a caller learns only that there are some.
 
-use bessemer_engine::read_lineage;
+use std::collections::BTreeMap;
+
+use bessemer_engine::read_lineage::FailedChildren;
 pub use bessemer_engine::read_lineage::{Link, Presence, Present, Start, Step, Subject};
-use bessemer_model::{ProjectId, Rejection};
+use bessemer_engine::{Fault, read_lineage, read_task_search, read_work};
+use bessemer_model::{ProjectId, Rejection, TaskId};
 
 use super::sees_group;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 use crate::subscribers::redact;
+
+/// Bytes of payloads that `payload_starts` reads in all, and that it returns of each.
+const PAYLOADS_BYTES_MAX: usize = 16 << 20;
+const PAYLOAD_START_BYTES: usize = 4 << 10;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LineageView {
@@ -52,6 +59,50 @@ impl Service {
                 Ok(LineageView { steps, requested, is_partial, is_restricted })
             }
         }
+    }
+
+    /// The failures that the caller may read, among the children of a task that it has just read.
+    pub fn failed_children(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        task: &read_work::TaskView,
+    ) -> Result<FailedChildren, ServiceError> {
+        let mut found = self.look(project, |rows| read_lineage::failed_children(rows, task.id))?;
+        found.tasks.retain(|task| caller.sees(task.code_name.as_str()));
+        found.groups.retain(|group| sees_group(caller, group));
+        Ok(found)
+    }
+
+    /// The start of each task's payload, from this node's state. Omits tasks that are missing or
+    /// that the caller may not read, and those after `PAYLOADS_BYTES_MAX`.
+    pub async fn payload_starts(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        tasks: Vec<TaskId>,
+    ) -> Result<BTreeMap<TaskId, Vec<u8>>, ServiceError> {
+        if tasks.is_empty() || caller.may_read_some(project, Freshness::Stale).is_err() {
+            return Ok(BTreeMap::new());
+        }
+        let view = self.view(project, Freshness::Stale).await?;
+        let (caller, owner) = (caller.clone(), project.clone());
+        let read = move || {
+            let (mut starts, mut bytes) = (BTreeMap::new(), 0);
+            for id in tasks {
+                let task = read_work::task(view.as_ref(), &owner, id)?;
+                if bytes < PAYLOADS_BYTES_MAX
+                    && task.is_some_and(|task| caller.sees(task.code_name.as_str()))
+                {
+                    let input = read_task_search::payloads(view.as_ref(), id)?;
+                    let body = input.bodies.first().map_or(&[][..], Vec::as_slice);
+                    starts.insert(id, body[..body.len().min(PAYLOAD_START_BYTES)].to_vec());
+                    bytes += input.bytes_read;
+                }
+            }
+            Ok::<_, Fault>(starts)
+        };
+        Ok(self.paced(project, read).await??)
     }
 }
 

@@ -3,11 +3,13 @@
 //! Not here: running (`runner`), placing (`duties`).
 
 mod applications;
+mod backlog;
 mod cause;
 mod code_limits;
 mod code_settings;
 mod codes;
 pub(crate) mod defaults;
+mod deployments;
 mod desks;
 mod invocations;
 pub mod lineage;
@@ -16,14 +18,18 @@ mod logs;
 mod packages;
 mod pools;
 mod preview;
+mod references;
 mod revisions;
 mod runners;
 mod schedules;
+mod steps;
 mod task_bulk;
 mod task_groups;
 mod task_search;
 mod tasks;
 mod watched;
+mod worker_joins;
+pub(crate) mod workers;
 
 pub use bessemer_engine::explain::{Part, Spent};
 pub use bessemer_engine::read_log::LogPiece;
@@ -35,19 +41,25 @@ pub use bessemer_engine::read_work::{
 pub use cause::Cause;
 pub use code_settings::Keep;
 pub use codes::StoredPackage;
+pub use deployments::{Deployments, DescribeCode, Rollback, RollbackRequest};
 pub use desks::{HeldTasks, OpenPackage, RunnerDesk, RunnerStart};
 pub use invocations::{Invocation, PendingInvocation};
 pub use logins::LoginView;
 pub use packages::PackageSource;
 pub use preview::UpcomingRun;
+pub(crate) use references::may_link;
+pub use references::{AddedPart, FoundReference, ReadReferences};
 pub use revisions::{NewRevision, PackageChange, Revised, RolledBack};
 pub use schedules::parse_cron;
 pub use task_bulk::{BulkAction, BulkOutcome};
 pub(crate) use task_groups::sees_group;
 pub use task_search::{FailureGroup, Failures, FoundTask, FoundTasks, TaskSearch};
+pub use tasks::RetryOptions;
 pub(crate) use tasks::submitted;
 pub use tasks::{ListTasks, StateSet};
-pub(crate) use watched::Watched;
+pub(crate) use watched::{Subject, Watched};
+pub use worker_joins::{WorkerFunctions, WorkerJoin};
+pub use workers::{WorkerSupply, Workers};
 
 use bessemer_model::{Command, Outcome, ProjectId, WorkCommand, WorkOutcome};
 

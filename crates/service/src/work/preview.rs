@@ -2,9 +2,7 @@
 //!
 //! Not here: runs that will be skipped because of an overlap or an outage; nobody knows those yet.
 
-use bessemer_model::limits::SCHEDULE_EVERY_MIN;
-use bessemer_model::rejection::Timed;
-use bessemer_model::work::Timetable;
+use bessemer_model::work::{Bounds, Timetable};
 use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId};
 use bessemer_timetable::{Cron, Unreadable, first_slot, local_time};
 
@@ -50,6 +48,7 @@ impl Service {
         count: u64,
     ) -> Result<Vec<UpcomingRun>, ServiceError> {
         caller.may_read_some(project, Freshness::Stale)?;
+        Bounds::at(self.version_of(project)).check_interval(timetable)?;
         Ok(upcoming(timetable, start, start.max(self.now(project)), end, count)?)
     }
 }
@@ -65,10 +64,6 @@ fn upcoming(
     let invalid = |why: Unreadable| Rejection::TimetableInvalid { why: why.to_string().into() };
     let (times, time_zone) = match timetable {
         Timetable::Once => (vec![from], "UTC"),
-        Timetable::Every(given) if *given < SCHEDULE_EVERY_MIN => {
-            let (what, min, max) = (Timed::ScheduleEvery, SCHEDULE_EVERY_MIN, Millis(u64::MAX));
-            return Err(Rejection::TimeOutOfRange { what, given: *given, min, max });
-        }
         Timetable::Every(every) => {
             // As in the engine: runs after a late first one keep the rhythm of `start`.
             let base = if start > Millis::ZERO { start.min(from) } else { from };

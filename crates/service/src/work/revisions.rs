@@ -3,6 +3,7 @@
 //! Both propose `PutCode`. Where that command is derived from the current state, the idempotency
 //! key covers what the caller asked for, so a retry gets the first outcome whatever came between.
 
+use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
@@ -55,6 +56,10 @@ pub struct Revised {
     pub revision: u32,
     /// Names of the settings that the revision before had and this one lacks.
     pub dropped: Vec<String>,
+    /// Waiting and delayed tasks that were moved to it.
+    pub moved: u64,
+    /// Waiting and delayed tasks that will run an older revision.
+    pub waiting_older: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -183,12 +188,14 @@ impl Service {
         project: &ProjectId,
         name: CodeName,
         revision: Option<u32>,
+        moves_waiting: bool,
         key: Option<&str>,
     ) -> Result<Option<RolledBack>, ServiceError> {
         let code = CodeRef::Name(name.clone());
         let newest =
             self.code_for(caller, ScopedAction::Deploy, project, &code, Freshness::Current).await?;
-        let asked = keyed(project, put(&name, CodeSettings::default(), false), key);
+        let asked = CodeSettings { moves_waiting, ..CodeSettings::default() };
+        let asked = keyed(project, put(&name, asked, false), key);
         let intent = format!("rollback {}", revision.unwrap_or(0));
         let pinned_of =
             |id, number| self.look(project, |rows| read_work::pinned_image(rows, id, number));
@@ -212,6 +219,7 @@ impl Service {
         if keeps_package && settings.package.take() != newest.settings.package {
             return Err(Rejection::UpgradeRequired { required, current }.into());
         }
+        settings.moves_waiting = moves_waiting;
         let request = derived(asked, &intent, put(&name, settings, keeps_package));
         let revised = self.put_revision(caller, request, Some(newest)).await?;
         Ok(Some(RolledBack { revised, restored, pinned }))
@@ -246,7 +254,10 @@ impl Service {
             code.ok().flatten().is_some_and(|code| code.keeps_concurrency)
         };
         dropped.retain(|name| name != CONCURRENCY || !is_still_limited());
-        Ok(Revised { id, revision, dropped })
+        let moved =
+            self.look(&project, |rows| read_backlog::moved_to(rows, id, revision)).unwrap_or(0);
+        let waiting_older = self.waiting_on_older_revisions(&project, id).unwrap_or(0);
+        Ok(Revised { id, revision, dropped, moved, waiting_older })
     }
 }
 

@@ -96,6 +96,12 @@ impl Service {
             serving.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
         Ok(if eligible.len() == serving.count() {
             None
+        } else if let Some(runner) = too_old.filter(|_| needs.lambda_compat) {
+            Some(format!(
+                "The setting lambda_compat needs a free slot on a runner of release 0.4.0 or \
+                 later in pool {pool}. Upgrade runner {}",
+                runner.id
+            ))
         } else if let Some(runner) = too_old.filter(|_| needs.handlers) {
             Some(format!(
                 "A warm code package needs a free slot on a runner newer than release \

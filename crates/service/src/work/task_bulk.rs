@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use bessemer_engine::read_work::{self, TaskView};
 use bessemer_model::limits::GENERATED_KEY_PREFIX;
 use bessemer_model::work::TaskState;
-use bessemer_model::{
-    AuditClass, Millis, PoolName, ProjectId, Rejection, ScopedAction, TaskId, WorkCommand,
-};
+use bessemer_model::{AuditClass, ProjectId, Rejection, ScopedAction, TaskId, WorkCommand};
 
+use super::RetryOptions;
 use crate::audit::Change;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -23,19 +22,16 @@ const IN_FLIGHT_MAX: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BulkAction {
-    /// In `pool`, or else each task's own.
-    Retry {
-        pool: Option<PoolName>,
-    },
-    Cancel {
-        keep_running: bool,
-    },
+    Retry(RetryOptions),
+    Cancel { keep_running: bool },
 }
 
-/// Each distinct task of a request is in one of the three.
+/// Each distinct task of a request is changed, skipped or remaining.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BulkOutcome {
     pub changed: Vec<TaskId>,
+    /// Changed tasks whose retries may start before they were due.
+    pub early: u32,
     /// Tasks that are missing, or to which the action does not apply.
     pub skipped: u32,
     /// Tasks whose command failed, and those that were not attempted after that.
@@ -47,14 +43,14 @@ impl BulkAction {
 
     fn name(&self) -> &'static str {
         match self {
-            BulkAction::Retry { .. } => "retry_tasks",
+            BulkAction::Retry(_) => "retry_tasks",
             BulkAction::Cancel { .. } => "cancel_tasks",
         }
     }
 
     fn permissions(&self) -> &'static [ScopedAction] {
         match self {
-            BulkAction::Retry { .. } => &[ScopedAction::Manage, ScopedAction::Invoke],
+            BulkAction::Retry(_) => &[ScopedAction::Manage, ScopedAction::Invoke],
             BulkAction::Cancel { .. } => &[ScopedAction::Manage],
         }
     }
@@ -62,9 +58,7 @@ impl BulkAction {
     fn applies_to(&self, task: &TaskView) -> bool {
         let has_ended = task.ended_at.is_some();
         match self {
-            BulkAction::Retry { .. } => {
-                has_ended && task.again.is_none() && task.message_id.is_none()
-            }
+            BulkAction::Retry(_) => has_ended && task.again.is_none() && task.message_id.is_none(),
             BulkAction::Cancel { keep_running } => {
                 !(has_ended || (*keep_running && task.state == TaskState::Running))
             }
@@ -88,8 +82,9 @@ impl Service {
         let codes = self.audit_if_denied(caller, project, action.name(), "", codes).await?;
         let mut change = Change::new(AuditClass::Bulk, action.name(), codes.join(","))
             .with("requested", Some(ids.len()));
-        if let BulkAction::Retry { pool } = action {
-            change = change.with("pool", pool.as_ref());
+        if let BulkAction::Retry(RetryOptions { pool, keeps_due, fresh, .. }) = action {
+            change = change.with("pool", pool.as_ref()).with("keep_due", keeps_due.then_some(true));
+            change = change.with("fresh", fresh.then_some(true));
         }
         let work = self.change_each_task(caller, project, &ids, action);
         self.audited_tasks(project, caller, change, work).await
@@ -138,7 +133,10 @@ impl Service {
             let results = all(changes.map(|change| Box::pin(change) as _).collect()).await;
             for (id, result) in some.iter().zip(results) {
                 match result {
-                    Ok(true) => outcome.changed.push(*id),
+                    Ok(true) => {
+                        outcome.changed.push(*id);
+                        outcome.early += u32::from(self.starts_early(project, *id, action));
+                    }
                     Ok(false) => outcome.skipped += 1,
                     Err(error) => {
                         outcome.remaining.push(*id);
@@ -151,6 +149,12 @@ impl Service {
             }
         }
         failure.filter(|_| outcome.changed.is_empty()).map_or(Ok(outcome), Err)
+    }
+
+    fn starts_early(&self, project: &ProjectId, task: TaskId, action: &BulkAction) -> bool {
+        let BulkAction::Retry(RetryOptions { keeps_due: false, .. }) = action else { return false };
+        let found = self.look(project, |rows| read_work::task(rows, project, task));
+        matches!(found, Ok(Some(it)) if it.delay.0 > 0 && it.created_at.after(it.delay) > self.now(project))
     }
 
     /// Returns false if the task was skipped.
@@ -169,11 +173,10 @@ impl Service {
             return Ok(false);
         }
         let result = match action {
-            BulkAction::Retry { pool } => {
+            BulkAction::Retry(options) => {
                 // The key depends only on the task, so requests that overlap retry it once.
                 let key = format!("{GENERATED_KEY_PREFIX}bulk-retry-{task}");
-                let retry =
-                    self.retry_task(caller, project, task, Millis::ZERO, pool.clone(), Some(&key));
+                let retry = self.retry_task(caller, project, task, options.clone(), Some(&key));
                 retry.await.map(|(_, existed)| !existed)
             }
             BulkAction::Cancel { .. } => {
@@ -182,7 +185,9 @@ impl Service {
             }
         };
         match result {
-            Err(ServiceError::Rejected(Rejection::CodeMissing { .. })) => Ok(false),
+            Err(ServiceError::Rejected(
+                Rejection::CodeMissing { .. } | Rejection::RunBusy { .. },
+            )) => Ok(false),
             Err(ServiceError::Rejected(_)) if !applies()? => Ok(false),
             result => result,
         }

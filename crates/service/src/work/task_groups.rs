@@ -15,7 +15,8 @@ use bessemer_model::work::task_group::{
     GroupLink, GroupOutcome, GroupRef, GroupState, OWN_GROUP, TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{
-    CodeName, Command, Millis, NotDone, Outcome, ProjectId, Role, WorkCommand, WorkOutcome,
+    CodeName, Command, Millis, NotDone, Outcome, ProjectId, Rejection, Role, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -26,6 +27,8 @@ use crate::service::{Freshness, Service, keyed, mismatched};
 
 /// No group has this id.
 const NO_GROUP: TaskGroupId = TaskGroupId(0);
+/// Unsuccessful members whose pools are read to authorize a scoped caller's retry.
+const POOL_CHECKS_MAX: u32 = 10_000;
 
 impl Service {
     /// Returns the outcome, and the group as it is afterwards unless it is deleted.
@@ -43,6 +46,7 @@ impl Service {
             && let Command::Work(WorkCommand::TaskGroup(command)) = &mut request.command
             && let TaskGroupCommand::Add { group, .. }
             | TaskGroupCommand::Cancel { group }
+            | TaskGroupCommand::Retry { group }
             | TaskGroupCommand::Delete { group } = &mut **command
         {
             self.catch_up_for(project, Freshness::Current).await?;
@@ -67,9 +71,9 @@ impl Service {
         let (action, which) = match command {
             TaskGroupCommand::Create { group, .. } => (Invoke, GroupRef::named(&group.name)),
             TaskGroupCommand::Add { group, .. } => (Invoke, group.clone()),
-            TaskGroupCommand::Cancel { group } | TaskGroupCommand::Delete { group } => {
-                (Manage, group.clone())
-            }
+            TaskGroupCommand::Cancel { group }
+            | TaskGroupCommand::Retry { group }
+            | TaskGroupCommand::Delete { group } => (Manage, group.clone()),
         };
         caller.check(action, project, None, Freshness::Current)?;
         if caller.permissions().is_none() {
@@ -93,9 +97,36 @@ impl Service {
         match command {
             TaskGroupCommand::Add { seal: false, .. } if link_to(caller, &row).is_some() => Ok(()),
             _ if action == Invoke => may_fill(caller, project, &row),
+            TaskGroupCommand::Retry { .. } if names(&row).all(manages) => {
+                self.may_run_again(caller, project, &row)
+            }
             _ if names(&row).all(manages) => Ok(()),
             _ => caller.lacks("manage:NAME for the group's callback and all its members".into()),
         }
+    }
+
+    /// Whether a scoped caller could submit what a retry of the group runs.
+    fn may_run_again(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        row: &GroupRow,
+    ) -> Result<(), ServiceError> {
+        row.then.iter().try_for_each(|to| may_send(caller, project, to))?;
+        row.codes.iter().try_for_each(|code| caller.may_do(Invoke, project, code.as_str()))?;
+        // Otherwise members could be added or fail between this check and the command.
+        if !row.state.has_ended() || row.counts.pending > 0 || row.retry.progress.is_some() {
+            return Err(Rejection::TaskGroupBusy { group: row.name.clone() }.into());
+        }
+        if row.counts.failed + row.counts.cancelled > POOL_CHECKS_MAX {
+            return caller.may(project, Role::Member);
+        }
+        for (code, pool) in self.look(project, |rows| reads::retry_pools(rows, row))? {
+            if self.task_defaults(project, &code).pool.as_ref() != Some(&pool) {
+                may_invoke(caller, project, &code, &pool)?;
+            }
+        }
+        Ok(())
     }
 
     /// The group once it has ended, or as it is when `wait` is over.
@@ -214,6 +245,9 @@ impl Service {
         let role = if member.is_some() { "a member" } else { "the callback" };
         let status = match self.look(project, |rows| reads::with_id(rows, *id))? {
             None => "was deleted".to_owned(),
+            Some(GroupRow { retry: reads::GroupRetry { by: Some(retry), .. }, .. }) => {
+                format!("was retried as {}", retry.name)
+            }
             Some(GroupRow { state, counts, message, .. }) => {
                 let pending = format!("{} of {} members", counts.pending, counts.total());
                 match state {

@@ -39,7 +39,7 @@ pub struct TaskSearch {
     pub key: Option<String>,
     /// Only tasks that have ended, within these times.
     pub ended: Option<RangeInclusive<Millis>>,
-    /// For lists: text in the payload, label, key or unique value.
+    /// For lists: text in the payload, label, key, unique value or reference.
     pub text: Option<TextMatcher>,
     /// For lists: return the start of each payload. `text` implies it.
     pub preview: bool,
@@ -265,7 +265,12 @@ impl Service {
 }
 
 fn excerpt_of(text: &TextMatcher, task: &TaskView, bodies: &[Vec<u8>]) -> Option<Excerpt> {
-    let names = [("label", &task.label), ("key", &task.key), ("unique", &task.unique)];
+    let names = [
+        ("label", &task.label),
+        ("key", &task.key),
+        ("unique", &task.unique),
+        ("reference", &task.reference),
+    ];
     let in_names = || names.iter().find_map(|(field, value)| text.excerpt(field, value.as_bytes()));
     bodies.iter().find_map(|body| text.excerpt("payload", body)).or_else(in_names)
 }
@@ -297,7 +302,9 @@ fn count(groups: &mut BTreeMap<Cause, FailureGroup>, task: &TaskView) {
 
 fn last_line(view: &dyn KvRead, project: &ProjectId, task: &TaskView) -> Result<String, Fault> {
     let Some(attempt) = task.attempts.last() else { return Ok(String::new()) };
-    let from = attempt.log_from + task.log_bytes.saturating_sub(TAIL_BYTES as u64);
+    // After a wait, `log_bytes` covers all attempts.
+    let start = if task.attempts.iter().any(|it| it.suspended) { 0 } else { attempt.log_from };
+    let from = attempt.log_from.max(start + task.log_bytes.saturating_sub(TAIL_BYTES as u64));
     let tail = read_log::log_piece(view, project, task.id, from, TAIL_BYTES)?;
     let tail = tail.map(|piece| piece.bytes).unwrap_or_default();
     let tail = String::from_utf8_lossy(&tail);

@@ -85,6 +85,18 @@ impl ListTasks {
     }
 }
 
+/// The settings of a manual retry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RetryOptions {
+    pub delay: Millis,
+    /// Replaces the task's own.
+    pub pool: Option<PoolName>,
+    /// The retry starts no earlier than the task was due. Needs cluster version 4.
+    pub keeps_due: bool,
+    /// The retry starts with an empty journal. Needs cluster version 4.
+    pub fresh: bool,
+}
+
 impl Service {
     /// Makes 1..=1000 tasks, all or none; ids in their order.
     pub async fn submit(
@@ -137,18 +149,18 @@ impl Service {
         }
     }
 
-    /// Runs a task once more, as a new one, in `pool` or its own. Returns true with the
+    /// Runs a task once more, as a new one. Returns true with the
     /// unfinished task that stands for it instead, if that was left unchanged.
     pub async fn retry_task(
         &self,
         caller: &Caller,
         project: &ProjectId,
         task: TaskId,
-        delay: Millis,
-        pool: Option<PoolName>,
+        options: RetryOptions,
         key: Option<&str>,
     ) -> Result<(TaskId, bool), ServiceError> {
-        let command = WorkCommand::RetryTask { task, delay, pool };
+        let RetryOptions { delay, pool, keeps_due, fresh } = options;
+        let command = WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh };
         Ok(submitted_each(self.work(caller, project, command, key).await?)?.remove(0))
     }
 

@@ -1,10 +1,11 @@
-//! Who waits on this node for news of a task or a task group.
+//! Who waits on this node for news of a task, a task group or a reference.
 //!
 //! Not here: what is new. Who is woken looks at the state, and looks by himself now and then: hints may be
 //! lost.
 //! Invariant: a task is listed exactly as long as somebody watches it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,6 +24,16 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 pub(crate) enum Subject {
     Task(TaskId),
     Group(TaskGroupId),
+    /// A project's number and the hash of a name. A collision costs one more read.
+    Reference(u64, u64),
+}
+
+impl Subject {
+    pub fn reference(project: u64, name: &str) -> Subject {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        Subject::Reference(project, hasher.finish())
+    }
 }
 
 impl From<TaskId> for Subject {
@@ -43,10 +54,10 @@ pub(crate) struct Watched {
     tasks: Mutex<BTreeMap<Subject, Vec<Arc<Bell<()>>>>>,
 }
 
-/// Hears of one task, until it is dropped.
+/// Hears of its subjects, until it is dropped.
 pub(crate) struct Watch {
     watched: Arc<Watched>,
-    subject: Subject,
+    subjects: BTreeSet<Subject>,
     bell: Arc<Bell<()>>,
 }
 
@@ -57,9 +68,15 @@ impl Watched {
 
     /// Who watches first, and then looks, misses nothing.
     pub fn watch(self: &Arc<Self>, subject: impl Into<Subject>) -> Watch {
-        let (subject, bell) = (subject.into(), Arc::<Bell<()>>::default());
-        self.lock().entry(subject).or_default().push(bell.clone());
-        Watch { watched: self.clone(), subject, bell }
+        self.watch_all(BTreeSet::from([subject.into()]))
+    }
+
+    pub fn watch_all(self: &Arc<Self>, subjects: BTreeSet<Subject>) -> Watch {
+        let (mut tasks, bell) = (self.lock(), Arc::<Bell<()>>::default());
+        for subject in &subjects {
+            tasks.entry(*subject).or_default().push(bell.clone());
+        }
+        Watch { watched: self.clone(), subjects, bell }
     }
 
     pub fn changed(&self, subject: impl Into<Subject>) {
@@ -77,10 +94,12 @@ impl Watched {
 impl Drop for Watch {
     fn drop(&mut self) {
         let mut tasks = self.watched.lock();
-        let Some(bells) = tasks.get_mut(&self.subject) else { return };
-        bells.retain(|bell| !Arc::ptr_eq(bell, &self.bell));
-        if bells.is_empty() {
-            tasks.remove(&self.subject);
+        for subject in &self.subjects {
+            let Some(bells) = tasks.get_mut(subject) else { continue };
+            bells.retain(|bell| !Arc::ptr_eq(bell, &self.bell));
+            if bells.is_empty() {
+                tasks.remove(subject);
+            }
         }
     }
 }

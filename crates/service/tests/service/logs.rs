@@ -59,7 +59,7 @@ async fn begin(world: &World) -> TaskId {
         pools: vec![pool],
     };
     tell(world, join);
-    let assignments = vec![Assignment { task, runner, incarnation: 1 }];
+    let assignments = vec![Assignment { task, runner, incarnation: 1, slot: None }];
     tell(world, WorkCommand::AssignTasks { assignments });
     task
 }

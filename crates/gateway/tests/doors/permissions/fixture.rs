@@ -167,8 +167,14 @@ impl Fixture {
     pub async fn route(&self, code: &str) -> String {
         let key = RouteKey { path: format!("/{code}").into(), method: "POST".into() };
         let NewTask { code: name, pool, timeout, .. } = new_task(code);
-        let target =
-            RouteTarget::Code { code: name, pool, timeout, wait: Millis::ZERO, reply: None };
+        let target = RouteTarget::Code {
+            code: name,
+            pool,
+            timeout,
+            wait: Millis::ZERO,
+            reply: None,
+            event_format: None,
+        };
         let route =
             Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
         self.service().put_route(Caller::admin(), self.project(), route, None).await.unwrap();
@@ -183,7 +189,7 @@ impl Fixture {
     /// Starts the first attempt of a waiting task.
     pub fn assign(&self, task: TaskId) -> TaskId {
         let runner = RunnerId::new(RUNNER);
-        let assignments = vec![Assignment { task, runner, incarnation: 1 }];
+        let assignments = vec![Assignment { task, runner, incarnation: 1, slot: None }];
         self.apply(WorkCommand::AssignTasks { assignments });
         self.report(task, Event::Running(Took::default()));
         self.assigned.lock().unwrap().push(task);

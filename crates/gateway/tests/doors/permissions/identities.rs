@@ -9,7 +9,8 @@ use bessemer_service::{Caller, MintedToken, NewToken};
 
 use super::fixture::{Fixture, NOW_MS, RUNNER_TOKEN};
 
-const ACTIONS: [&str; 6] = ["post", "consume", "invoke", "read", "deploy", "manage"];
+const ACTIONS: [&str; 8] =
+    ["post", "consume", "invoke", "read", "deploy", "manage", "reference", "signal"];
 /// Matches the names of all objects that the matrix uses.
 const MATCHING: &str = "mine-*";
 
@@ -55,14 +56,14 @@ impl Identity {
             ("sign-in", kind) => *kind != Kind::Runner && !self.is_task(),
             ("runner", kind) => *kind == Kind::Runner,
             ("scale", kind) => matches!(kind, Kind::Runner | Kind::Operator),
-            (_, Kind::Runner) => false,
+            (_, Kind::Runner) | ("own-task", _) => false,
             // Only `/2` has this rule, and a person's cookie does not reach it.
             ("identify-any", kind) if self.is_person() => *kind == Kind::Operator,
             (_, Kind::Operator) | ("identify-any", _) => true,
             (_, Kind::OtherOwner) => rule == "cluster",
             ("operator", _) => false,
             ("identify", _) => true,
-            ("read" | "watch" | "list" | "read-all" | "cluster", Kind::Role(_)) => true,
+            ("read" | "watch" | "look-up" | "list" | "read-all" | "cluster", Kind::Role(_)) => true,
             ("owner" | "delete", Kind::Role(role)) => *role == Role::Owner,
             (_, Kind::Role(role)) => *role != Role::Reader,
             (_, Kind::Scoped(allow)) => scope_allows(allow, rule),
@@ -82,7 +83,9 @@ fn scope_allows(allow: &[String], rule: &str) -> bool {
         "list" => allow.iter().any(|one| one.starts_with("read:")),
         "read-all" | "cluster" => has("read", "*"),
         "manage-all" => has("manage", "*"),
+        "subscribe" => has("read", "*") && has("manage", "*"),
         "watch" => matches("read") || matches("invoke"),
+        "look-up" => has("read", "*") || matches("reference"),
         "delete" => matches("manage"),
         _ => rule.split('+').all(matches),
     }
@@ -102,7 +105,7 @@ fn of_token(label: &str, minted: MintedToken, kind: Kind) -> Identity {
 async fn person(fixture: &Fixture, groups: &str, kind: Kind) -> Identity {
     let (subject, actor) = (groups.to_owned(), format!("user:{groups}"));
     let groups = groups.split('+').map(Into::into).collect();
-    let identity = VerifiedIdentity { subject, name: String::new(), groups };
+    let identity = VerifiedIdentity { subject, groups, ..VerifiedIdentity::default() };
     let (token, _) = fixture.service().sign_in(identity, "".into()).await.unwrap();
     Identity { label: actor.clone(), token: Some(token), actor, kind }
 }

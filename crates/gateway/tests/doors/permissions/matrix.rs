@@ -6,6 +6,7 @@
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, ResourceKind};
+use bessemer_model::work::deployment::DeploymentReport;
 use bessemer_model::work::{Login, PoolSettings};
 use bessemer_model::{
     AuditRecord, Millis, PoolName, QueueName, QueuePatch, Role, RunnerId, TaskId, WorkCommand,
@@ -108,6 +109,13 @@ impl Case {
         match self.name() {
             name @ ("kick" | "start_move" | "cancel_move") => Some(name),
             "rollback_code" => Some("put_code"),
+            // The sample has nothing to restore, so it only takes the lock.
+            "rollback_application" => Some("update_application"),
+            "put_cluster_notification" | "mute_notification" | "mute_cluster_notification" => {
+                Some("put_notification")
+            }
+            "delete_cluster_notification" => Some("delete_notification"),
+            "test_cluster_notification" => Some("test_notification"),
             "patch_schedule" => Some("update_schedule"),
             "add_subscribers"
             | "replace_subscribers"
@@ -125,6 +133,16 @@ impl Case {
     fn is_ambiguous(&self) -> bool {
         (self.method, self.path) == ("DELETE", "/3/projects/{project}/queues/{queue}/messages")
     }
+}
+
+/// Creates the notification that `operation` concerns, and returns its placeholders.
+async fn subscribe(fixture: &Fixture, operation: &str) -> [(&'static str, String); 2] {
+    let scope = (!operation.contains("cluster")).then_some(fixture.project());
+    let receiver = receiver(&fixture.server);
+    let url = Some(format!("{receiver}?first-{VALUE}"));
+    let change = bessemer_service::SubscriptionChange { url, ..Default::default() };
+    fixture.service().put_subscription(Caller::admin(), scope, "n", change, None).await.unwrap();
+    [("notification", "n".into()), ("receiver", receiver)]
 }
 
 async fn prepare_egress(fixture: &Fixture) {
@@ -200,16 +218,27 @@ impl Objects {
                 names.push(("access_key", key.id.to_string()));
             }
             name if name.contains("task_group") => {
-                super::task_groups::create(fixture, &code, name == "delete_task_group").await;
+                let is_complete = matches!(name, "delete_task_group" | "retry_task_group");
+                super::task_groups::create(fixture, &code, is_complete).await;
                 names.push(("group", code));
             }
-            "update_application" | "delete_application" => {
+            "update_application"
+            | "delete_application"
+            | "list_deployments"
+            | "rollback_application" => {
                 let own = vec![OwnedResource { kind: ResourceKind::Code, name: code[..].into() }];
                 let (name, lock_id) = (code[..].into(), "first".into());
-                let update = ApplicationUpdate { name, lock_id, own, ..Default::default() };
+                let deployment = Some(DeploymentReport {
+                    complete: true,
+                    changes_omitted: 1,
+                    ..Default::default()
+                });
+                let update =
+                    ApplicationUpdate { name, lock_id, own, deployment, ..Default::default() };
                 service.update_application(admin, project, update, None).await.unwrap();
                 names.push(("application", code));
             }
+            name if name.contains("notification") => names.extend(subscribe(fixture, name).await),
             "get_invocation" => names.push(("invocation", fixture.invocation(&code).await)),
             "invoke_code" | "delete_route" => names.push(("path", fixture.route(&code).await)),
             _ => {}
@@ -217,6 +246,7 @@ impl Objects {
         let fixed = [
             ("project", "p"),
             ("secret", "DB"),
+            ("reference", "mine-reference"),
             ("value", VALUE),
             ("registry", "registry.test"),
             ("pool", "gpu"),
@@ -346,7 +376,8 @@ impl Objects {
                     .encode_to_vec()
             }
             "runner_held" => {
-                RunnerHeldRequest { start: start(RUNNER), with_jobs: true }.encode_to_vec()
+                RunnerHeldRequest { start: start(RUNNER), with_jobs: true, allow_partial: false }
+                    .encode_to_vec()
             }
             "runner_job" => {
                 GetJobRequest { start: start(RUNNER), task, attempt: 1 }.encode_to_vec()

@@ -135,7 +135,13 @@ async fn guessing_ids_reveals_no_name_that_lists_hide() {
 /// reservation id.
 async fn worker_task(fixture: &Fixture) -> (TaskId, String, String) {
     let (project, queue) = (fixture.project().clone(), QueueName::new("in"));
-    let slots = vec![MessageSlot { project, queue, runner: RunnerId::new(RUNNER), incarnation: 1 }];
+    let slots = vec![MessageSlot {
+        project,
+        queue,
+        runner: RunnerId::new(RUNNER),
+        incarnation: 1,
+        slot: None,
+    }];
     fixture.apply(WorkCommand::AssignMessages { slots });
     let listed = fixture.allows(ADMIN, "GET", "/tasks", "").await.json();
     let task = listed["tasks"][0]["id"].as_str().expect("a task").parse().expect("an id");

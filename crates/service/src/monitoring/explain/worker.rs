@@ -11,6 +11,7 @@ use bessemer_model::{PoolName, QueueWorker};
 
 use super::{Diagnosis, WaitKind, counted};
 use crate::failure::ServiceError;
+use crate::work::workers::{WorkerSupply, supply};
 
 impl Diagnosis<'_> {
     pub(super) fn worker(&mut self, worker: &QueueWorker) -> Result<(), ServiceError> {
@@ -85,8 +86,7 @@ impl Diagnosis<'_> {
         let Some(project) = read_stats::project(self.view, &self.of.project)? else {
             return Ok(());
         };
-        if let Some(max) = project.running_max.filter(|max| project.tasks_running >= (*max).into())
-        {
+        if let Some(max) = project.running_max.filter(|max| project.slots_used >= (*max).into()) {
             let detail = format!("The project is at its concurrency limit of {max}.");
             self.add(WaitKind::Limit, self.is_next_old(), detail)
                 .advise("An operator changes it with `bessemer project share`.");
@@ -106,6 +106,18 @@ impl Diagnosis<'_> {
     ) -> Result<(), ServiceError> {
         let of = self.of;
         let (service, project, is_old) = (&of.service, &of.project, self.is_next_old());
+        if let Some(supply) = supply(self.view, code.id, pool)? {
+            let (kind, needs_action, hint) =
+                match (service.restriction_hint(project, pool)?, supply) {
+                    (Some(hint), _) | (None, WorkerSupply::Missing(hint)) => {
+                        (WaitKind::NoRunner, true, hint)
+                    }
+                    (None, WorkerSupply::Busy(hint)) => (WaitKind::RunnersBusy, is_old, hint),
+                    (None, WorkerSupply::Free) => return Ok(()),
+                };
+            self.add_hint(kind, needs_action, &hint).about(pool.as_str());
+            return Ok(());
+        }
         let mut needs = Requirements::of(&code.settings);
         needs.newer_setting = needs.newer_setting.or(worker.batch.map(|_| "batch"));
         let all = read_work::runners(self.view)?;

@@ -1,0 +1,153 @@
+//! Durable steps, waits and signals.
+//!
+//! Invariant: every stored value is JSON text, so an empty one is absent.
+
+use bessemer_model::work::step::{
+    STEP_WAIT_MAX, Step, StepAction, StepCommand, StepKind, StepState, Wait,
+};
+use bessemer_model::{Millis, Rejection, TaskId};
+use bessemer_wire_core::v1::{
+    self, BeginWaitRequest, ListStepsRequest, ListStepsResponse, SaveStepRequest, SignalTaskRequest,
+};
+
+use super::{Handled, Handler};
+use crate::names::task_id;
+use crate::pipeline::Context;
+use crate::respond::Refusal;
+
+const PREVIEW_BYTES_MAX: usize = 200;
+
+impl Handler for ListStepsRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let wrong = |_| Refusal::Bad("previous must be the next of an earlier response".into());
+        let from =
+            if self.previous.is_empty() { 0 } else { self.previous.parse().map_err(wrong)? };
+        let task = task_id(&self.task);
+        let page = cx.service.steps(&cx.caller, &cx.project, task, from, cx.freshness).await?;
+        let steps = page.steps.into_iter().map(|it| if self.preview { cut(it) } else { it });
+        Ok(ListStepsResponse {
+            run: cx.service.run_name(&cx.project, page.run).await?,
+            steps: steps.map(shown).collect(),
+            next: page.next.map(|next| next.to_string()),
+        })
+    }
+}
+
+impl Handler for SaveStepRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let task = task_id(&self.task);
+        let (attempt, value) = (cx.caller.attempt_of(task)?, json_text(self.value)?);
+        write(cx, task, self.name, StepAction::Save { attempt, value }).await
+    }
+}
+
+impl Handler for BeginWaitRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let kind = match self.kind() {
+            v1::StepKind::Unspecified | v1::StepKind::Step => {
+                return Err(invalid("The kind of a wait must be sleep, signal or tasks"));
+            }
+            v1::StepKind::Sleep if self.timeout_ms.is_none() => {
+                return Err(invalid("The sleep has no duration. Set timeout_ms"));
+            }
+            v1::StepKind::Sleep => StepKind::Sleep,
+            v1::StepKind::Signal => StepKind::Signal,
+            v1::StepKind::Tasks => StepKind::Tasks,
+        };
+        let (task, timeout) = (task_id(&self.task), self.timeout_ms.map_or(STEP_WAIT_MAX, Millis));
+        let (attempt, group) = (cx.caller.attempt_of(task)?, self.group.into());
+        write(cx, task, self.name, StepAction::Wait { attempt, kind, timeout, group }).await
+    }
+}
+
+impl Handler for SignalTaskRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let value = json_text(self.value)?;
+        write(cx, task_id(&self.task), self.name, StepAction::Signal { value }).await
+    }
+}
+
+async fn write(
+    cx: &Context,
+    task: TaskId,
+    name: String,
+    action: StepAction,
+) -> Result<v1::Step, Refusal> {
+    let command = StepCommand { task, name: name.into(), action };
+    Ok(shown(cx.service.write_step(&cx.caller, &cx.project, command).await?))
+}
+
+fn invalid(why: &str) -> Refusal {
+    Rejection::StepInvalid { why: why.into() }.into()
+}
+
+/// A value is written once, so one that cannot be decoded would fail every later attempt.
+fn json_text(value: Option<String>) -> Result<Box<str>, Refusal> {
+    let text = value.unwrap_or_else(|| "null".into());
+    match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
+        Ok(_) => Ok(text.into()),
+        Err(error) => {
+            Err(invalid(&format!("The value is not JSON text: {error}. Encode it first")))
+        }
+    }
+}
+
+fn cut(mut step: Step) -> Step {
+    if step.value.len() > PREVIEW_BYTES_MAX {
+        let end = (0..=PREVIEW_BYTES_MAX).rfind(|end| step.value.is_char_boundary(*end));
+        step.value = format!("{}…", &step.value[..end.unwrap_or(0)]).into();
+    }
+    step
+}
+
+fn shown_kind(kind: StepKind) -> v1::StepKind {
+    match kind {
+        StepKind::Step => v1::StepKind::Step,
+        StepKind::Sleep => v1::StepKind::Sleep,
+        StepKind::Signal => v1::StepKind::Signal,
+        StepKind::Tasks => v1::StepKind::Tasks,
+    }
+}
+
+fn shown(step: Step) -> v1::Step {
+    let state = match step.state {
+        StepState::Open => v1::StepState::Open,
+        StepState::Done => v1::StepState::Done,
+        StepState::TimedOut => v1::StepState::TimedOut,
+    };
+    v1::Step {
+        name: step.name.into(),
+        kind: shown_kind(step.kind).into(),
+        state: state.into(),
+        value: (!step.value.is_empty()).then(|| step.value.into()),
+        group: step.group.into(),
+        created_at_ms: step.created_at.0,
+        deadline_ms: step.deadline.map(|at| at.0),
+        ended_at_ms: step.ended_at.map(|at| at.0),
+    }
+}
+
+pub(super) fn shown_wait(wait: Wait) -> v1::TaskWait {
+    let kind = shown_kind(wait.kind).into();
+    v1::TaskWait { name: wait.name.into(), kind, deadline_ms: wait.deadline.0 }
+}
+
+/// Why a suspended task does not run.
+pub(super) fn wait_hint(task: TaskId, Wait { name, kind, .. }: &Wait) -> String {
+    match kind {
+        StepKind::Signal => {
+            // The command is for pasting into a shell.
+            let is_plain = name.starts_with(char::is_alphanumeric)
+                && name.chars().all(|it| it.is_alphanumeric() || "-_.:/".contains(it));
+            let word = if is_plain { &**name } else { "NAME" };
+            format!(
+                "It is suspended until the signal {name:?} arrives. Send that with `bessemer task \
+                 signal {task} {word}`"
+            )
+        }
+        StepKind::Tasks => format!("It is suspended until the tasks of the step {name:?} end"),
+        StepKind::Sleep | StepKind::Step => {
+            format!("It is suspended until the sleep {name:?} ends")
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The problems of a project: what needs attention, as a reader of the project sees it.
+
+use std::sync::Arc;
+
+use bessemer_model::{ProjectId, Role};
+use futures_channel::oneshot;
+
+use super::{Problem, Problems};
+use crate::caller::{Caller, Principal};
+use crate::monitoring::AttentionKind;
+use crate::service::{Freshness, Service};
+
+/// Derives the list of names from the exhaustive match, so that neither can miss a kind.
+macro_rules! kinds {
+    ($($kind:ident => $name:literal,)*) => {
+        pub(super) const KINDS: &[&str] = &[$($name),*];
+
+        fn name_of(kind: AttentionKind) -> &'static str {
+            match kind {
+                $(AttentionKind::$kind => $name,)*
+            }
+        }
+    };
+}
+
+kinds! {
+    Quota => "quota",
+    DeadLetters => "dead_letters",
+    SubscriberFailing => "subscriber_failing",
+    TasksFailed => "tasks_failed",
+    TasksFailing => "tasks_failing",
+    ScheduleMissed => "schedule_missed",
+    ScheduleSkipped => "schedule_skipped",
+    OldMessages => "old_messages",
+    TasksWaiting => "tasks_waiting",
+    CodePaused => "code_paused",
+    BuriedMessages => "buried_messages",
+    QueuePaused => "queue_paused",
+    MultiplyingLoop => "multiplying_loop",
+    TaskGroupFailed => "task_group_failed",
+    CodeMissing => "code_missing",
+    NodesDiffer => "nodes_differ",
+    NoWorker => "no_worker",
+}
+
+/// Quotas, code packages and nodes are all examined, however large the project is.
+const ALWAYS_COMPLETE: &[&str] =
+    &["quota", "tasks_failed", "tasks_failing", "tasks_waiting", "no_worker", "nodes_differ"];
+
+/// `None` if the examination failed.
+pub(super) async fn problems(service: &Arc<Service>, project: &ProjectId) -> Option<Problems> {
+    // An operator would also see the settings of nodes.
+    let reader = Caller::new(Principal::Listener { project: project.clone(), role: Role::Reader });
+    let examination = service.examine(&reader, project, Freshness::Current).await.ok()?;
+    let (sender, found) = oneshot::channel();
+    service.runtime.spawn_blocking(Box::new(move || {
+        sender.send(examination.run_up_to(usize::MAX).ok()).ok();
+    }));
+    let found = found.await.ok()??;
+    let items = found.items.into_iter().map(|item| Problem {
+        kind: name_of(item.kind),
+        subject: item.subject,
+        count: item.count,
+        detail: item.detail,
+        error: item.error,
+    });
+    let complete_kinds = if found.is_partial { ALWAYS_COMPLETE } else { KINDS };
+    Some(Problems { items: items.collect(), complete_kinds })
+}

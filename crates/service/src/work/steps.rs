@@ -1,0 +1,83 @@
+//! Durable steps: reads and writes of a run's journal.
+//!
+//! Not here: who may write (`command_access.rs`).
+//! Invariant: a caller who may only signal gets no value but the one that it sent.
+
+use bessemer_engine::read_steps::{self, StepPage};
+use bessemer_engine::read_work;
+use bessemer_model::work::step::{STEPS_MAX, Step, StepAction, StepCommand};
+use bessemer_model::{ProjectId, Rejection, TaskId, WorkCommand, WorkOutcome};
+
+use crate::caller::{Caller, Denial};
+use crate::failure::ServiceError;
+use crate::service::{Freshness, Service, mismatched};
+
+const RUN_PURPOSE: &str = "bessemer 2027-01-02 run name";
+
+impl Caller {
+    /// The number of the caller's attempt. Refuses all but the token of `task`: `Forbidden`.
+    pub fn attempt_of(&self, task: TaskId) -> Result<u32, ServiceError> {
+        let own = self.fence().filter(|own| own.task == task);
+        own.map(|own| own.number).ok_or(ServiceError::Forbidden(Denial::AttemptRequired))
+    }
+}
+
+impl Service {
+    /// A page of the journal, oldest first, for the task itself and for callers who may read it.
+    pub async fn steps(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        task: TaskId,
+        from: u32,
+        freshness: Freshness,
+    ) -> Result<StepPage, ServiceError> {
+        caller.is_in(project)?;
+        match caller.attempt().filter(|own| own.id.task == task) {
+            // The log would refuse only the result, after the step has had its effects.
+            Some(own) if own.messages.is_some() => {
+                let why = "A queue worker cannot use steps. Submit a task that has them".into();
+                return Err(Rejection::StepInvalid { why }.into());
+            }
+            // Authenticating a task's token has caught up with the leader.
+            Some(_) => {}
+            None => drop(self.look_at_task(caller, project, task, freshness, |_, _| Ok(())).await?),
+        }
+        let count = STEPS_MAX as usize;
+        let page =
+            self.look(project, |rows| read_steps::steps(rows, project, task, from, count))?;
+        Ok(page.ok_or(Rejection::TaskMissing { task })?)
+    }
+
+    /// The text from which clients derive idempotency keys. Task ids alone would repeat in another
+    /// cluster that calls the same external service. A restore keeps the text.
+    pub async fn run_name(&self, project: &ProjectId, run: TaskId) -> Result<String, ServiceError> {
+        let cluster = blake3::Hash::from_bytes(self.derived_key(project, RUN_PURPOSE).await?);
+        Ok(format!("{run}-{}", &cluster.to_hex()[..12]))
+    }
+
+    /// Returns the entry as it is stored, with an empty value if the caller may not see that.
+    pub async fn write_step(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        command: StepCommand,
+    ) -> Result<Step, ServiceError> {
+        let signal = match &command.action {
+            StepAction::Signal { value } => Some(value.clone()),
+            StepAction::Save { .. } | StepAction::Wait { .. } => None,
+        };
+        let (task, command) = (command.task, WorkCommand::Step(Box::new(command)));
+        let WorkOutcome::Step { mut step, .. } = self.work(caller, project, command, None).await?
+        else {
+            mismatched("Step")
+        };
+        if signal.is_some_and(|sent| sent != step.value) {
+            let found = self.look(project, |rows| read_work::task(rows, project, task))?;
+            if found.is_none_or(|task| !caller.sees(task.code_name.as_str())) {
+                step.value = "".into();
+            }
+        }
+        Ok(*step)
+    }
+}

@@ -1,0 +1,123 @@
+//! A project's workers as its users see them: the list, the demand, and why tasks wait for one.
+
+use std::collections::BTreeMap;
+
+use bessemer_engine::Fault;
+use bessemer_engine::read_demand::{self, Demand};
+use bessemer_engine::read_workers::{self, WorkerPool};
+use bessemer_model::{CodeId, PoolName, ProjectId, RunnerId};
+use bessemer_seam::kv::KvRead;
+
+use crate::caller::Caller;
+use crate::failure::ServiceError;
+use crate::fleet::RunnerSummary;
+use crate::service::{Freshness, Service, project_missing};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Workers {
+    /// Those that hold a lease.
+    pub workers: BTreeMap<RunnerId, RunnerSummary>,
+    pub pools: BTreeMap<PoolName, WorkerPool>,
+}
+
+/// Whether the workers of a pool can take a task of a function. The texts are for the user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WorkerSupply {
+    Missing(String),
+    Busy(String),
+    Free,
+}
+
+impl Service {
+    /// For whoever may read the whole project.
+    pub async fn workers(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        freshness: Freshness,
+    ) -> Result<Workers, ServiceError> {
+        let number = self.readable_number(caller, project, freshness).await?;
+        let group = self.groups.of_project(project);
+        let (now, paused) = (self.present_log_time(group), group.consensus.cluster().tasks_paused);
+        let mut pools = self.look(project, |rows| read_workers::pools(rows, number, now))?;
+        pools.values_mut().for_each(|pool| pool.demand = pool.demand.unless_paused(paused));
+        let all = self.look(project, |rows| read_workers::of_project(rows, number))?.into_iter();
+        let workers = all.map(|it| (it.id.clone(), RunnerSummary::of_worker(it, now))).collect();
+        Ok(Workers { workers, pools })
+    }
+
+    /// For whoever may read the whole project.
+    pub async fn worker_demand(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        pool: &PoolName,
+        freshness: Freshness,
+    ) -> Result<Demand, ServiceError> {
+        let number = self.readable_number(caller, project, freshness).await?;
+        let group = self.groups.of_project(project);
+        let (now, paused) = (self.present_log_time(group), group.consensus.cluster().tasks_paused);
+        let mut all =
+            self.look(project, |rows| read_demand::of_workers(rows, number, Some(pool), now))?;
+        Ok(all.remove(pool).unwrap_or_default().unless_paused(paused))
+    }
+
+    async fn readable_number(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        freshness: Freshness,
+    ) -> Result<u64, ServiceError> {
+        caller.may_read(project, freshness)?;
+        self.catch_up_for(project, freshness).await?;
+        let number = self.look(project, |rows| read_workers::project_number(rows, project))?;
+        number.ok_or_else(|| project_missing(project))
+    }
+
+    /// `None` unless the code package runs on workers. The caller may read it.
+    pub fn worker_supply(
+        &self,
+        project: &ProjectId,
+        code: CodeId,
+        pool: &PoolName,
+    ) -> Result<Option<WorkerSupply>, ServiceError> {
+        Ok(self.look(project, |rows| supply(rows, code, pool))?)
+    }
+}
+
+pub(crate) fn supply(
+    rows: &dyn KvRead,
+    code: CodeId,
+    pool: &PoolName,
+) -> Result<Option<WorkerSupply>, Fault> {
+    let Some(function) = read_workers::function(rows, code)? else { return Ok(None) };
+    if let Err(why) = read_workers::check_egress(rows, function.project)? {
+        return Ok(Some(WorkerSupply::Missing(why.to_string())));
+    }
+    let all = read_workers::of_project(rows, function.project)?;
+    let (having, name) = (function.workers(rows, &all)?, &function.name);
+    let serving: Vec<_> = having.iter().filter(|worker| worker.pools.contains(pool)).collect();
+    Ok(Some(if having.is_empty() {
+        WorkerSupply::Missing(format!(
+            "No worker has the function {name}. Start `bessemer worker` with its module, and a \
+             token that covers it"
+        ))
+    } else if serving.is_empty() {
+        WorkerSupply::Missing(format!(
+            "No worker with the function {name} serves pool {pool}. Start one with \
+             `bessemer worker --pools {pool}`"
+        ))
+    } else if serving.iter().all(|worker| worker.used >= worker.offered()) {
+        let remedy = if serving.iter().any(|worker| worker.shared.vacancies() > 0) {
+            "Their free threads take only tasks that can share a process with the running ones. \
+             Raise --processes, or give the function a pool with its own workers"
+        } else {
+            "Add workers, or raise their --processes or --threads"
+        };
+        WorkerSupply::Busy(format!(
+            "All workers with the function {name} in pool {pool} are busy. {remedy}"
+        ))
+    } else {
+        WorkerSupply::Free
+    }))
+}
