@@ -48,7 +48,8 @@ def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
     doc = share / "doc/bessemer"
     for page in [*ROOT.glob("docs/**/*.md"), *ROOT.glob("deploy/*/README.md")]:
         copy(page, doc)
-    for name in ["README.md", "CHANGELOG.md", "LICENSE", "NOTICE", "deploy/README.md"]:
+    pages = ["README.md", "CHANGELOG.md", "SECURITY.md", "deploy/README.md"]
+    for name in [*pages, "LICENSE", "NOTICE"]:
         copy(ROOT / name, doc)
     # The manual links to these.
     copy(ROOT / "docs/images/console.png", doc)

@@ -31,14 +31,18 @@ def build(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
         # A copy has the same modes in every checkout, and keeps build files out of it.
         sdk = pathlib.Path(temporary, "sdk")
         shutil.copytree(ROOT / "sdk", sdk, ignore=LEFTOVERS, copy_function=shutil.copyfile)
-        pip = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir"]
-        run(*pip, out, sdk / "python", env={"SOURCE_DATE_EPOCH": str(release.time)})
+        sdk_wheel(release, sdk / "python", out)
         npm = ["npm", "pack", "--offline", "--no-update-notifier", "--pack-destination"]
         run(*npm, out, cwd=sdk / "node")
     for suffix, source in [("-py3-none-any.whl", "sdk/python"), (".tgz", "sdk/node")]:
         if not (out / f"bessemer-{release.version}{suffix}").exists():
             raise ValueError(f"the version of {source} is not {release.version}, as in Cargo.toml")
     server_wheel(release, prefix, out)
+
+
+def sdk_wheel(release: Release, source: pathlib.Path, out: pathlib.Path) -> None:
+    pip = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir"]
+    run(*pip, out, source, env={"SOURCE_DATE_EPOCH": str(release.time)})
 
 
 def platform_tag(release: Release) -> str:

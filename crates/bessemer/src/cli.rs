@@ -37,6 +37,8 @@ pub enum Command {
     Node(Box<NodeArgs>),
     /// Run tasks for a cluster on a machine that is not a node, or list and drain runners.
     Runner(Box<RunnerArgs>),
+    /// Register an application's functions, and run their tasks in this directory and environment.
+    Worker(Box<crate::commands::worker::WorkerArgs>),
     /// Run a whole cluster on this machine, for development and tests.
     Dev(DevArgs),
     /// Run a task locally, without a cluster, and exit with its status.

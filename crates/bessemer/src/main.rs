@@ -45,6 +45,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             Some(command) => block_on(api::runner::manage(command)),
             None => commands::runner::run(&args),
         },
+        Command::Worker(args) => commands::worker::run(&args),
         Command::Dev(args) => commands::dev::run(&args),
         Command::Run(args) => block_on(commands::run::run(&args)),
         Command::Client(command) => command.run(),

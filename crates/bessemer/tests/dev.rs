@@ -163,7 +163,7 @@ fn the_client_commands_do_what_they_say() {
     let secret = token["token"].as_str().expect("the token, once");
     let refused = cluster.run(&["queue", "post", "dead", "x", "--token", secret]);
     assert_eq!(refused.status.code(), Some(6), "{refused:?}");
-    assert_eq!(cluster.run_json(&["token", "list"])["tokens"].as_array().unwrap().len(), 2);
+    assert_eq!(cluster.run_json(&["token", "list"])["tokens"].as_array().unwrap().len(), 3);
     cluster.run_json(&["token", "revoke", token["id"].as_str().expect("its id")]);
     let gone = cluster.run(&["queue", "info", "dead", "--token", secret]);
     assert_eq!(gone.status.code(), Some(5), "{gone:?}");
@@ -204,9 +204,10 @@ fn the_client_commands_do_what_they_say() {
 fn processor_time_is_counted_for_each_step_of_a_message() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &["--http-port", &free_base()]);
-    wait_for(LONG, "each step to be sampled", || {
-        // It fails if a busy machine completes no cycle in that second.
-        cluster.run(&["bench", "queue", "--secs", "1", "--warmup-secs", "0"]);
+    // The first sample of `append` takes about 2,000 log writes, and one client causes the most.
+    wait_for(LONG * 4, "each step to be sampled", || {
+        // It fails if a busy machine completes no cycle in that time.
+        cluster.run(&["bench", "queue", "--clients=1", "--secs=2", "--warmup-secs=0"]);
         ["parse", "propose", "append", "network", "apply", "respond"].iter().all(|step| {
             cluster.metric(1, &format!("bessemer_step_cpu_seconds_total{{step=\"{step}\"}}")) > 0.0
         })

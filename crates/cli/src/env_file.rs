@@ -3,24 +3,27 @@
 //! Invariants: nothing is expanded, so `$` in a password stays; no error contains a value. The
 //! dotenvy crate has neither property.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::commands::what::warn;
 use crate::exit::{Exit, ended};
-use crate::syntax::env_file::parse;
+use crate::syntax::env_file::{EnvFile, parse};
 use crate::text;
 
 /// Values by name; the last of a repeated name counts. Values may be empty. `-` is standard input.
-pub fn read(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+pub fn read(path: &Path) -> anyhow::Result<EnvFile> {
     let file = path.display();
     let text = if path == Path::new("-") { text::read_stdin() } else { text::read_file(path) };
     let text = text.map_err(|error| ended(Exit::Usage, format!("cannot read {file}: {error}")))?;
     parse(&text).map_err(|(line, why)| ended(Exit::Usage, format!("{file}:{line}: {why}")))
 }
 
-/// Warns if the value has `${NAME}`, which other readers of such files expand.
-pub fn warn_if_unexpanded(name: &str, value: &str) {
+/// Warns if other readers of such files would give `name` another value.
+pub fn warn_if_ambiguous(file: &EnvFile, name: &str) {
+    if let Some(Some(why)) = file.ambiguous.get(name) {
+        warn(&format!("{name} {why}"));
+    }
+    let value = file.values.get(name).map_or("", String::as_str);
     if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
         warn(&format!("{name} contains ${{...}}, which is not expanded; write the full value"));
     }

@@ -28,6 +28,7 @@ pub const SERVER_COMMANDS: &[&str] = &[
     "node",
     "reference",
     "run",
+    "worker",
 ];
 
 /// The client of Bessemer, a replicated message queue and task runner.

@@ -2,8 +2,8 @@
 
 use crate::cli::{With, examples};
 use crate::commands::{
-    access_key, app, attention, audit, code, console, context, deploy, egress, init, pool, project,
-    queue, registry, route, schedule, search, secret, stats, task, token,
+    access_key, app, attention, audit, code, console, context, deploy, egress, init, notify, pool,
+    project, queue, registry, route, schedule, search, secret, stats, task, token,
 };
 
 #[derive(Debug, clap::Subcommand)]
@@ -12,8 +12,8 @@ pub enum ClientCommand {
     Init(init::InitArgs),
     /// Make the project match the application's manifest, bessemer.app.toml.
     Deploy(deploy::DeployArgs),
-    /// Show or forget what deployed applications own.
-    #[command(after_help = examples(&["app list", "app info shop"]))]
+    /// Show deployed applications and their history, or roll one back.
+    #[command(after_help = examples(&["app list", "app history shop", "app rollback shop"]))]
     App(With<app::AppCommand>),
     /// Print a link that signs in to the web console.
     ///
@@ -47,6 +47,12 @@ pub enum ClientCommand {
     Usage(stats::UsageArgs),
     /// List what needs attention in a project: dead letters, old backlogs, failures and quotas.
     Attention(attention::AttentionArgs),
+    /// Post to Slack or a webhook when something needs attention, and when it clears.
+    #[command(after_help = examples(&[
+        "notify add oncall --url-env SLACK_WEBHOOK_URL --format slack",
+        "notify test oncall",
+    ]))]
+    Notify(With<notify::NotifyCommand>),
     /// Find an id, a name or text in a project's queues, messages, tasks and schedules.
     Search(search::SearchArgs),
     /// Manage projects and their quotas. Requires an operator token.
@@ -103,6 +109,7 @@ impl ClientCommand {
             Self::Stats(args) => block_on(stats::project(&args)),
             Self::Usage(args) => block_on(stats::usage(&args)),
             Self::Attention(args) => block_on(attention::run(args)),
+            Self::Notify(with) => block_on(notify::run(with.command, &with.access)),
             Self::Search(args) => block_on(search::run(args)),
             Self::Project(with) => block_on(project::run(with.command, &with.access)),
             Self::Pool(with) => block_on(pool::run(with.command, &with.access)),

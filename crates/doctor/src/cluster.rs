@@ -10,6 +10,8 @@ use bessemer_wire_core::v1::{ClusterStatus, Health, Member};
 use crate::{Check, Finding, Status, counted, node_names, or_else};
 
 const REJECTED: &str = "its disk lost data, or the cluster was recovered without it";
+const DIVERGED: &str = "diverged, and may hold the only copy of acknowledged writes";
+const KEEP_DATA: &str = "Keep its data directory: see docs/recovery.md#a-diverged-node";
 const REPLACE: &str = "Replace it under a new node id: see docs/operations.md#replacing-a-node";
 
 /// What the nodes of a cluster responded. At least one did.
@@ -35,6 +37,10 @@ fn health_in(status: &ClusterStatus, group: usize) -> Health {
 /// In these states, a node follows a leader.
 fn sees_quorum(health: Health) -> bool {
     matches!(health, Health::Healthy | Health::NotReplicating)
+}
+
+fn has_diverged(status: &ClusterStatus) -> bool {
+    status.warnings.iter().any(|text| text.starts_with("this node diverged"))
 }
 
 /// Whether the node knows that its peers will never accept it again.
@@ -183,6 +189,9 @@ pub fn own_quorum(survey: &Survey) -> Finding {
         Some((status, _)) if status.groups.is_empty() => {
             check.unknown("the node runs an older release", fix)
         }
+        Some((status, _)) if has_diverged(status) => {
+            check.failure(format!("this node {DIVERGED}"), KEEP_DATA)
+        }
         Some((status, _)) if is_rejected(status) => {
             check.failure(format!("a peer rejected this node: {REJECTED}"), REPLACE)
         }
@@ -217,6 +226,9 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
         true => check.failure(message, fix),
         false => check.warning(format!("{message} (a learner)"), fix),
     };
+    if survey.statuses.get(&member.node).is_some_and(has_diverged) {
+        return check.failure(format!("it {DIVERGED}"), KEEP_DATA);
+    }
     if survey.statuses.get(&member.node).is_some_and(is_rejected)
         || survey.errors.get(&member.node).is_some_and(|why| reports_rejection(why))
     {

@@ -402,6 +402,13 @@ fn a_member_that_does_not_know_the_token() {
 }
 
 #[test]
+fn a_diverged_member_keeps_its_data() {
+    let mut survey = survey("hhh");
+    survey.statuses.get_mut(&3).unwrap().warnings.push(bessemer_seam::health::DIVERGED.into());
+    expect([cluster::member(&survey, &survey.members()[2])], Failure, "| Keep its data");
+}
+
+#[test]
 fn images() {
     let (local, unpulled, missing) = ((true, false), (false, true), (false, false));
     for (shell, other, status, words) in [

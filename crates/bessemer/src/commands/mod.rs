@@ -10,5 +10,6 @@ pub mod node;
 pub mod reference;
 pub mod run;
 pub mod runner;
+pub mod worker;
 
 use bessemer_cli::commands::output;

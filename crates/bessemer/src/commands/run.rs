@@ -108,6 +108,11 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let job = Job::new(TaskId::default(), code, settings, timeout);
     let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
     let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, secrets, ..job };
+    for name in ["TASK_RETRY", "TASK_RETRIES_LEFT"] {
+        if job.settings.env.iter().all(|(own, _)| **own != *name) {
+            job.task_variables().push((name.into(), "0".into()));
+        }
+    }
     if let Some(trace) = trace {
         trace.add_to(job.task_variables());
     }
@@ -132,6 +137,7 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     processes.end().await;
     remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     let (Finish { end, why }, result) = finish?;
+    let result = result.filter(|result| !result.is_error(end));
     let body = result.as_ref().map_or(&[][..], |result| &result.body[..]);
     if args.result.is_some() && result.is_none() && end == End::Complete && !is_warm {
         warn(

@@ -264,8 +264,8 @@ fn sizes(config: &NodeConfig) -> Result<(), String> {
     if config.connections_max == 0 {
         return Err("connections_max must be at least 1".to_owned());
     }
-    if !(1024..=REQUEST_BYTES_MAX).contains(&config.request_bytes_max) {
-        return Err(format!("request_bytes_max must be 1024 to {REQUEST_BYTES_MAX}"));
+    if !matches!(config.request_bytes_max, 0 | 1024..=REQUEST_BYTES_MAX) {
+        return Err(format!("request_bytes_max must be 1024 to {REQUEST_BYTES_MAX}, or 0"));
     }
     Ok(())
 }

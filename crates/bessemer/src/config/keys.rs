@@ -48,8 +48,9 @@ keys! {
     http_advertise: String = String::new(),
     /// `host:port` at which other nodes reach this node. Empty uses `peer_listen`.
     peer_advertise: String = String::new(),
-    /// URL at which push subscribers reach the API, such as that of a load balancer. It is the base
-    /// of the header `Iron-Subscriber-Message-Url`. Empty uses this node's own address.
+    /// URL at which users and push subscribers reach the cluster, such as that of a load balancer.
+    /// It is the base of console links in notifications, and of the header
+    /// `Iron-Subscriber-Message-Url`. Empty uses this node's own address.
     public_url: String = String::new(),
     /// Serve the web console at `/ui/` on `http_listen`.
     console: bool = true,
@@ -74,6 +75,17 @@ keys! {
     oidc_roles: Vec<String> = Vec::new(),
     /// List of groups whose members have the rights of the admin token.
     oidc_operator_groups: Vec<String> = Vec::new(),
+    /// List of `EMAIL=PROJECT_ID:ROLE`. An address counts only if the provider marks it as verified.
+    oidc_email_roles: Vec<String> = Vec::new(),
+    /// List of verified email addresses that have the rights of the admin token.
+    oidc_operator_emails: Vec<String> = Vec::new(),
+    /// List of `SUBJECT=PROJECT_ID:ROLE`. A subject is the provider's permanent id of a person.
+    oidc_subject_roles: Vec<String> = Vec::new(),
+    /// List of subjects that have the rights of the admin token.
+    oidc_operator_subjects: Vec<String> = Vec::new(),
+    /// List of audiences that an ID token may name besides `oidc_client_id`, such as the id of a
+    /// Zitadel project. Its `azp` must then be `oidc_client_id`.
+    oidc_extra_audiences: Vec<String> = Vec::new(),
     /// Lifetime of a single sign-on in milliseconds, at most 12 hours. A change of groups at the
     /// provider takes effect within this time.
     oidc_session_ms: u64 = 43_200_000,
@@ -141,8 +153,9 @@ keys! {
     /// node. A token may be followed by the pools it can serve, such as `gpu,render`. Changes are
     /// picked up within 5 seconds.
     runner_tokens_file: PathBuf = PathBuf::new(),
-    /// Maximum size of a request body, in bytes, from 1 KiB to 4 MiB.
-    request_bytes_max: usize = bessemer_model::limits::REQUEST_BYTES_DEFAULT,
+    /// Maximum size of a request body, in bytes, from 1 KiB to 4 MiB. 0 allows 256 KiB, and 4 MiB
+    /// for requests that submit tasks or use references on `/v1` or gRPC.
+    request_bytes_max: usize = 0,
     /// Maximum total size of the request bodies in flight, in bytes. Requests above it get status
     /// 503.
     bodies_bytes_max: usize = 128 << 20,
@@ -169,6 +182,11 @@ keys! {
     /// Leave the lookup of subscribers' names to `push_proxy`, for nodes without public DNS. Only
     /// the proxy's own rules then keep such names from reaching internal addresses.
     push_proxy_resolves_names: bool = false,
+    /// Milliseconds between searches for problems to notify of, from 50 to 3,600,000. Messages and
+    /// heartbeats are at least four intervals apart.
+    notify_interval_ms: u64 = 15_000,
+    /// Milliseconds for which a problem must be absent before it is reported as cleared, up to a day.
+    notify_clear_after_ms: u64 = 300_000,
     /// URL of an OpenTelemetry collector's OTLP/HTTP receiver, such as `http://collector:4318`, for
     /// the wait and run spans of sampled tasks. Set it on every node or on none. Empty disables
     /// the export.

@@ -31,6 +31,11 @@ impl NodeConfig {
                 ("oidc_issuer", self.oidc_issuer.clone()),
                 ("oidc_operator_groups", digest(&self.oidc_operator_groups)),
                 ("oidc_roles", digest(&self.oidc_roles)),
+                ("oidc_email_roles", digest(&self.oidc_email_roles)),
+                ("oidc_operator_emails", digest(&self.oidc_operator_emails)),
+                ("oidc_subject_roles", digest(&self.oidc_subject_roles)),
+                ("oidc_operator_subjects", digest(&self.oidc_operator_subjects)),
+                ("oidc_extra_audiences", digest(&self.oidc_extra_audiences)),
             ]);
         }
         let mut of_tasks = vec![

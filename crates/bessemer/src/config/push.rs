@@ -39,5 +39,11 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
                        with http:// or https://, and have no user, query or fragment";
         return Err(problem.to_owned());
     }
+    if !(50..=3_600_000).contains(&config.notify_interval_ms) {
+        return Err("notify_interval_ms must be 50 to 3600000".to_owned());
+    }
+    if config.notify_clear_after_ms > 86_400_000 {
+        return Err("notify_clear_after_ms must be at most 86400000".to_owned());
+    }
     config.outbound(0).map(drop)
 }

@@ -109,11 +109,10 @@ impl RunnerConfig {
             false => format!("http://{node}"),
         };
         connect(settings, &self.task_api_url, &self.ca_file, |hosts| {
-            self.nodes
-                .0
-                .iter()
-                .filter_map(|node| endpoint::parse(&url(node), hosts, None))
-                .collect()
+            let parse = |node: &String| endpoint::parse(&url(node), hosts, None);
+            // `Api::follow` needs the same positions, so another node replaces a malformed one.
+            let spare = self.nodes.0.iter().find_map(parse);
+            self.nodes.0.iter().filter_map(|node| parse(node).or_else(|| spare.clone())).collect()
         })
     }
 }

@@ -7,8 +7,8 @@ use bessemer_seam::runtime::SharedRuntime;
 use bessemer_storage::RocksStore;
 use bessemer_storage::disk::FileDisk;
 use bessemer_transport::tcp_net::TcpNet;
-use openraft_rt_tokio::TokioRuntime as RaftRuntime;
 
+use super::raft_runtime::RaftRuntime;
 use super::tokio_runtime::TokioRuntime;
 
 /// tokio, TCP, real files, RocksDB.

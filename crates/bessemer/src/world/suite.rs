@@ -10,9 +10,9 @@ use bessemer_transport::security::Security;
 use bessemer_transport::tcp_net::TcpNet;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
-use openraft_rt_tokio::TokioRuntime as Rt;
 
 use super::log_driver::LogDriver;
+use super::raft_runtime::RaftRuntime as Rt;
 use super::real::RealWorld;
 use super::tokio_runtime::TokioRuntime;
 

@@ -1,9 +1,9 @@
 //! `seam::runtime::Runtime` on tokio and the system's clocks.
 //!
-//! Not here: openraft's own runtime trait (crate `openraft-rt-tokio`).
+//! Not here: openraft's own runtime trait (`raft_runtime.rs`).
 //! Invariant: a task spawned here ends by itself or when `stop` is called, never later.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_cli::random::random_bytes;
@@ -12,7 +12,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::Runtime;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Builder;
-use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 /// tokio's runtime on so many threads; with 0, on one for each core. A single one is the caller's, and hands no task to
 /// another (decision 0028).
@@ -31,8 +31,8 @@ pub fn cores() -> usize {
 /// The process's runtime. Tasks run on the tokio runtime that was current at `new`.
 pub struct TokioRuntime {
     handle: tokio::runtime::Handle,
-    /// Written by `stop` alone, read by every task spawned here; once true it stays true.
-    stopped: watch::Sender<bool>,
+    /// The tasks spawned here, with some that have ended; `None` after `stop`.
+    tasks: Mutex<Option<Vec<AbortHandle>>>,
 }
 
 impl TokioRuntime {
@@ -40,13 +40,20 @@ impl TokioRuntime {
     pub fn new() -> Arc<TokioRuntime> {
         Arc::new(TokioRuntime {
             handle: tokio::runtime::Handle::current(),
-            stopped: watch::Sender::new(false),
+            tasks: Mutex::new(Some(Vec::new())),
         })
     }
 
     /// Drops every task spawned here at its next await.
     pub fn stop(&self) {
-        self.stopped.send_replace(true);
+        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();
+        tasks.iter().flatten().for_each(AbortHandle::abort);
+    }
+}
+
+impl Drop for TokioRuntime {
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
@@ -71,15 +78,18 @@ impl Runtime for TokioRuntime {
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        let mut stopped = self.stopped.subscribe();
-        // Detached on purpose: its owner is this runtime, which ends it through `stopped`.
-        drop(self.handle.spawn(async move {
-            tokio::select! {
-                () = task => {}
-                // An error means that the runtime itself is gone: the same as stopped.
-                _ = stopped.wait_for(|stopped| *stopped) => {}
-            }
-        }));
+        let task = self.handle.spawn(task).abort_handle();
+        let mut guard = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(tasks) = &mut *guard else {
+            drop(guard);
+            return task.abort();
+        };
+        if tasks.len() == tasks.capacity() {
+            tasks.retain(|task| !task.is_finished());
+            // As many spawns as there are tasks come before the next pass.
+            tasks.reserve(tasks.len());
+        }
+        tasks.push(task);
     }
 
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {

@@ -88,6 +88,25 @@ impl Access {
         Ok(Target { addresses, trust, settings, yes: self.yes })
     }
 
+    /// As `target`, with a development cluster's worker token in place of its project token.
+    pub fn worker_target(&self) -> anyhow::Result<Target> {
+        let mut target = self.target()?;
+        let dir = self.dir.clone().unwrap_or_else(cluster_file::default_dir);
+        if let Ok(Some(file)) = cluster_file::read(&dir)
+            && target.token()? == file.token
+        {
+            if file.worker_token.is_none() {
+                let why = "this development cluster has no worker token. If an older release \
+                           created it, start this release's `bessemer dev`, run `bessemer cluster \
+                           upgrade`, and restart `bessemer dev`. Otherwise set BESSEMER_TOKEN to \
+                           one from `bessemer token create --worker`";
+                return Err(ended(Exit::Forbidden, why));
+            }
+            target.settings.token = file.worker_token;
+        }
+        Ok(target)
+    }
+
     /// The context that applies, if any. `given` are the addresses of `--url`.
     fn context(&self, given: &[String]) -> anyhow::Result<Option<Context>> {
         let named = self.context.as_deref().map(trimmed).filter(|name| !name.is_empty());
@@ -144,6 +163,17 @@ impl Target {
         let why = "no project is selected; give --project or set BESSEMER_PROJECT";
         let project = self.settings.project.as_deref().ok_or_else(|| ended(Exit::Usage, why))?;
         Ok(self.session_with(&self.token()?).in_project(project))
+    }
+
+    /// The variables that lead an SDK to this cluster and to the project with this id.
+    pub fn variables(&self, project: &str) -> anyhow::Result<Vec<(String, String)>> {
+        let urls: Vec<_> = self.addresses.iter().map(|address| url(address)).collect();
+        let mut all =
+            vec![("URL", urls.join(",")), ("PROJECT", project.into()), ("TOKEN", self.token()?)];
+        if let Some(file) = &self.settings.ca_file {
+            all.push(("CA_FILE", std::path::absolute(file)?.display().to_string()));
+        }
+        Ok(all.into_iter().map(|(name, value)| (format!("BESSEMER_{name}"), value)).collect())
     }
 
     pub fn admin_session(&self) -> anyhow::Result<Session> {

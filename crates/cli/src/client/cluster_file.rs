@@ -29,6 +29,9 @@ pub struct ClusterFile {
     /// Absent if the cluster cannot have access keys yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sqs: Option<SqsEntry>,
+    /// For `bessemer worker`. Absent below cluster version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker_token: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -115,6 +118,7 @@ mod tests {
             ca_file: None,
             console: "c".into(),
             sqs: None,
+            worker_token: None,
         };
         assert_eq!(
             serde_json::to_string(&cluster).unwrap(),

@@ -39,6 +39,15 @@ impl Session {
         Err(error.into())
     }
 
+    /// The id of the session's project. Fails unless that is the project of its token.
+    pub async fn own_project_id(&mut self) -> anyhow::Result<String> {
+        let (typed, projects) = (self.project().to_owned(), self.projects(false).await?);
+        find(&projects, &typed)?.ok_or_else(|| {
+            let why = format!("the token is not one of project {typed:?}; check BESSEMER_PROJECT");
+            ended(Exit::Forbidden, why)
+        })
+    }
+
     /// The ids of the projects with these ids or names. Requires the admin token.
     pub async fn project_ids(&mut self, typed: &[&str]) -> anyhow::Result<Vec<String>> {
         let projects = self.projects(true).await?;

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::v1::{
-    FollowLogRequest, GetInvocationRequest, GetTaskGroupRequest, GetTaskRequest,
-    GetTaskResultRequest, Invocation, InvokeCodeRequest, Task, TaskGroup, TaskResult, TaskState,
+    FollowLogRequest, GetInvocationRequest, GetReferenceRequest, GetTaskGroupRequest,
+    GetTaskRequest, GetTaskResultRequest, Invocation, InvokeCodeRequest, Reference, Task,
+    TaskGroup, TaskResult, TaskState,
 };
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -22,6 +23,7 @@ const WAIT_MS: u64 = 20_000;
 /// How long a wait survives an unavailable cluster: longer than an election.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
+const SUSPENSION_POLL_MS: u64 = 1000;
 
 /// A part of a log.
 pub struct Piece {
@@ -51,6 +53,17 @@ impl Session {
             let group = parse::<GetTaskGroupRequest>(&self.poll(&request, "").await?)?;
             if group.ended_at_ms.is_some() {
                 return Ok(group);
+            }
+        }
+    }
+
+    /// Waits until a reference is settled.
+    pub async fn settled(&mut self, reference: String) -> anyhow::Result<Reference> {
+        let request = GetReferenceRequest { reference, wait_ms: WAIT_MS, ..Default::default() };
+        loop {
+            let found = parse::<GetReferenceRequest>(&self.poll(&request, "").await?)?;
+            if found.settled {
+                return Ok(found);
             }
         }
     }
@@ -105,6 +118,29 @@ impl Session {
             next = piece.next;
         }
         Ok(())
+    }
+
+    /// As `follow`, from the position `from`, which it advances. Also returns, with the task, when
+    /// that is suspended.
+    pub async fn follow_until_suspended(
+        &mut self,
+        id: &str,
+        from: &mut u64,
+        see: impl Fn(&Piece),
+    ) -> anyhow::Result<Option<Task>> {
+        let request = GetTaskRequest { task: id.into(), ..Default::default() };
+        loop {
+            let piece = self.piece(id, *from, &format!("wait_ms={SUSPENSION_POLL_MS}")).await?;
+            see(&piece);
+            let Some(next) = piece.next else { return Ok(None) };
+            *from = next;
+            if piece.bytes.is_empty() {
+                let task = parse::<GetTaskRequest>(&self.poll(&request, "").await?)?;
+                if task.wait.is_some() {
+                    return Ok(Some(task));
+                }
+            }
+        }
     }
 
     async fn piece(&mut self, id: &str, from: u64, query: &str) -> anyhow::Result<Piece> {

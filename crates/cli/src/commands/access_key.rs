@@ -100,7 +100,10 @@ pub async fn run(command: AccessKeyCommand, access: &Access) -> anyhow::Result<(
 
 fn queue_permission(text: &str) -> Result<Permission, String> {
     let permission = permission(text)?;
-    if matches!(permission.action, ScopedAction::Invoke | ScopedAction::Deploy) {
+    if matches!(
+        permission.action,
+        ScopedAction::Invoke | ScopedAction::Deploy | ScopedAction::Signal
+    ) {
         return Err("an access key works only on queues: use post, consume, read or manage".into());
     }
     Ok(permission)

@@ -6,6 +6,7 @@ use bessemer_wire_core::v1::{
     UpdateApplicationRequest,
 };
 
+use super::app_history::{self, Name, RollbackArgs};
 use super::output::{dash_if_empty, moment, row, show, table};
 use crate::cli::examples;
 use crate::client::access::Access;
@@ -25,6 +26,15 @@ pub enum AppCommand {
         /// Name of the application.
         name: String,
     },
+    /// Show who deployed what and when, and how many tasks failed afterwards.
+    History(Name),
+    /// Restore the code, settings and limits of an earlier deployment.
+    #[command(after_help = examples(&[
+        "app rollback shop --dry-run",
+        "app rollback shop --move-waiting --retry-failed",
+        "app rollback shop --to 7",
+    ]))]
+    Rollback(RollbackArgs),
     /// End an application's ownership of one resource, or of all. No resource is deleted.
     #[command(after_help = examples(&["app forget shop queue emails", "app forget shop"]))]
     Forget {
@@ -51,6 +61,8 @@ pub async fn run(command: AppCommand, access: &Access) -> anyhow::Result<()> {
             let columns = ["name", "environment", "resources", "locked", "last_locked", "by"];
             show(json, &all, table(columns, rows));
         }
+        AppCommand::History(name) => app_history::history(&mut session, name, json).await?,
+        AppCommand::Rollback(args) => app_history::roll_back(&target, args, json).await?,
         AppCommand::Info { name } => {
             let found = find(&mut session, &name).await?;
             let rows = found.resources.iter().map(|one| row![one.kind, one.name]);
@@ -72,7 +84,7 @@ pub async fn run(command: AppCommand, access: &Access) -> anyhow::Result<()> {
             show(json, &session.call(request).await?, "forgotten");
         }
         AppCommand::Forget { name: application, .. } => {
-            target.confirm(&format!("Forget which resources application {application:?} owns"))?;
+            target.confirm(&format!("Forget the resources and history of {application:?}"))?;
             let request = DeleteApplicationRequest { application, ..Default::default() };
             show(json, &session.call(request).await?, "forgotten");
         }

@@ -1,26 +1,35 @@
 //! `bessemer attention`: the queues, code packages, schedules and quotas that need attention.
 
 use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{GetProjectRequest, ListAttentionRequest};
+use bessemer_wire_core::v1::{
+    AttentionKind, GetProjectRequest, ListAttentionRequest, ListCodeStatsRequest,
+};
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
 use crate::client::access::Access;
-use crate::exit::has_code;
+use crate::exit::{Exit, ended, has_code};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&["attention", "attention --project shop --json"]))]
 pub struct AttentionArgs {
+    /// Exit with 1 if anything needs attention. From cluster version 4, `tasks_failing` is ignored.
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     access: Access,
 }
 
-pub async fn run(AttentionArgs { access }: AttentionArgs) -> anyhow::Result<()> {
+pub async fn run(AttentionArgs { check, access }: AttentionArgs) -> anyhow::Result<()> {
     let mut session = access.target()?.session()?;
     let found = session.call(ListAttentionRequest::default()).await?;
     let rows = found.items.iter().map(|item| {
         let age_secs = or_dash(item.age_ms.map(|ms| ms / 1000));
-        row![dash_if_empty(item.kind().word()), item.subject, item.count, age_secs, item.detail]
+        let detail = match &item.error {
+            Some(error) => format!("{} Error: {error:.200}", item.detail),
+            None => item.detail.clone(),
+        };
+        row![dash_if_empty(item.kind().word()), item.subject, item.count, age_secs, detail]
     });
     let text = match (found.items.is_empty(), found.partial) {
         (true, false) => "nothing needs attention".to_owned(),
@@ -35,6 +44,15 @@ pub async fn run(AttentionArgs { access }: AttentionArgs) -> anyhow::Result<()> 
     let project = session.call(GetProjectRequest::default()).await;
     if project.is_err_and(|error| has_code(&error, "Forbidden")) {
         eprintln!("this scoped token sees only part of the project; the whole list needs `read:*`");
+    }
+    if check && !found.items.is_empty() {
+        // Like `tasks_failed`, the statistics of the last hour need cluster version 4.
+        let is_ignored = found.items.iter().all(|item| item.kind() == AttentionKind::TasksFailing)
+            && session.call(ListCodeStatsRequest::default()).await.is_ok();
+        if !is_ignored {
+            return Err(ended(Exit::Failure, "the project needs attention"));
+        }
+        eprintln!("--check ignores tasks_failing, which also counts tries that were retried");
     }
     Ok(())
 }

@@ -6,15 +6,16 @@ use bessemer_model::{Permission, work};
 use bessemer_wire_core::v1::{
     self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
     ListCodeDependentsRequest, ListCodesRequest, ListCodesResponse, ListRevisionsRequest,
-    ListRevisionsResponse, PauseCodeRequest, PutCodeRequest, ResumeCodeRequest,
-    RollbackCodeRequest,
+    ListRevisionsResponse, MoveWaitingTasksRequest, PauseCodeRequest, PutCodeRequest,
+    ResumeCodeRequest, RollbackCodeRequest,
 };
 
+use super::backlog::Backlog;
 use super::code_limits::{self, KeysArgs, LimitFlags, LimitsArgs};
 use super::ms;
 use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
 use super::results::{self, Destinations, InvokeArgs};
-use super::stats::{self, CodeStatsArgs};
+use super::stats::{self, CodeListArgs, CodeStatsArgs};
 use super::webhook::{self, WebhookArgs};
 use super::what::{Packed, Previous, What, warn};
 use crate::cli::examples;
@@ -40,7 +41,8 @@ pub enum CodeCommand {
     ]))]
     Upload(Box<UploadArgs>),
     /// List all code packages of the project.
-    List,
+    #[command(after_help = examples(&["code list --sort failures", "code list --sort run --days 7"]))]
+    List(CodeListArgs),
     /// Show the settings of a code package.
     Info(Named),
     /// Show how the package's tasks ended, and percentiles of their run and wait times.
@@ -65,7 +67,15 @@ pub enum CodeCommand {
         /// Revision to restore. Default: the one before the newest.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         revision: Option<u32>,
+        /// Also move waiting and delayed tasks to the new revision.
+        #[arg(long)]
+        move_waiting: bool,
     },
+    /// Move the package's waiting and delayed tasks to its newest revision.
+    ///
+    /// They keep their ids, due times, order, pools, keys and groups. Running tasks continue, and
+    /// their retries run the newest revision.
+    MoveWaiting(Named),
     /// Write a code package to standard output as a zip file.
     #[command(after_help = examples(&["code download resize > resize.zip"]))]
     Download {
@@ -139,9 +149,19 @@ pub struct UploadArgs {
     /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
+    /// Fail a task whose runner is lost after it may have started, instead of running it again.
+    #[arg(long)]
+    at_most_once: bool,
+    /// Submit a task of this code package when a task times out, crashes, is lost, is cancelled or
+    /// expires, and is not retried.
+    #[arg(long, value_name = "CODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    on_abort: Option<String>,
     /// Warm instances that each runner of the package's pool keeps ready, 0 to 100. Default: 0.
     #[arg(long, value_name = "N")]
     warm_min: Option<u32>,
+    /// Tasks that one instance of a handler runs at once in one slot, 1 to 1000. Default: 1.
+    #[arg(long, value_name = "N")]
+    instance_concurrency: Option<u32>,
     /// Secret that tasks get as the environment variable of the same name. Repeatable.
     #[arg(long = "secret", value_name = "NAME")]
     secrets: Vec<String>,
@@ -151,6 +171,13 @@ pub struct UploadArgs {
     allow: Vec<Permission>,
     #[command(flatten)]
     destinations: Destinations,
+    /// Which revision a task runs: the newest when it is submitted (pinned), or when it starts
+    /// (latest). Default: pinned.
+    #[arg(long, value_name = "POLICY")]
+    revision: Option<RevisionPolicy>,
+    /// Also move waiting and delayed tasks to the new revision.
+    #[arg(long)]
+    move_waiting: bool,
     /// Git commit that the revision is built from, shown by `code revisions`.
     #[arg(long, value_name = "COMMIT")]
     git_commit: Option<String>,
@@ -161,6 +188,12 @@ pub struct UploadArgs {
     /// secrets.NAME. Repeatable.
     #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
     drop_settings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
+enum RevisionPolicy {
+    Pinned,
+    Latest,
 }
 
 /// Tasks with a higher priority start first.
@@ -191,18 +224,27 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
     let (mut session, json) = (target.session()?, access.json);
     match command {
         CodeCommand::Upload(args) => upload(&mut session, &args, json).await?,
-        CodeCommand::Rollback { name: code, revision } => {
+        CodeCommand::Rollback { name: code, revision, move_waiting } => {
             let revision = revision.unwrap_or(0);
-            let new =
-                session.call(RollbackCodeRequest { code, revision, ..Default::default() }).await?;
+            let request =
+                RollbackCodeRequest { code, revision, move_waiting, ..Default::default() };
+            let new = session.call(request).await?;
             new.warnings.iter().for_each(|warning| warn(warning));
             warn_dropped(&new.dropped_settings, "");
             let (revision, restored) = (new.revision, new.restored_revision);
             show(json, &new, format!("revision {revision}, a copy of revision {restored}"));
+            Backlog { moved: new.moved, waiting: new.waiting_on_older_revisions }.report(&new.name);
+        }
+        CodeCommand::MoveWaiting(Named { name: code }) => {
+            let done = session.call(MoveWaitingTasksRequest { code, ..Default::default() }).await?;
+            show(json, &done, format!("{} moved to revision {}", done.moved, done.revision));
         }
         CodeCommand::Invoke(args) => results::invoke(args, &mut session, json).await?,
         CodeCommand::Webhook(args) => webhook::run(args, &target, json).await?,
-        CodeCommand::List => list(&mut session, json).await?,
+        CodeCommand::List(CodeListArgs { sort: None, days: None }) => {
+            list(&mut session, json).await?
+        }
+        CodeCommand::List(args) => stats::code_list(&mut session, args, json).await?,
         CodeCommand::Info(Named { name: code }) => {
             show_all(json, &session.call(GetCodeRequest { code, ..Default::default() }).await?);
         }
@@ -319,11 +361,15 @@ async fn upload(session: &mut Session, args: &UploadArgs, json: bool) -> anyhow:
     if !is_warm && args.warm_min.is_some_and(|count| count > 0) {
         return Err(ended(Exit::Usage, "--warm-min requires --handler or --warm"));
     }
+    if !is_warm && args.instance_concurrency.is_some() {
+        return Err(ended(Exit::Usage, "--instance-concurrency requires --handler or --warm"));
+    }
     let new = session.upload(request(args, &settings, drops_runtime), package).await?;
     new.warnings.iter().filter(|new| !warnings.contains(new)).for_each(|warning| warn(warning));
     let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
     warn_dropped(&new.dropped_settings, if args.keep_settings { "" } else { hint });
     show(json, &new, format!("revision {}", new.revision));
+    Backlog { moved: new.moved, waiting: new.waiting_on_older_revisions }.report(&new.name);
     Ok(())
 }
 
@@ -381,8 +427,18 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         on_success: args.destinations.on_success(),
         on_failure: args.destinations.on_failure(),
         warm: what.warm,
+        lambda_compat: what.lambda_compat,
+        on_workers: false,
+        at_most_once: args.at_most_once,
+        revision_policy: i32::from(match args.revision {
+            None => v1::RevisionPolicy::Unspecified,
+            Some(RevisionPolicy::Pinned) => v1::RevisionPolicy::Pinned,
+            Some(RevisionPolicy::Latest) => v1::RevisionPolicy::Latest,
+        }),
+        on_abort: args.on_abort.clone().unwrap_or_default(),
         handler: what.handler.to_string(),
         warm_min: args.warm_min.unwrap_or(0),
+        instance_concurrency: args.instance_concurrency,
         pool: args.pool.clone().unwrap_or_default(),
         timeout_ms: ms(args.timeout_secs),
         memory_mib: args.memory_mib,
@@ -393,6 +449,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         limits: args.limits.changes(None),
         git_commit: args.git_commit.clone().unwrap_or_default(),
         keep_settings: args.keep_settings,
+        move_waiting: args.move_waiting,
         drop_settings: args.drop_settings.iter().cloned().chain(reset).collect(),
         ..Default::default()
     }

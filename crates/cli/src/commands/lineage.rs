@@ -8,6 +8,9 @@ use bessemer_wire_core::v1::{
 use super::output::{dash_if_empty, escaped, moment, row, show, table};
 use crate::client::session::Session;
 
+const DEPTH_MAX: u32 = 8;
+const ARGUMENTS_CHARS_MAX: usize = 60;
+
 #[derive(Debug, clap::Args)]
 pub struct MessageArgs {
     /// Name of a queue that the message is or was in.
@@ -34,12 +37,13 @@ pub async fn of_message(
 fn print(found: &Lineage, json: bool) {
     let rows = found.steps.iter().map(|step| {
         let mark = if step.requested { '>' } else { ' ' };
-        let (indent, kind) = ("  ".repeat(step.depth as usize), step.kind().word());
+        let (indent, kind) = ("  ".repeat(step.depth.min(DEPTH_MAX) as usize), step.kind().word());
         let detail = match step.omitted {
             0 => step.detail.clone(),
             count => format!("{} ({count} more not listed)", step.detail),
         };
-        let (title, id) = (format!("{mark} {indent}{kind} {}", step.name), dash_if_empty(&step.id));
+        let name = call(&step.name, step.arguments.as_deref());
+        let (title, id) = (format!("{mark} {indent}{kind} {name}"), dash_if_empty(&step.id));
         row![title, step.link().word(), step.state, id, moment(step.at_ms), detail.trim_start()]
     });
     let mut text = table(["  step", "link", "state", "id", "time", "detail"], rows);
@@ -56,6 +60,15 @@ fn print(found: &Lineage, json: bool) {
     }
     if found.restricted {
         eprintln!("steps that this token may not read are left out");
+    }
+}
+
+/// A function with its arguments, if they are known.
+pub(super) fn call(code: &str, arguments: Option<&str>) -> String {
+    let Some(text) = arguments else { return code.into() };
+    match text.char_indices().nth(ARGUMENTS_CHARS_MAX) {
+        Some((at, _)) => format!("{code}({}…)", &text[..at]),
+        None => format!("{code}({text})"),
     }
 }
 

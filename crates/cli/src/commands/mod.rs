@@ -2,8 +2,10 @@
 
 pub mod access_key;
 pub mod app;
+mod app_history;
 pub mod attention;
 pub mod audit;
+pub mod backlog;
 pub mod bench;
 pub mod cluster;
 pub mod code;
@@ -17,6 +19,7 @@ pub mod init;
 mod lineage;
 pub mod manual;
 mod missing_dependencies;
+pub mod notify;
 pub mod output;
 pub mod pool;
 pub mod project;

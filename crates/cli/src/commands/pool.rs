@@ -1,8 +1,8 @@
 //! `bessemer pool`: runner pools and their reservations.
 
 use bessemer_wire_core::v1::{
-    DeletePoolRequest, GetPoolDemandRequest, GetPoolTokenRequest, ListPoolsRequest,
-    ListRunnersRequest, Pool, PutPoolRequest, RunnerState,
+    DeletePoolRequest, GetPoolDemandRequest, GetPoolTokenRequest, GetWorkerDemandRequest,
+    ListPoolsRequest, ListRunnersRequest, Pool, PutPoolRequest, RunnerState,
 };
 use clap::builder::NonEmptyStringValueParser;
 
@@ -18,11 +18,14 @@ pub enum PoolCommand {
     /// List pools with their runners, slots and reservations.
     List,
     /// Print the slots that a pool could use now. Requires an operator token or its runner token.
-    #[command(after_help = examples(&["pool demand gpu"]))]
+    #[command(after_help = examples(&["pool demand gpu", "pool demand default --workers"]))]
     Demand {
         /// Pool name.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
+        /// Print the demand for the project's workers instead, which needs only a project token.
+        #[arg(long)]
+        workers: bool,
     },
     /// Replace a pool's settings; those not given are removed, except --project-only. Requires an
     /// operator token.
@@ -77,7 +80,12 @@ pub async fn run(command: PoolCommand, access: &Access) -> anyhow::Result<()> {
             let all = session.call(ListPoolsRequest::default()).await?;
             show(json, &all, list(&all.pools));
         }
-        PoolCommand::Demand { name: pool } => {
+        PoolCommand::Demand { name: pool, workers: true } => {
+            let request = GetWorkerDemandRequest { pool, ..Default::default() };
+            let demand = target.session()?.call(request).await?;
+            show(json, &demand, demand.demand_slots.to_string());
+        }
+        PoolCommand::Demand { name: pool, workers: false } => {
             let request = GetPoolDemandRequest { pool, stale: false };
             let demand = target.admin_session()?.call(request).await?;
             show(json, &demand, demand.demand_slots.to_string());

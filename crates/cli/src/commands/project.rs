@@ -42,7 +42,7 @@ pub enum ProjectCommand {
     Share {
         /// Project id or name.
         id: String,
-        /// Maximum number of running tasks; 0 starts none. Default: no limit.
+        /// Maximum number of slots in use; 0 starts no task. Default: no limit.
         #[arg(long, value_name = "N")]
         running_max: Option<u32>,
         /// Relative weight when projects compete for slots, 1 to 10000.

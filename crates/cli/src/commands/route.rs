@@ -2,7 +2,8 @@
 
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
-    DeleteRouteRequest, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth, RouteSettings,
+    DeleteRouteRequest, EventFormat, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth,
+    RouteSettings,
 };
 
 use super::ms;
@@ -17,6 +18,7 @@ pub enum RouteCommand {
     /// Create a route, or replace the one with the same method and path, and print its URL.
     #[command(after_help = examples(&[
         "route add GET /report --code report",
+        "route add GET '/items/{id}' --code items --event-format http-api",
         "route add POST /slack --code slash --auth slack --secret SLACK_SECRET --wait-ms 2500",
         "route add POST /github --queue pushes --auth github --secret GITHUB_SECRET",
     ]))]
@@ -32,7 +34,7 @@ pub enum RouteCommand {
 pub struct Key {
     /// HTTP method, or ANY for all of them.
     method: String,
-    /// Path below /r/PROJECT. A final /* matches any rest.
+    /// Path below /r/PROJECT. {name} matches one segment; a final /* or /{name+} matches the rest.
     path: String,
 }
 
@@ -78,6 +80,18 @@ pub struct AddArgs {
     /// Runner pool. Default: the package's, or default.
     #[arg(long, conflicts_with = "queue")]
     pool: Option<String>,
+    /// Apply the rules of an API Gateway HTTP API, or of a Lambda function URL, to a handler's
+    /// event and response.
+    #[arg(long, value_name = "FORMAT", conflicts_with = "queue")]
+    event_format: Option<Format>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    #[value(alias = "http_api")]
+    HttpApi,
+    #[value(alias = "function_url")]
+    FunctionUrl,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -130,6 +144,11 @@ fn settings(args: AddArgs) -> RouteSettings {
         Auth::Stripe => RouteAuth::Stripe,
         Auth::StandardWebhooks => RouteAuth::StandardWebhooks,
     };
+    let event_format = match args.event_format {
+        None => EventFormat::Unspecified,
+        Some(Format::HttpApi) => EventFormat::HttpApi,
+        Some(Format::FunctionUrl) => EventFormat::FunctionUrl,
+    };
     RouteSettings {
         method: args.key.method,
         path: args.key.path,
@@ -140,6 +159,7 @@ fn settings(args: AddArgs) -> RouteSettings {
         wait_ms: args.wait_ms,
         reply: args.reply,
         reply_content_type: args.reply_content_type.unwrap_or_default(),
+        event_format: event_format.into(),
         auth: auth.into(),
         secret: args.secret.unwrap_or_default(),
         rate_per_s: args.rate,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
-    DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, RunnerInfo, RunnerState,
-    UndrainRunnerRequest,
+    DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListWorkersRequest, RunnerInfo,
+    RunnerState, UndrainRunnerRequest,
 };
 
 use crate::cli::examples;
@@ -22,8 +22,11 @@ const POLL_PERIOD: Duration = Duration::from_millis(250);
 #[derive(Debug, clap::Subcommand)]
 pub enum RunnerCommand {
     /// List the runners with their state, slots and last contact. Requires an operator token.
-    #[command(after_help = examples(&["runner list", "runner list --json"]))]
+    #[command(after_help = examples(&["runner list", "runner list --workers --json"]))]
     List {
+        /// List the project's workers instead, which needs only a project token.
+        #[arg(long)]
+        workers: bool,
         #[command(flatten)]
         client: ClientOptions,
     },
@@ -68,7 +71,11 @@ pub struct ClientOptions {
 
 pub async fn manage(command: RunnerCommand) -> anyhow::Result<()> {
     match command {
-        RunnerCommand::List { client: ClientOptions { access } } => {
+        RunnerCommand::List { workers: true, client: ClientOptions { access } } => {
+            let all = access.target()?.session()?.call(ListWorkersRequest::default()).await?;
+            show(access.json, &all, list(&all.workers));
+        }
+        RunnerCommand::List { workers: false, client: ClientOptions { access } } => {
             let all = access.target()?.admin_session()?.call(ListRunnersRequest::default()).await?;
             show(access.json, &all, list(&all.runners));
         }
@@ -110,7 +117,7 @@ async fn wait_until_idle(
             }
             return Ok(runner);
         }
-        let left = tasks(runner.used);
+        let left = tasks(runner.used + runner.extra_tasks);
         if began.elapsed() >= timeout {
             let why = format!(
                 "runner {name} still has {left} after {} s, and stays drained. Wait again, or stop \
@@ -142,7 +149,12 @@ fn state(runner: &RunnerInfo) -> String {
 }
 
 fn summary(runner: &RunnerInfo) -> String {
-    format!("runner {} is {}, with {}", escaped(&runner.name), state(runner), tasks(runner.used))
+    format!(
+        "runner {} is {}, with {}",
+        escaped(&runner.name),
+        state(runner),
+        tasks(runner.used + runner.extra_tasks)
+    )
 }
 
 fn list(runners: &[RunnerInfo]) -> String {

@@ -55,7 +55,7 @@ pub enum ScheduleCommand {
         options: Box<Options>,
         /// Settings to remove. Without `repeat`, the next run is the last.
         #[arg(long, value_name = "SETTING", value_delimiter = ',')]
-        #[arg(value_parser = ["end-at", "times", "priority", "pool", "timeout", "repeat"])]
+        #[arg(value_parser = ["end-at", "times", "priority", "pool", "timeout", "expires", "repeat"])]
         clear: Vec<String>,
     },
     /// Skip the schedule's runs until it is resumed. Existing tasks continue.
@@ -108,7 +108,7 @@ pub struct Times {
     /// Time zone of the cron expression, such as Europe/Berlin. Default for a new schedule: UTC.
     #[arg(long, value_name = "NAME")]
     time_zone: Option<String>,
-    /// Interval in seconds, at least 60.
+    /// Interval in seconds, at least 10.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     every_secs: Option<u64>,
     /// Earliest run, such as 2026-01-31T12:00:00Z. Default for a new schedule: now.
@@ -143,6 +143,9 @@ pub struct Options {
     /// Timeout of each run in seconds. Default for a new schedule: the package's, or 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
+    /// Cancel a run unless it starts within this many seconds. Default for a new schedule: never.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    expires_secs: Option<u64>,
     /// Runner pool of the tasks. Default for a new schedule: the package's, or default.
     #[arg(long)]
     pool: Option<String>,
@@ -220,7 +223,15 @@ async fn list(session: &mut Session, json: bool) -> anyhow::Result<()> {
     let all = ListSchedulesResponse { schedules: all.await?.entries, next: None };
     let rows = all.schedules.iter().map(|one| {
         let code = or_dash(one.asked.as_ref().and_then(|asked| Some(&asked.task.as_ref()?.code)));
-        row![one.id, code, one.state().word(), one.runs, moment(one.next_at_ms), one.message]
+        let message = match one.running_task.as_ref().filter(|_| one.skipped_in_a_row > 0) {
+            Some(task) => format!(
+                "{} skipped behind task {task}; last success: {}",
+                one.skipped_in_a_row,
+                moment(one.last_success_at_ms)
+            ),
+            None => one.message.clone(),
+        };
+        row![one.id, code, one.state().word(), one.runs, moment(one.next_at_ms), message]
     });
     let names = all.schedules.iter().map(|one| one.asked.as_ref().map_or("", |it| &*it.name));
     // Scripts that predate names keep their columns.
@@ -263,6 +274,7 @@ impl Options {
             priority: Priority::number(self.priority),
             timeout_ms: ms(self.timeout_secs),
             delay_ms: 0,
+            expires_ms: ms(self.expires_secs),
             pool: self.pool.unwrap_or_default(),
             label: self.label.unwrap_or_default(),
             key: self.key.unwrap_or_default(),
@@ -293,6 +305,7 @@ impl Options {
             priority: Priority::number(self.priority),
             timeout_ms: ms(self.timeout_secs),
             delay_ms: None,
+            expires_ms: ms(self.expires_secs),
             pool: self.pool,
             label: self.label,
             key: self.key,
@@ -323,6 +336,7 @@ fn field_of(setting: &str) -> &str {
     match setting {
         "end-at" => "end_at_ms",
         "timeout" => "timeout_ms",
+        "expires" => "expires_ms",
         "times" => "runs_max",
         same => same,
     }

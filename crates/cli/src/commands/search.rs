@@ -9,9 +9,9 @@ use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::list_queues_response::Entry;
 use bessemer_wire_core::v1::{
-    Excerpt, GetMessageLineageRequest, GetMessageRequest, GetTaskGroupRequest, GetTaskRequest,
-    LineageKind, ListCodesRequest, ListQueuesRequest, ListSchedulesRequest, ListTasksRequest,
-    Message, QueueType, SearchMessagesRequest,
+    Excerpt, GetMessageLineageRequest, GetMessageRequest, GetReferenceRequest, GetTaskGroupRequest,
+    GetTaskRequest, LineageKind, ListCodesRequest, ListQueuesRequest, ListSchedulesRequest,
+    ListTasksRequest, Message, QueueType, SearchMessagesRequest,
 };
 use serde::Serialize;
 
@@ -54,7 +54,7 @@ fn search_text(text: &str) -> Result<String, String> {
 #[derive(Default, Serialize)]
 struct Match {
     kind: &'static str,
-    /// Of a message its queue, and of a task its code package.
+    /// Of a message its queue, and of a task or reference its code package.
     name: String,
     id: String,
     state: String,
@@ -166,6 +166,11 @@ impl Search {
         let request = GetTaskRequest { task: id.clone(), ..Default::default() };
         if let Some(task) = if_found(self.session.call(request).await)? {
             self.matches.push(Match::by_id("task", &task.code, &task.id, task.state().word()));
+        }
+        let request = GetReferenceRequest { reference: id.clone(), ..Default::default() };
+        if let Some(task) = if_found(self.session.call(request).await)?.and_then(|it| it.task) {
+            let found = Match::by_id("reference", &task.code, &task.id, task.state().word());
+            self.matches.push(Match { field: "name".into(), ..found });
         }
         let field = match id.parse::<MessageRef>() {
             Ok(MessageRef::Id(_)) => "id",

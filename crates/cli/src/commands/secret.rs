@@ -119,7 +119,8 @@ async fn set_from_file(
     only: Option<String>,
     json: bool,
 ) -> anyhow::Result<()> {
-    let mut values = env_file::read(file)?;
+    let parsed = env_file::read(file)?;
+    let mut values = parsed.values.clone();
     values.retain(|name, _| only.as_ref().is_none_or(|only| only == name));
     if values.values().all(String::is_empty) {
         let what = only.map_or("values".to_owned(), |name| format!("value for {name:?}"));
@@ -131,7 +132,7 @@ async fn set_from_file(
             warn(&format!("{name} is empty, and was not stored"));
             continue;
         }
-        env_file::warn_if_unexpanded(&name, &value);
+        env_file::warn_if_ambiguous(&parsed, &name);
         let warnings = secret_value::warnings(&value);
         let request = PutSecretRequest { secret: name.clone(), value, ..Default::default() };
         session.call(request).await.with_context(|| format!("cannot store {name}"))?;
@@ -161,12 +162,12 @@ pub struct LocalSecrets {
 impl LocalSecrets {
     /// By ascending name. The file takes precedence over the environment.
     pub fn read(&self) -> anyhow::Result<Vec<(Box<str>, Sensitive)>> {
-        let mut values =
-            self.env_file.as_deref().map(env_file::read).transpose()?.unwrap_or_default();
+        let file = self.env_file.as_deref().map(env_file::read).transpose()?.unwrap_or_default();
+        let mut values = file.values.clone();
         values.retain(|name, value| {
             !value.is_empty() && (self.secret.is_empty() || self.secret.contains(name))
         });
-        values.iter().for_each(|(name, value)| env_file::warn_if_unexpanded(name, value));
+        values.keys().for_each(|name| env_file::warn_if_ambiguous(&file, name));
         for name in &self.secret {
             check_secret_name(name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let value = values.remove(name).or_else(|| std::env::var(name).ok());

@@ -1,11 +1,12 @@
 //! `bessemer stats`, `bessemer usage` and `bessemer code stats`: a project's statistics.
 
 use bessemer_wire_core::v1::{
-    GetCodeStatsRequest, GetStatsRequest, ListUsageRequest, ListUsageResponse, ProjectStats,
-    StatsPoint, StatsRange, UsageDay,
+    CodeSort, GetCodeStatsRequest, GetStatsRequest, ListCodeStatsRequest, ListUsageRequest,
+    ListUsageResponse, ProjectStats, StatsPoint, StatsRange, UsageDay,
 };
 
 use super::output::{escaped, or_dash, print, row, show, table};
+use super::schedule::word;
 use crate::cli::examples;
 use crate::client::access::Access;
 use crate::client::session::Session;
@@ -70,6 +71,16 @@ pub struct CodeStatsArgs {
     #[arg(long, value_name = "N", default_value_t = 7)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=400))]
     days: u32,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct CodeListArgs {
+    /// Show task statistics, sorted by this column. Numbers sort from the highest.
+    #[arg(long, value_name = "COLUMN", value_parser = word::<CodeSort>())]
+    pub sort: Option<CodeSort>,
+    /// Show task statistics of this many UTC days, 1 to 31. Default with --sort: the last hour.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=31))]
+    pub days: Option<u32>,
 }
 
 pub async fn project(args: &StatsArgs) -> anyhow::Result<()> {
@@ -183,6 +194,25 @@ pub async fn code(session: &mut Session, args: CodeStatsArgs, json: bool) -> any
     ];
     let times = table(["time", "p50", "p95", "p99", "total"], rows);
     show(json, &stats, format!("{counts}\n\n{times}"));
+    Ok(())
+}
+
+pub async fn code_list(
+    session: &mut Session,
+    args: CodeListArgs,
+    json: bool,
+) -> anyhow::Result<()> {
+    let (days, sort) = (args.days.unwrap_or(0), args.sort.unwrap_or_default().into());
+    let found = session.call(ListCodeStatsRequest { days, sort, ..Default::default() }).await?;
+    let hours = found.now_ms.saturating_sub(found.from_ms).max(1) as f64 / 3_600_000.0;
+    let rows = found.codes.iter().map(|it| {
+        let rate = format!("{:.1}/h", (it.complete + it.failed) as f64 / hours);
+        let [wait, run] = [it.wait_ms_mean, it.run_ms_mean].map(|ms| or_dash(ms.map(duration)));
+        let retried = it.failed.saturating_sub(it.final_failures);
+        row![it.code, rate, it.complete, retried, it.final_failures, wait, run, it.waiting]
+    });
+    let columns = ["name", "rate", "complete", "retried", "failures", "wait", "run", "waiting"];
+    show(json, &found, table(columns, rows));
     Ok(())
 }
 

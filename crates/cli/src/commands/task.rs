@@ -2,8 +2,11 @@
 
 mod actions;
 mod group;
+mod reference;
 mod search;
+mod steps;
 
+pub(super) use self::actions::retry_failed;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -55,12 +58,35 @@ pub enum TaskCommand {
     Failures(search::FailuresArgs),
     /// Show a task and its attempts.
     Info(Named),
-    /// Show the time a task spent in each phase, and why it is waiting.
+    /// Show the time a task spent in each phase, its latest steps, and why it is waiting.
     #[command(after_help = examples(&["task explain 7461736b0000000000000001"]))]
     Explain(Named),
     /// Show what led to a task and what followed it: messages, retries, chain and group.
     #[command(after_help = examples(&["task lineage 7461736b0000000000000001"]))]
     Lineage(Named),
+    /// List the saved steps, waits and signals of a task and its retries, oldest first.
+    ///
+    /// Long results are cut, except with --json.
+    #[command(after_help = examples(&["task steps 7461736b0000000000000001"]))]
+    Steps(Named),
+    /// Send a signal to a task, before or while it waits for it.
+    ///
+    /// The first signal of a name is kept. Repeating it succeeds, and another value fails.
+    #[command(after_help = examples(&["task signal 7461736b0000000000000001 approved true"]))]
+    Signal(steps::SignalArgs),
+    /// Wait for a task, print its log, and exit with its status.
+    #[command(after_help = examples(&["task wait 7461736b0000000000000001 --wait-retries"]))]
+    Wait {
+        /// Task id.
+        task: String,
+        /// Print the log as it is written.
+        #[arg(short, long)]
+        follow: bool,
+        /// Also wait for automatic retries and for manual ones that exist by then, even of a
+        /// cancelled task, and exit with the status of the last one.
+        #[arg(long)]
+        wait_retries: bool,
+    },
     /// Print a task's log.
     #[command(after_help = examples(&["task logs --follow TASK"]))]
     Logs {
@@ -85,11 +111,15 @@ pub enum TaskCommand {
         "task retry --all --code resize --ended-since 2h --dry-run",
         "task retry --all --cause 3f1c59b02a6de847",
         "task retry --all --code resize --to-pool large",
+        "task retry --all --state cancelled --ended-since 10m --keep-due",
     ]))]
     Retry(actions::RetryArgs),
     /// Run a callback once, when all tasks of a group have ended.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Find, await or cancel a task by the name that its submitter gave it.
+    #[command(subcommand)]
+    Reference(reference::ReferenceCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -117,9 +147,12 @@ pub struct SubmitArgs {
     /// Tasks with a higher priority start first. Default: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Seconds until the task may start, at most 7 days. Default: 0.
+    /// Seconds until the task may start, at most 366 days. Default: 0.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     delay_secs: Option<u64>,
+    /// Cancel the task unless it starts within this many seconds from now. Default: never.
+    #[arg(long, value_name = "SECS", value_parser = whole_number)]
+    expires_secs: Option<u64>,
     /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: the
     /// package's, or 3600.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
@@ -145,6 +178,14 @@ pub struct SubmitArgs {
     /// times the delay, and at least 300.
     #[arg(long, value_name = "SECS", value_parser = whole_number, requires = "replace")]
     delay_max_secs: Option<u64>,
+    /// Name by which `bessemer task reference` finds the task and its retries.
+    #[arg(long, value_name = "NAME", conflicts_with = "group")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    reference: Option<String>,
+    /// If a retained task of the code package has this value, use it, even if it has ended.
+    #[arg(long, value_name = "VALUE", conflicts_with_all = ["group", "replace"])]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    once: Option<String>,
     #[command(flatten)]
     membership: group::Membership,
     #[command(flatten)]
@@ -167,6 +208,9 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
                 label: args.label.unwrap_or_default(),
                 key: args.key.unwrap_or_default(),
                 unique: args.unique.unwrap_or_default(),
+                reference: args.reference.unwrap_or_default(),
+                once: args.once.unwrap_or_default(),
+                expires_ms: ms(args.expires_secs),
                 replace: args.replace,
                 delay_max_ms: ms(args.delay_max_secs),
                 ..NewTask::default()
@@ -194,11 +238,21 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             show_all(json, &session.call(GetTaskRequest { task, ..Default::default() }).await?);
         }
         TaskCommand::Explain(Named { task }) => {
-            let found = session.call(ExplainTaskRequest { task, ..Default::default() }).await?;
-            show(json, &found, explained(&found));
+            let request = ExplainTaskRequest { task: task.clone(), ..Default::default() };
+            let found = session.call(request).await?;
+            let mut text = explained(&found);
+            if !json {
+                text += &steps::explained(&mut session, task).await?;
+            }
+            show(json, &found, text);
         }
+        TaskCommand::Steps(Named { task }) => steps::list(&mut session, task, json).await?,
+        TaskCommand::Signal(args) => steps::signal(&mut session, args, json).await?,
         TaskCommand::Lineage(Named { task }) => {
             super::lineage::of_task(&mut session, task, json).await?;
+        }
+        TaskCommand::Wait { task, follow, wait_retries } => {
+            wait(session, task, follow, wait_retries).await?
         }
         TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
         TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
@@ -208,6 +262,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
         },
         TaskCommand::Cancel(args) => actions::cancel(&target, args, json).await?,
         TaskCommand::Group(command) => group::run(command, &mut session, json).await?,
+        TaskCommand::Reference(command) => reference::run(command, &mut session, json).await?,
         TaskCommand::Retry(args) => actions::retry(&target, args, json).await?,
     }
     Ok(())
@@ -234,8 +289,9 @@ pub(super) async fn wait(
             Some(again) if retries => {
                 let why = own_status(message)
                     .map_or(escaped(message), |(status, _)| format!("exit code {status}"));
+                let why = if why.is_empty() { why } else { format!(" ({why})") };
                 eprintln!(
-                    "task {id} ended in state {state} ({why}); waiting for its retry, task {again}"
+                    "task {id} ended in state {state}{why}; waiting for its retry, task {again}"
                 );
                 id = again.clone();
                 continue;

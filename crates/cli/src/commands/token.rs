@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use bessemer_model::Permission;
+use bessemer_model::{Permission, ScopedAction};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     CreateOperatorTokenRequest, CreateTokenRequest, ListOperatorTokensRequest, ListTokensRequest,
@@ -24,6 +24,7 @@ pub enum TokenCommand {
     #[command(after_help = examples(&[
         "token create --allow \"post:orders-*\" --expires 90d --name shop",
         "token create --role reader --name dashboard",
+        "token create --worker --name shop",
         "token create --operator --name on-call",
     ]))]
     Create {
@@ -32,10 +33,14 @@ pub enum TokenCommand {
         #[arg(long, value_parser = word::<Role>(), conflicts_with_all = ["allow", "operator"])]
         role: Option<Role>,
         /// Give the token this permission instead of a role. Repeatable. ACTION is post, consume,
-        /// invoke, read, deploy or manage; PATTERN matches queue and code names, with * for any
-        /// text.
+        /// invoke, read, deploy, manage, signal, work or reference; PATTERN matches queue, code
+        /// and reference names, with * for any text.
         #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission, conflicts_with = "operator")]
         allow: Vec<Permission>,
+        /// Create a token for `bessemer worker`: every action on every name, so that it can
+        /// register and run functions. It cannot manage tokens.
+        #[arg(long, conflicts_with_all = ["role", "allow", "operator"])]
+        worker: bool,
         #[command(flatten)]
         expiry: Expiry,
         /// Description of the token's purpose. The audit log shows it.
@@ -78,7 +83,8 @@ pub enum TokenCommand {
 pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
     let (target, json) = (access.target()?, access.json);
     match command {
-        TokenCommand::Create { role, allow, expiry, name, operator } => {
+        TokenCommand::Create { role, allow, worker, expiry, name, operator } => {
+            let allow = if worker { worker_permissions() } else { allow };
             let expires_at_ms = expiry.at_ms();
             let new = if operator {
                 let request =
@@ -138,6 +144,11 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// What a worker needs to register any application and to run it.
+pub fn worker_permissions() -> Vec<Permission> {
+    ScopedAction::ALL.map(Permission::all).into()
 }
 
 /// Parses `--allow`. A list or a stray space would be a valid pattern, but never the intended one.

@@ -34,6 +34,9 @@ pub struct What {
     /// of the AWS Lambda Runtime API.
     #[arg(long)]
     warm: bool,
+    /// Give each instance a private /tmp, and end Node handlers by AWS Lambda's rules.
+    #[arg(long)]
+    lambda_compat: bool,
     /// Runtime of the first file: sh, python, node, ruby, php, java or binary. Default: inferred
     /// from its `#!` line or extension. With a command, it selects the image or stack.
     #[arg(long)]
@@ -152,6 +155,7 @@ impl What {
             image: text(&self.image),
             writable_root: self.writable_root,
             warm: self.warm,
+            lambda_compat: self.lambda_compat,
             handler: text(&self.handler),
             env,
             config: config.into(),

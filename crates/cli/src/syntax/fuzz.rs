@@ -25,13 +25,13 @@ fn variables(text: &str) -> bool {
     if let Err((line, why)) = env_file::parse(&text.replace('x', SECRET)) {
         assert!((1..=text.split(['\n', '\r']).count()).contains(&line) && !why.contains(SECRET));
     }
-    let Ok(values) = env_file::parse(text) else { return false };
+    let Ok(env_file::EnvFile { values, .. }) = env_file::parse(text) else { return false };
     let mut written = String::new();
     for (name, value) in &values {
         let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\r', r"\r");
         written.push_str(&format!("{name}=\"{value}\"\n"));
     }
-    assert_eq!(env_file::parse(&written).as_ref(), Ok(&values));
+    assert_eq!(env_file::parse(&written).map(|file| file.values).as_ref(), Ok(&values));
     !values.is_empty()
 }
 

@@ -10,6 +10,7 @@ mod restore;
 mod sqs;
 mod supervisor;
 mod tls;
+mod worker_token;
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -119,6 +120,7 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
         project_id: file.project_id,
         token: file.token,
         sqs: file.sqs,
+        worker_token: file.worker_token,
     });
     // The nodes' configuration names the project before it exists.
     let project_id = known.as_ref().map_or_else(random_hex::<12>, |it| it.project_id.clone());
@@ -131,9 +133,13 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
         eprintln!("starting {nodes} nodes in {root}, usually ready within 5 s ...");
     }
     let plan = dir.plan.clone();
-    let urls: Vec<String> = plan.nodes.iter().map(|node| dir.url(node)).collect();
+    let urls: Vec<(u64, String)> = plan.nodes.iter().map(|node| (node.id, dir.url(node))).collect();
     let trust = dir.ca_file.as_deref().map(trust).transpose()?.unwrap_or_default();
-    let admin = Session::new(&urls, &dir.admin_token).trusting(&trust).without_retries();
+    let token = dir.admin_token.clone();
+    let admin = |ready: &[u64]| {
+        let urls = urls.iter().filter(|(id, _)| ready.contains(id)).map(|(_, url)| url.clone());
+        Session::new(&urls.collect::<Vec<String>>(), &token).trusting(&trust).without_retries()
+    };
     let mut supervisor = Supervisor::start(dir, known.clone(), !args.no_restart)?;
     let making = ready::make_ready(&plan, admin, project_id, known);
     let result =
@@ -146,16 +152,17 @@ async fn run_async(args: &DevArgs) -> anyhow::Result<()> {
 /// Runs the supervisor's loop, and `making` beside it until it is done.
 async fn watch(
     supervisor: &mut Supervisor,
-    making: impl Future<Output = anyhow::Result<Credentials>>,
+    making: impl Future<Output = anyhow::Result<(Credentials, Vec<u64>)>>,
     mut announce: impl FnMut(&ClusterFile, &Supervisor) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut making = std::pin::pin!(making);
     let mut made = false;
     loop {
         let event = tokio::select! {
-            credentials = &mut making, if !made => {
+            ready = &mut making, if !made => {
                 made = true;
-                let file = supervisor.now_ready(credentials?)?;
+                let (credentials, unready) = ready?;
+                let file = supervisor.now_ready(credentials, unready)?;
                 announce(&file, supervisor)?;
                 continue;
             }
@@ -206,7 +213,7 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     } else {
         text += "  Tasks run as your user and can read your files; --containers isolates them.\n\n";
     }
-    let base = file.nodes.first().map_or("", |node| node.http.as_str());
+    let base = supervisor.first_url().unwrap_or_default();
     text += &format!(
         "  {curl} -H 'Authorization: Bearer {}' -H 'Content-Type: application/json' \\\n    \
          -d '{{\"messages\":[{{\"body\":\"hello\"}}]}}' \\\n    \

@@ -22,6 +22,8 @@ use crate::exit::{Exit, code_of, ended};
 const READY_WAIT: Duration = Duration::from_secs(120);
 /// Waiting longer than usual is explained this often.
 const WORD_EVERY: Duration = Duration::from_secs(5);
+/// A resumed cluster waits this long for the other nodes once a majority is ready.
+const MINORITY_WAIT: Duration = Duration::from_secs(5);
 const PROBE_PAUSE: Duration = Duration::from_millis(50);
 const PROBE_WAIT: Duration = Duration::from_secs(2);
 const PROJECT_NAME: &str = "dev";
@@ -53,40 +55,55 @@ impl Waiting {
     }
 }
 
-/// Waits until every node is ready and one write went through the log.
+/// Waits until the nodes are ready and one write went through the log. Also returns the nodes that
+/// a resumed cluster runs without.
 ///
 /// `known` are the credentials of an earlier run; they are kept if the cluster still has them.
 /// Otherwise the project is created as `project_id`.
 pub async fn make_ready(
     plan: &Plan,
-    admin: Session,
+    connect: impl FnOnce(&[u64]) -> Session,
     project_id: String,
     known: Option<Credentials>,
-) -> anyhow::Result<Credentials> {
+) -> anyhow::Result<(Credentials, Vec<u64>)> {
     let mut waiting = Waiting::begin();
-    for node in &plan.nodes {
-        wait_ready(node.id, &node.ops(), &mut waiting).await?;
-    }
+    let spared = if known.is_some() { (plan.nodes.len() - 1) / 2 } else { 0 };
+    let unready = wait_ready(plan, spared, &mut waiting).await?;
+    let ready = plan.nodes.iter().filter(|node| !unready.contains(&node.id));
+    let admin = connect(&ready.map(|node| node.id).collect::<Vec<u64>>());
     let credentials = match known {
         Some(known) if still_there(admin.clone(), &known, &mut waiting).await? => known,
         _ => mint(admin.clone(), project_id, &mut waiting).await?,
     };
     let session = admin.in_project_with_id(&credentials.project_id);
+    let worker_token =
+        super::worker_token::ensure(session.clone(), credentials.worker_token, &mut waiting)
+            .await?;
     let sqs = super::sqs::access_key(session, credentials.sqs, &mut waiting).await?;
-    Ok(Credentials { sqs, ..credentials })
+    Ok((Credentials { sqs, worker_token, ..credentials }, unready))
 }
 
-async fn wait_ready(id: u64, address: &str, waiting: &mut Waiting) -> anyhow::Result<()> {
+/// Returns the nodes that are not ready: at most `spared`.
+async fn wait_ready(plan: &Plan, spared: usize, waiting: &mut Waiting) -> anyhow::Result<Vec<u64>> {
     let (http, request) = (Http::new(), Request::get("/readyz").body(bytes::Bytes::new())?);
+    let mut enough_since: Option<Instant> = None;
     loop {
-        let last = match http.send(address, request.clone(), &Default::default(), PROBE_WAIT).await
-        {
-            Ok(reply) if reply.status() == StatusCode::OK => return Ok(()),
-            Ok(reply) => {
-                let body = String::from_utf8_lossy(reply.body());
-                format!("it responds with {}: {}", reply.status(), body.trim())
+        let mut unready = Vec::new();
+        for node in &plan.nodes {
+            match http.send(&node.ops(), request.clone(), &Default::default(), PROBE_WAIT).await {
+                Ok(reply) if reply.status() == StatusCode::OK => {}
+                Ok(reply) => {
+                    let body = String::from_utf8_lossy(reply.body());
+                    let why = format!("it responds with {}: {}", reply.status(), body.trim());
+                    unready.push((node.id, why));
+                }
+                Err(error) => unready.push((node.id, error.to_string())),
             }
-            Err(error) => error.to_string(),
+        }
+        enough_since = (unready.len() <= spared).then(|| enough_since.unwrap_or_else(Instant::now));
+        let has_waited = enough_since.is_some_and(|since| since.elapsed() >= MINORITY_WAIT);
+        let Some((id, last)) = unready.first().filter(|_| !has_waited) else {
+            return Ok(unready.iter().map(|(id, _)| *id).collect());
         };
         if !waiting.again(&format_args!("node {id} is not ready; {last}")).await {
             let waited = READY_WAIT.as_secs();
@@ -125,7 +142,7 @@ async fn mint(
     let (name, role) = (PROJECT_NAME.into(), Role::Owner.into());
     let token = CreateTokenRequest { name, role, ..Default::default() };
     let token = ask_until(&mut admin.in_project(&project_id), token, waiting).await?;
-    Ok(Credentials { project_id, token: token.token().to_owned(), sqs: None })
+    Ok(Credentials { project_id, token: token.token().to_owned(), sqs: None, worker_token: None })
 }
 
 /// Asks again while the answer is "certainly not done": an election may run.

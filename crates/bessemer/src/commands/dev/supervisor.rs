@@ -32,6 +32,7 @@ pub struct Credentials {
     pub project_id: String,
     pub token: String,
     pub sqs: Option<SqsEntry>,
+    pub worker_token: Option<String>,
 }
 
 /// What can happen to a supervisor.
@@ -55,13 +56,16 @@ pub struct Supervisor {
     signals: [Signals; 3],
     credentials: Option<Credentials>,
     ready: bool,
-    failed_starts: u32,
+    /// The nodes that the cluster became ready without.
+    unready: Vec<u64>,
 }
 
 struct Node {
     id: u64,
     /// `None` while the node is down.
     process: Option<Process>,
+    /// Exits before the cluster was ready. At `FAILED_STARTS_MAX` only SIGHUP restarts it.
+    failed_starts: u32,
 }
 
 struct Process {
@@ -81,7 +85,12 @@ impl Supervisor {
             signal(SignalKind::interrupt())?,
             signal(SignalKind::hangup())?,
         ];
-        let nodes = dir.plan.nodes.iter().map(|n| Node { id: n.id, process: None }).collect();
+        let nodes = dir
+            .plan
+            .nodes
+            .iter()
+            .map(|n| Node { id: n.id, process: None, failed_starts: 0 })
+            .collect();
         let mut supervisor = Supervisor {
             dir,
             restart,
@@ -90,7 +99,7 @@ impl Supervisor {
             signals,
             credentials,
             ready: false,
-            failed_starts: 0,
+            unready: Vec::new(),
         };
         supervisor.start_missing()?;
         Ok(supervisor)
@@ -132,7 +141,22 @@ impl Supervisor {
     }
 
     /// The cluster took its first write; `cluster.json` is complete from here on.
-    pub fn now_ready(&mut self, credentials: Credentials) -> anyhow::Result<ClusterFile> {
+    pub fn now_ready(
+        &mut self,
+        credentials: Credentials,
+        unready: Vec<u64>,
+    ) -> anyhow::Result<ClusterFile> {
+        for id in &unready {
+            let log = self.dir.log(*id);
+            tracing::warn!(
+                "continuing without node {id}, so one more failure may stop the cluster. To start \
+                 over with empty nodes, delete {}. Last lines of {}:\n{}",
+                self.dir.root().display(),
+                log.display(),
+                child::log_tail(&log, 5)
+            );
+        }
+        self.unready = unready;
         self.credentials = Some(credentials);
         self.ready = true;
         self.write_file()?;
@@ -168,6 +192,12 @@ impl Supervisor {
         &self.dir
     }
 
+    /// The URL for links and examples.
+    pub fn first_url(&self) -> Option<String> {
+        let mut nodes = self.dir.plan.nodes.iter();
+        nodes.find(|node| !self.unready.contains(&node.id)).map(|node| self.dir.url(node))
+    }
+
     fn signal_all(&self, signal: Signal) {
         for process in self.nodes.iter().filter_map(|n| n.process.as_ref()) {
             child::signal(&process.handle, signal);
@@ -181,13 +211,21 @@ impl Supervisor {
     }
 
     fn ended(&mut self, id: u64, status: std::io::Result<ExitStatus>) -> anyhow::Result<()> {
+        // Such as a port in use, whose owner could pass for this node.
+        let is_misconfigured = matches!(&status, Ok(end) if end.code() == Some(Exit::Usage as i32));
         let shown = status.map_or_else(|e| e.to_string(), |status| status.to_string());
         tracing::warn!(node = id, log = %self.dir.log(id).display(), "node exited: {shown}");
         self.forget(id);
         self.keep_file();
         if !self.ready {
-            self.failed_starts += 1;
-            if self.failed_starts >= FAILED_STARTS_MAX || !self.restart {
+            let starts_max = if self.restart { FAILED_STARTS_MAX } else { 1 };
+            self.nodes.iter_mut().filter(|n| n.id == id).for_each(|n| n.failed_starts += 1);
+            let failed = || self.nodes.iter().filter(|n| n.failed_starts >= starts_max);
+            if failed().any(|n| n.id == id) {
+                let is_minority = 2 * failed().count() < self.nodes.len();
+                if is_minority && self.credentials.is_some() && !is_misconfigured {
+                    return Ok(());
+                }
                 let log = self.dir.log(id);
                 return Err(ended(
                     Exit::Failure,
@@ -244,10 +282,11 @@ impl Supervisor {
             metrics: format!("http://{}/metrics", plan.ops()),
             beanstalkd: plan.beanstalkd(),
         });
-        let first = self.dir.url(self.dir.plan.nodes.first()?);
+        let first = self.first_url()?;
         Some(ClusterFile {
             console: console::link(&first, &self.dir.admin_token, Some(&credentials.project_id)),
             sqs: credentials.sqs.clone().map(|key| SqsEntry { endpoint: first.clone(), ..key }),
+            worker_token: credentials.worker_token.clone(),
             ca_file: self.dir.ca_file.clone(),
             nodes: entries.collect(),
             project_id: credentials.project_id.clone(),

@@ -340,6 +340,16 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
         &of(|_| 0),
     )?;
     out.gauge(
+        "bessemer_replica_diverged",
+        "1 if this node stopped serving because its state differs from the cluster's",
+        groups.iter().any(|replica| replica.diverged).into(),
+    )?;
+    out.counters(
+        "bessemer_replica_comparisons",
+        "Comparisons of this node's hash chain with a peer's at the same log index",
+        &of(|replica| replica.comparisons),
+    )?;
+    out.gauge(
         "bessemer_clock_off_milliseconds",
         "Offset of this node's wall clock from the median of the voters' clocks",
         of(|replica| replica.clock_off_ms).into_iter().max().unwrap_or_default(),

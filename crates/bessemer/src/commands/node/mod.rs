@@ -6,6 +6,7 @@
 
 mod backups;
 mod beanstalkd;
+mod durable_end;
 mod egress_metrics;
 mod encryption_keys;
 mod handler_metrics;
@@ -166,6 +167,7 @@ struct Running {
     node: Node<RealWorld>,
     runtime: Arc<TokioRuntime>,
     driver: LogDriver,
+    end_recorder: durable_end::EndRecorder,
     /// Set once, by the log's threads.
     log_failed: watch::Receiver<Option<String>>,
     /// Set true to close the doors for clients, then the one for operators.
@@ -191,12 +193,12 @@ impl Running {
         runners::check_container(config).await?;
         let files = Budget::of_process(config);
         let runtime = TokioRuntime::new();
-        let tls = tls::start(&reloaded, &runtime, &mut registry)?;
+        let (tls, certificates) = tls::start(&reloaded, &runtime, &mut registry)?;
         let net = TcpNet::bind(config.peer_listen, tls.peers).await;
         let net = net.map_err(|e| in_use(e, "peer_listen"))?;
         let ops_listener = listen(config.ops_listen, "ops_listen")?;
         let beanstalkd = beanstalkd::bind(config)?;
-        let Opened { boot, log, states } = open::open(config, files).await?;
+        let Opened { boot, log, end_recorder, states } = open::open(config, files).await?;
         tracing::info!(
             node = config.node_id,
             cluster = config.cluster_id,
@@ -221,6 +223,7 @@ impl Running {
         push::start(config, files, node.service(), &mut registry)?;
         let spans = SpanExport::start(config, node.service(), &mut registry)?;
         backups::start(config, node.service(), &runtime, &mut registry)?;
+        certificates.publish(node.service().clone(), &runtime);
         let http_listener = listen(config.http_listen, "http_listen")?;
         let doors = DoorMetrics::register(&mut registry);
         metrics::register(
@@ -267,6 +270,7 @@ impl Running {
             node,
             runtime,
             driver,
+            end_recorder,
             log_failed,
             http_stop,
             drain_limit,
@@ -327,8 +331,11 @@ fn options(config: &NodeConfig, boot: &bessemer_storage::Boot) -> NodeOptions {
 
 fn http_options(config: &NodeConfig, files: Budget) -> anyhow::Result<HttpOptions> {
     let provider = config.identity_provider().map_err(|why| ended(Exit::Usage, why))?;
+    let (default, given) =
+        (HttpOptions::default(), Some(config.request_bytes_max).filter(|bytes| *bytes > 0));
     Ok(HttpOptions {
-        request_bytes_max: config.request_bytes_max,
+        request_bytes_max: given.unwrap_or(default.request_bytes_max),
+        task_request_bytes_max: given.unwrap_or(default.task_request_bytes_max),
         bodies_bytes_max: config.bodies_bytes_max,
         connections_max: files.connections_max,
         drain_timeout: stop::HTTP_DRAIN,
@@ -338,7 +345,7 @@ fn http_options(config: &NodeConfig, files: Budget) -> anyhow::Result<HttpOption
             cluster_id: config.cluster_id.clone(),
             provider,
         }),
-        ..HttpOptions::default()
+        ..default
     })
 }
 

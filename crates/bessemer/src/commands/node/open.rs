@@ -2,12 +2,13 @@
 //!
 //! Not here: replay (crate `replica`). Everything blocks, so it runs off the async threads.
 
-use bessemer_log::{Log, LogOptions, Position};
+use bessemer_log::{Log, LogOptions};
 use bessemer_model::{DataId, NodeId};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, log_end, open_boot};
 
 use super::Machine;
+use super::durable_end::{self, EndRecorder};
 use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
 use crate::open_files::Budget;
@@ -17,6 +18,7 @@ use crate::random::random_bytes;
 pub struct Opened {
     pub boot: Boot,
     pub log: Log<FileDisk>,
+    pub end_recorder: EndRecorder,
     /// The state of each group, in their order.
     pub states: Vec<RocksStore>,
 }
@@ -37,16 +39,17 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     }
     Machine::make_private(dir, |name| {
         let is_state = (0..config.groups).any(|group| name == state_dir(group));
+        let name = name.strip_suffix(".new").unwrap_or(name);
         is_state || [LOG_DIR, log_end::FILE, "node", "runner", "lock"].contains(&name)
     });
     let new_data = DataId(u64::from_le_bytes(random_bytes()));
     let boot = open_boot(dir, NodeId(config.node_id), &config.cluster_name(), new_data)
         .map_err(|e| failed(config, "the node identity", e.into()))?;
     let log = open_log(config, boot.data)?;
-    let Position { segment, offset } = log.durable();
-    log_end::write(dir, boot.data, segment, offset)
+    let states = open_states(config, files)?;
+    let end_recorder = EndRecorder::start(dir.clone(), boot.data, log.clone())
         .map_err(|e| failed(config, "the log", e.into()))?;
-    Ok(Opened { boot, log, states: open_states(config, files)? })
+    Ok(Opened { boot, log, end_recorder, states })
 }
 
 fn failed(config: &NodeConfig, what: &str, error: anyhow::Error) -> anyhow::Error {
@@ -55,8 +58,8 @@ fn failed(config: &NodeConfig, what: &str, error: anyhow::Error) -> anyhow::Erro
 
 /// The caller holds the data directory, whose identity is `data`.
 pub fn open_log(config: &NodeConfig, data: DataId) -> anyhow::Result<Log<FileDisk>> {
-    let end = log_end::read(&config.data_dir, data);
-    let (segment, offset) = end.map_err(|e| failed(config, "the log", e.into()))?.unwrap_or((0, 0));
+    let end = durable_end::read(&config.data_dir, data);
+    let end = end.map_err(|e| failed(config, "the log", e.into()))?;
     let disk = FileDisk::open(&config.data_dir.join(LOG_DIR));
     let disk = disk.map_err(|e| failed(config, "the log", e.into()))?;
     let options = LogOptions {
@@ -66,8 +69,8 @@ pub fn open_log(config: &NodeConfig, data: DataId) -> anyhow::Result<Log<FileDis
         salt: u64::from_le_bytes(random_bytes()),
         ..LogOptions::default()
     };
-    let (log, recovered) = Log::reopen(disk, options, Position::new(segment, offset))
-        .map_err(|e| failed(config, "the log", e.into()))?;
+    let (log, recovered) =
+        Log::reopen(disk, options, end).map_err(|e| failed(config, "the log", e.into()))?;
     tracing::info!(?recovered, "log opened");
     Ok(log)
 }

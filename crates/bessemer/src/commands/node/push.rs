@@ -1,10 +1,10 @@
-//! Starts a node's delivery of push queues, and counts its attempts.
+//! Starts a node's delivery of push queues and notifications, and counts its attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::push::AttemptResult;
-use bessemer_service::{PushObserver, PushOptions, Service};
+use bessemer_service::{NotifyObserver, NotifyOptions, PushObserver, PushOptions, Service};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -24,13 +24,19 @@ pub fn start(
     registry: &mut Registry,
 ) -> anyhow::Result<()> {
     let outbound = config.outbound(files.push_pooled_max).map_err(|why| ended(Exit::Usage, why))?;
+    let metrics = Arc::new(PushMetrics::register(registry, files.push_requests_max));
     let options = PushOptions {
         public_url: config.public_base_url(),
         requests_max: files.push_requests_max,
-        observer: Some(Arc::new(PushMetrics::register(registry, files.push_requests_max))),
+        observer: Some(metrics.clone()),
         ..PushOptions::default()
     };
     service.start_pushing(Arc::new(outbound), options);
+    service.start_notifying(NotifyOptions {
+        interval: Duration::from_millis(config.notify_interval_ms),
+        clear_after: Duration::from_millis(config.notify_clear_after_ms),
+        observer: Some(metrics),
+    });
     Ok(())
 }
 
@@ -43,6 +49,20 @@ struct PushMetrics {
     in_flight: Gauge,
     durations: Histogram,
     alerts_fired: Counter,
+    /// Failures, then successes.
+    notifications: [Counter; 2],
+    examinations: [Counter; 2],
+}
+
+fn by_outcome(
+    registry: &mut Registry,
+    name: &str,
+    help: &str,
+    outcomes: [&'static str; 2],
+) -> [Counter; 2] {
+    let family = Family::<[(&str, &str); 1], Counter>::default();
+    registry.register(name, help, family.clone());
+    outcomes.map(|outcome| family.get_or_create(&[("outcome", outcome)]).clone())
 }
 
 impl PushMetrics {
@@ -58,6 +78,18 @@ impl PushMetrics {
             in_flight: Gauge::default(),
             durations: Histogram::new(SECONDS),
             alerts_fired: Counter::default(),
+            notifications: by_outcome(
+                registry,
+                "bessemer_notification_attempts",
+                "Push attempts for notifications and heartbeats, by outcome: delivered or failed",
+                ["failed", "delivered"],
+            ),
+            examinations: by_outcome(
+                registry,
+                "bessemer_notification_examinations",
+                "Searches for problems to notify about, by outcome: complete or incomplete",
+                ["incomplete", "complete"],
+            ),
         };
         let in_flight_max: Gauge = Gauge::default();
         in_flight_max.set(requests_max as i64);
@@ -91,6 +123,12 @@ impl PushMetrics {
     }
 }
 
+impl NotifyObserver for PushMetrics {
+    fn examined(&self, is_complete: bool) {
+        self.examinations[usize::from(is_complete)].inc();
+    }
+}
+
 impl PushObserver for PushMetrics {
     fn attempt_started(&self) {
         self.in_flight.inc();
@@ -109,6 +147,10 @@ impl PushObserver for PushMetrics {
         if *result != AttemptResult::NotSent {
             self.durations.observe(took.as_secs_f64());
         }
+    }
+
+    fn notification_attempted(&self, is_delivered: bool) {
+        self.notifications[usize::from(is_delivered)].inc();
     }
 
     fn alert_fired(&self) {

@@ -48,6 +48,7 @@ async fn in_order(running: Running) {
         node,
         runtime,
         mut driver,
+        end_recorder,
         http_stop,
         ops_stop,
         http,
@@ -72,7 +73,10 @@ async fn in_order(running: Running) {
     tokio::join!(node.stop(), spans.finish());
     runtime.stop();
     // The log's threads take no new work now: what is queued is written and sealed.
-    let stopping = tokio::task::spawn_blocking(move || driver.stop());
+    let stopping = tokio::task::spawn_blocking(move || {
+        driver.stop();
+        end_recorder.stop();
+    });
     ended(stopping, "the log").await;
     ops_stop.send_replace(true);
     ended(ops, "the ops listener").await;

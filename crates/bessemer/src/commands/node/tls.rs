@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_seam::runtime::Runtime;
+use bessemer_service::Service;
 use bessemer_tls::handshakes::Failures;
 use bessemer_tls::server::Acceptor;
 use bessemer_transport::greeting::PeerKeys;
@@ -102,15 +103,36 @@ pub fn start(
     config: &watch::Receiver<NodeConfig>,
     runtime: &Arc<TokioRuntime>,
     registry: &mut Registry,
-) -> anyhow::Result<Listeners> {
+) -> anyhow::Result<(Listeners, Certificates)> {
     let peers = Security::new(PeerKeys::of(config.borrow().admin_tokens()));
     let listeners = Listeners { api: Acceptor::api(), ops: Acceptor::ops(), peers };
     let statuses = [
         follow::<ClientFiles>(config.clone(), &listeners, runtime)?,
         follow::<PeerFiles>(config.clone(), &listeners, runtime)?,
     ];
+    let certificates = Certificates(statuses.clone());
     registry.register_collector(Box::new(Metrics { listeners: listeners.clone(), statuses }));
-    Ok(listeners)
+    Ok((listeners, certificates))
+}
+
+/// The certificates in use.
+pub struct Certificates([watch::Receiver<Status>; 2]);
+
+impl Certificates {
+    /// Keeps the node's published problems current, until `runtime` stops.
+    pub fn publish(self, service: Arc<Service>, runtime: &Arc<TokioRuntime>) {
+        let clock = runtime.clone();
+        runtime.spawn(Box::pin(async move {
+            loop {
+                let mut warnings = Vec::new();
+                for status in &self.0 {
+                    warnings.extend(status.borrow().expiries.iter().filter_map(Expiry::warning));
+                }
+                service.publish_node_problems(&warnings);
+                clock.sleep(POLL_PERIOD).await;
+            }
+        }));
+    }
 }
 
 fn follow<F: Files>(

@@ -118,11 +118,18 @@ impl HeldStream for Lists {
     fn next(&mut self) -> BoxFuture<'_, Option<Vec<HeldTask>>> {
         Box::pin(async {
             let tasks = self.lists.next().await?;
+            if self.is_partial() {
+                return Some(tasks);
+            }
             let count = tasks.len() as i64;
             self.tasks.inc_by(count - self.count);
             self.count = count;
             Some(tasks)
         })
+    }
+
+    fn is_partial(&self) -> bool {
+        self.lists.is_partial()
     }
 }
 

@@ -5,7 +5,7 @@
 //! Invariant: SIGTERM gives its tasks to others, or keeps them for the next start, within a few seconds of
 //!   its drain; the process ends when its containers are removed, within a minute.
 
-mod heard;
+pub(super) mod heard;
 mod machine;
 
 use std::path::PathBuf;
@@ -87,6 +87,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let runtime = TokioRuntime::new();
     let heard = Heard::register(&mut registry, runtime.clone());
     let machine = machine(config, &runtime)?;
+    machine.settings.api.follow(calls.serving_node());
     if let Some(containers) = &machine.settings.containers {
         containers.check_nesting(&machine.dir).await.map_err(|why| ended(Exit::Usage, why))?;
     }

@@ -72,6 +72,10 @@ pub enum Spec {
 }
 
 impl Spec {
+    pub fn is_on_workers(&self) -> bool {
+        matches!(self, Spec::Code(code) if code.settings.as_ref().is_some_and(|it| it.on_workers))
+    }
+
     pub fn subscribers(&self) -> Vec<Id> {
         let Spec::Queue(queue) = self else { return Vec::new() };
         let all = queue.push.iter().flat_map(|push| &push.subscribers);

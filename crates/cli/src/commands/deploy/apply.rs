@@ -11,6 +11,7 @@ use bessemer_wire_core::v1;
 use bessemer_wire_core::v1::queue_patch::{DeadLetterChange, WorkerChange};
 
 use super::app::{App, Id, Kind, Spec};
+use super::history;
 use super::lock::Lock;
 use super::plan::{Change, Plan, Step};
 use crate::client::session::Session;
@@ -19,21 +20,71 @@ use crate::commands::what::warn;
 use crate::exit::{Exit, code_of, is_unavailable};
 
 pub struct Applier<'a> {
-    pub session: Session,
-    pub lock: Lock,
-    pub app: &'a App,
-    pub git_commit: String,
+    session: Session,
+    lock: Lock,
+    app: &'a App,
+    git_commit: String,
     /// Delete queues that have messages.
     pub force: bool,
+    /// Move waiting tasks to each new revision.
+    pub move_waiting: bool,
+    /// This is a registration by `bessemer worker`.
+    pub is_worker: bool,
+    /// Tasks that were moved so far.
+    moved: u64,
     /// For the checksum of each uploaded zip, a code package and revision that have it.
-    pub uploaded: BTreeMap<String, (String, u32)>,
+    uploaded: BTreeMap<String, (String, u32)>,
     /// The cluster's warnings that were printed.
-    pub warned: BTreeSet<String>,
+    warned: BTreeSet<String>,
 }
 
-impl Applier<'_> {
-    /// Calls `done` after each step.
-    pub async fn run(mut self, plan: &Plan, done: impl Fn(&Step)) -> anyhow::Result<()> {
+impl<'a> Applier<'a> {
+    pub fn new(session: Session, lock: Lock, app: &'a App, git_commit: String) -> Applier<'a> {
+        let (force, move_waiting, is_worker, moved, uploaded, warned) = Default::default();
+        Applier {
+            session,
+            lock,
+            app,
+            git_commit,
+            force,
+            move_waiting,
+            is_worker,
+            moved,
+            uploaded,
+            warned,
+        }
+    }
+
+    /// Calls `done` after each step. Returns the number of tasks that were moved.
+    pub async fn run(mut self, plan: &Plan, done: impl Fn(&Step)) -> anyhow::Result<u64> {
+        // First, so that a killed deploy is in the history and can be rolled back.
+        self.report(plan, &plan.steps, false).await?;
+        let mut count = 0;
+        let result = self
+            .apply(plan, |step| {
+                count += 1;
+                done(step);
+            })
+            .await;
+        if result.as_ref().is_err_and(|error| !is_unavailable(error)) {
+            // The refusal is the error to report.
+            let _ = self.report(plan, &plan.steps[..count], false).await;
+        }
+        result?;
+        self.report(plan, &plan.steps, true).await?;
+        Ok(self.moved)
+    }
+
+    async fn report(&mut self, plan: &Plan, steps: &[Step], complete: bool) -> anyhow::Result<()> {
+        let Some(by_hand) = plan.changed_by_hand.as_ref().filter(|_| !plan.steps.is_empty()) else {
+            return Ok(());
+        };
+        let (git_commit, worker) = (self.git_commit.clone(), self.is_worker);
+        let changes = history::report(steps, by_hand);
+        self.lock.report(v1::DeploymentReport { git_commit, complete, worker, ..changes }).await
+    }
+
+    async fn apply(&mut self, plan: &Plan, mut done: impl FnMut(&Step)) -> anyhow::Result<()> {
         // New queues come first, since a post by new code would create them with the wrong type.
         for step in &plan.steps {
             if let Change::Create(Spec::Queue(queue)) = &step.change {
@@ -109,18 +160,16 @@ impl Applier<'_> {
         old: &v1::Code,
         new: v1::Code,
     ) -> anyhow::Result<()> {
-        let without_limit = |code: &v1::Code| {
-            code.settings.clone().map(|all| v1::CodeSettings { concurrency_max: None, ..all })
-        };
         let has_zip = old.package_checksum == new.package_checksum;
         let limits = new.limits.clone().map(limits_patch);
-        if has_zip && without_limit(old) == without_limit(&new) {
+        if !creates_revision(old, &new) {
             let request = v1::SetCodeLimitsRequest { code, limits, ..Default::default() };
             return self.session.call(request).await.map(drop);
         }
         let (settings, git_commit) = (new.settings, self.git_commit.clone());
         let mut request =
             v1::PutCodeRequest { code, settings, limits, git_commit, ..Default::default() };
+        request.move_waiting = self.move_waiting;
         let package = self.app.packages.iter().find(|it| it.checksum == new.package_checksum);
         let mut zip = None;
         if let Some(package) = package.filter(|_| !has_zip) {
@@ -131,6 +180,7 @@ impl Applier<'_> {
         }
         // A clone, because an upload lengthens the session's timeout.
         let put = self.session.clone().upload(request, zip).await?;
+        self.moved += put.moved;
         self.uploaded.insert(new.package_checksum, (put.name, put.revision));
         for warning in put.warnings {
             if self.warned.insert(warning.clone()) {
@@ -222,4 +272,12 @@ fn queue_patch(queue: v1::Queue) -> v1::QueuePatch {
         }),
         ..Default::default()
     }
+}
+
+/// False if only limits differ.
+pub fn creates_revision(old: &v1::Code, new: &v1::Code) -> bool {
+    let without_limit = |code: &v1::Code| {
+        code.settings.clone().map(|all| v1::CodeSettings { concurrency_max: None, ..all })
+    };
+    old.package_checksum != new.package_checksum || without_limit(old) != without_limit(new)
 }

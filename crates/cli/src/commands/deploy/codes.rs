@@ -9,7 +9,7 @@ use anyhow::Context;
 use bessemer_model::limits::{CODE_SECRETS_MAX, PERMISSIONS_MAX, WORK_TEXT_BYTES_MAX};
 use bessemer_model::work::{self, LimitsPatch, Rate};
 use bessemer_model::{Millis, Permission, ScopedAction, runtimes};
-use bessemer_package::Entry;
+use bessemer_package::{Entry, Files};
 use bessemer_wire_core::v1;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -26,10 +26,15 @@ use crate::commands::output::escaped;
 use crate::commands::what::{has_shebang, warn};
 use crate::exit::{Exit, ended};
 
+/// Settings of the process or container that a runner creates for a function.
+const SANDBOX_KEYS: [&str; 7] =
+    ["image", "lambda_compat", "memory_mib", "reuse", "stack", "warm_min", "writable_root"];
+
 pub struct Package {
     pub at: String,
     source: Source,
     pub zip: File,
+    files: Files,
     pub bytes: u64,
     pub checksum: String,
     described: Described,
@@ -37,18 +42,32 @@ pub struct Package {
 
 /// The output of an SDK's `describe`.
 #[derive(Clone, Default, Deserialize)]
-struct Described {
-    runtime: String,
-    functions: Vec<Function>,
+pub struct Described {
+    pub runtime: String,
+    pub functions: Vec<Function>,
+    /// Further pools that a worker serves by default.
+    #[serde(default)]
+    pub pools: Vec<String>,
     #[serde(default)]
     warnings: Vec<String>,
+    #[serde(default)]
+    omitted: Vec<Omitted>,
+}
+
+/// A function that was defined during the import, but that none of the modules exports.
+#[derive(Clone, Deserialize)]
+struct Omitted {
+    name: String,
+    module: String,
+    file: PathBuf,
+    line: u64,
 }
 
 #[derive(Clone, Deserialize)]
-struct Function {
-    name: String,
-    handler: String,
-    file: PathBuf,
+pub struct Function {
+    pub name: String,
+    pub handler: String,
+    pub file: PathBuf,
     line: u64,
     /// In the JSON of `PutCode`.
     settings: Map<String, Value>,
@@ -72,6 +91,9 @@ pub fn add(
         if !start.warm && own.count("warm_min").is_some_and(|count| count > 0) {
             problems.forbid(own, &["warm_min"], "requires handler or warm");
         }
+        if !start.warm {
+            problems.forbid(own, &["instance_concurrency"], "requires handler or warm");
+        }
         let checksum = package.map(|package| package.checksum.clone()).unwrap_or_default();
         let resource = resource(node, start, checksum, problems);
         app.resources.insert(Kind::Code.named(name), resource);
@@ -80,19 +102,39 @@ pub fn add(
         problems.forbid(root, &["functions"], "requires package.modules");
         return Ok(());
     }
-    add_functions(app, root, manifest, problems)
-}
-
-fn add_functions(
-    app: &mut App,
-    root: &Node,
-    manifest: &Path,
-    problems: &mut Problems,
-) -> anyhow::Result<()> {
     let package = package(app, root, root, manifest)?;
     let (dir, checksum) = (package.source.dir.clone(), package.checksum.clone());
-    let Described { runtime, mut functions, warnings } = package.described.clone();
+    let described = package.described.clone();
+    add_functions(app, root, (&dir, described), Some(checksum), problems);
+    Ok(())
+}
+
+/// Adds the functions that were described in `dir`. Without the `checksum` of a zip, workers run them.
+pub fn add_functions(
+    app: &mut App,
+    root: &Node,
+    (dir, described): (&Path, Described),
+    checksum: Option<String>,
+    problems: &mut Problems,
+) {
+    let Described { runtime, mut functions, omitted, warnings, .. } = described;
+    let (on_workers, checksum) = (checksum.is_none(), checksum.unwrap_or_default());
+    let (done, list) = if on_workers {
+        ("registered", "the worker's modules")
+    } else {
+        ("deployed", "package.modules")
+    };
     warnings.iter().for_each(|warning| warn(&escaped(warning)));
+    for Omitted { name, module, file, line } in omitted {
+        let is_own = dir.join(&file).exists() || dir.join("src").join(&file).exists();
+        if is_own && !root.get("code").entries.contains_key(&name) {
+            let export = if runtime == "node" { "export it, and " } else { "" };
+            warn(&escaped(&format!(
+                "{}:{line}: the function {name} is not {done}; {export}list {module} in {list}",
+                file.display()
+            )));
+        }
+    }
     if functions.is_empty() {
         problems.add(root.get("package").place("modules"), "these modules define no function");
     }
@@ -111,7 +153,9 @@ fn add_functions(
     }
     functions.retain(|function| overrides.get(&function.name).is_enabled());
     let codes = app.names(Kind::Code).chain(functions.iter().map(|function| &function.name));
-    let granted = grants(root, codes.collect(), app.names(Kind::Queue).collect());
+    let granted =
+        grants(root, &app.name, on_workers, codes.collect(), app.names(Kind::Queue).collect());
+    let mut ignored = BTreeSet::new();
     for Function { name, handler, file, line, settings, arguments } in functions {
         arguments.check_schedules(&name, root, problems);
         let file = dir.join(file);
@@ -121,15 +165,23 @@ fn add_functions(
         }
         let mut options = Node::from_json(&at, as_manifest(settings));
         keys::FUNCTION.check(&name, &mut options, problems);
-        let node = layered(app, root, &[&options, overrides.get(&name), &granted]);
+        let mut node = layered(app, root, &[&options, overrides.get(&name), &granted]);
+        if on_workers {
+            let is_removed =
+                |key: &&str| node.entries.remove(*key).is_some_and(|it| !it.value.is_null());
+            ignored.extend(SANDBOX_KEYS.into_iter().filter(is_removed));
+        }
         let (handler, runtime) = (handler.into(), runtime.as_str().into());
-        let start = work::CodeSettings { handler, runtime, warm: true, ..Default::default() };
+        let start =
+            work::CodeSettings { handler, runtime, warm: true, on_workers, ..Default::default() };
         let resource = resource(node, start, checksum.clone(), problems);
         if let Some(other) = app.resources.insert(Kind::Code.named(&name), resource) {
             problems.add(&other.node.at, format!("{name} is also the function at {at}"));
         }
     }
-    Ok(())
+    if !ignored.is_empty() {
+        warn(&format!("a worker ignores these settings: {}", Vec::from_iter(ignored).join(", ")));
+    }
 }
 
 /// A function's options, with the manifest's keys.
@@ -145,23 +197,43 @@ fn as_manifest(mut settings: Map<String, Value>) -> Value {
 }
 
 /// A layer that lets functions use the application's code packages and queues.
-fn grants(root: &Node, codes: Vec<&String>, queues: Vec<&String>) -> Node {
+/// `deploy` names them while they fit, which needs neither cluster version 4 nor a token for all
+/// names. Workers never do, so that a new function changes no other.
+fn grants(
+    root: &Node,
+    app: &str,
+    on_workers: bool,
+    codes: Vec<&String>,
+    queues: Vec<&String>,
+) -> Node {
     let given = root.get("defaults").list("allow");
     let given: Vec<Permission> = given.iter().filter_map(|text| text.parse().ok()).collect();
     let missing = |action, names: &[&String]| -> Vec<String> {
+        if given.contains(&Permission::of_application(action, app)) {
+            return Vec::new();
+        }
         let names = names.iter().filter(|name| !given.iter().any(|it| it.allows(action, name)));
         names.map(|name| Permission::exactly(action, name).to_string()).collect()
     };
     let mut allow = missing(ScopedAction::Invoke, &codes);
     allow.extend(missing(ScopedAction::Post, &queues));
     let read = missing(ScopedAction::Read, &codes);
-    if read.is_empty() || given.len() + allow.len() + read.len() <= PERMISSIONS_MAX {
+    if on_workers || given.len() + allow.len() > PERMISSIONS_MAX {
+        let needs = [
+            (ScopedAction::Invoke, &codes),
+            (ScopedAction::Post, &queues),
+            (ScopedAction::Read, &codes),
+        ];
+        let needs = needs.into_iter().filter(|(action, names)| !missing(*action, names).is_empty());
+        allow =
+            needs.map(|(action, _)| Permission::of_application(action, app).to_string()).collect();
+    } else if read.is_empty() || given.len() + allow.len() + read.len() <= PERMISSIONS_MAX {
         allow.extend(read);
     } else {
         warn(&format!(
             "the functions cannot read each other's results and errors, because that would take \
-             more than {PERMISSIONS_MAX} permissions; add a pattern such as \"read:*\" to \
-             defaults.allow"
+             more than {PERMISSIONS_MAX} permissions; add \"read@{app}\" or a pattern such as \
+             \"read:*\" to defaults.allow"
         ));
     }
     Node::from_json(root.place("defaults"), serde_json::json!({"allow": allow}))
@@ -208,7 +280,7 @@ pub fn sources(root: &Node, manifest: &Path) -> Vec<Source> {
     sources
 }
 
-fn source(root: &Node, node: &Node, manifest: &Path) -> Source {
+pub fn source(root: &Node, node: &Node, manifest: &Path) -> Source {
     let has_none = node.entries.contains_key("dependencies") && !node.has("dependencies");
     let inherited = |key| node.optional(key).or(root.get("package").optional(key));
     let functions = root.enabled("functions").map(|(_, function)| function);
@@ -227,6 +299,7 @@ fn source(root: &Node, node: &Node, manifest: &Path) -> Source {
         dependencies: node.optional("dependencies").or(has_none.then(|| "none".into())),
         platform: inherited("platform"),
         python_version: inherited("python_version"),
+        build_from_source: node.list("build_from_source"),
         exclude,
         env: root.get("defaults").map("env"),
         secrets: tables.flat_map(|table| table.list("secrets")).collect(),
@@ -253,7 +326,15 @@ fn package<'a>(
         let why = "cannot read the SDK's list of functions; install the SDK of this release";
         let (described, zip) = (described.context(why)?.unwrap_or_default(), built.zip);
         let (bytes, checksum) = (zip.metadata()?.len(), checksum(&zip)?);
-        app.packages.push(Package { at, source, zip, bytes, checksum, described });
+        app.packages.push(Package {
+            at,
+            source,
+            zip,
+            files: built.files,
+            bytes,
+            checksum,
+            described,
+        });
     }
     Ok(&app.packages[known.unwrap_or(app.packages.len() - 1)])
 }
@@ -299,6 +380,11 @@ fn start(
     } else if start.command.is_empty() && !node.has("file") && !node.has("image") {
         problems.add(&node.at, "nothing to run; set command, file, handler or image");
     }
+    if let Some(Package { source, files, .. }) = package {
+        for warning in build::checks::start_warnings(source, files, &start) {
+            warn(&escaped(&format!("{}: {warning}", node.at)));
+        }
+    }
     Ok(start)
 }
 
@@ -318,6 +404,7 @@ fn resource(
         references.push(Reference { at: node.place(key).into(), to, may_loop: false });
         Some(v1::TaskDestination { code: code.into(), queue: queue.into(), pool: String::new() })
     });
+    references.extend(Reference::of(Kind::Code, &node, "on_abort"));
     let (retry_delay_ms, retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);
     let settings = v1::CodeSettings {
         command: start.command.into(),
@@ -325,7 +412,17 @@ fn resource(
         handler: start.handler.into(),
         runtime: start.runtime.into(),
         warm: start.warm,
+        lambda_compat: node.flag("lambda_compat"),
+        on_workers: start.on_workers,
+        at_most_once: node.flag("at_most_once"),
+        // Responses omit `pinned`, and the plan compares with them.
+        revision_policy: i32::from(match node.text("revision").as_str() {
+            "latest" => v1::RevisionPolicy::Latest,
+            _ => v1::RevisionPolicy::Unspecified,
+        }),
+        on_abort: node.text("on_abort"),
         warm_min: node.count("warm_min").filter(|_| start.warm).unwrap_or(0),
+        instance_concurrency: node.count("instance_concurrency").filter(|_| start.warm),
         image: node.text("image"),
         stack: node.text("stack"),
         config: node.text("config"),

@@ -2,7 +2,9 @@
 //!
 //! The row of a task setting also declares it for the SDKs and the console (`setting.rs`).
 
-use bessemer_model::limits::{self, DELAY_MAX, LONG_TIME_MAX, WORK_TEXT_BYTES_MAX};
+use bessemer_model::limits::{
+    self, DELAY_MAX, INSTANCE_CONCURRENCY_MAX, LONG_TIME_MAX, WORK_TEXT_BYTES_MAX,
+};
 use bessemer_model::route::RouteKey;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::schedule::check_name;
@@ -12,6 +14,7 @@ use hyper::Uri;
 use serde_json::Value;
 
 use super::build::{check_platform, check_python_version};
+use super::notifications;
 use super::schema::Type::{
     Count, Duration, Flag, List, Map, Name, OneOf, Parsed, Payload, Rate, Scalar, Table, Text,
 };
@@ -48,6 +51,11 @@ static SECTIONS: &[Key] = &[
         Map(&Parsed(route), &Table(&[ROUTE, PLACEMENT, ENABLED])),
         "Routes, named by method and path, as in \"POST /hooks\".",
     ),
+    Key(
+        "notifications",
+        Map(&notifications::NAME, &Table(&[notifications::KEYS, ENABLED])),
+        "Receivers of what needs attention in the project.",
+    ),
 ];
 
 static ENABLED: &[Key] = &[Key("enabled", Flag, "False leaves it out of the application.")];
@@ -61,6 +69,7 @@ static PACKAGE: &[Key] = &[
     Key("dependencies", LINE, "File that lists them, or \"none\". Default: detected."),
     Key("platform", Parsed(check_platform), "Platform of the runners, for dependencies."),
     Key("python_version", Parsed(check_python_version), "Python version of the runners."),
+    Key("build_from_source", List(&LINE), "Pure-Python dependencies that have no wheel."),
 ];
 
 static PLACEMENT: &[Key] = &keys_of::<{ PLACEMENT_ROWS.len() }>(PLACEMENT_ROWS);
@@ -132,6 +141,17 @@ const SETTING_ROWS: &[Setting] = &[
         .api("warm_min")
         .sdk("Default: 0.")
         .console("Instances kept ready per runner", "0"),
+    Key(
+        "instance_concurrency",
+        Count(1, INSTANCE_CONCURRENCY_MAX),
+        "Tasks that one instance runs at once, in one slot and without isolation.",
+    )
+    .api("instance_concurrency")
+    .sdk("Default: 1, or a worker's --threads.")
+    .console("Tasks per instance", "1, or a worker's threads"),
+    Key("lambda_compat", Flag, "A private /tmp, and Lambda's rules for handlers.")
+        .api("lambda_compat")
+        .console("Private /tmp and Lambda's rules", ""),
     Key("image", LINE, "Container image.").api("image"),
     Key("stack", Name(limits::STACK_NAME_BYTES_MAX), "Stack that provides the root or image.")
         .api("stack"),
@@ -156,6 +176,22 @@ const SETTING_ROWS: &[Setting] = &[
         .api("on_success"),
     Key("on_failure", Parsed(destination), "As on_success, for the payloads of failed tasks.")
         .api("on_failure"),
+    Key("on_abort", CODE_NAME, "Code package that is told of tasks that end without an answer.")
+        .api("on_abort")
+        .sdk("Give its name. It gets timeouts, crashes, losses, cancellations and expiries.")
+        .console("On abort", "No code package"),
+    Key("at_most_once", Flag, "A task that is lost after its start fails, and does not run again.")
+        .api("at_most_once")
+        .sdk("Default: it runs again.")
+        .console("Fail a lost task instead of running it again", ""),
+    Key(
+        "revision",
+        OneOf(&["pinned", "latest"]),
+        "With latest, a task runs the revision that is the newest when it starts.",
+    )
+    .api("revision_policy")
+    .sdk("Default: pinned, the newest when it is submitted.")
+    .console("Revision of waiting tasks", ""),
 ];
 
 static CODE: &[Key] = &[
@@ -239,7 +275,12 @@ static SCHEDULE: &[Key] = &[
     Key("overlap", OneOf(&["allow", "skip", "replace", "queue"]), "If a task is unfinished."),
     Key("catch_up", OneOf(&["one", "never", "all"]), "For runs missed during an outage."),
     Key("priority", PRIORITY, "Priority of the tasks."),
-    Key("delay", DELAY, "Delay of each task."),
+    Key("delay", Duration(Millis::ZERO, limits::TASK_DELAY_MAX), "Delay of each task."),
+    Key(
+        "expires",
+        Duration(Millis(1), limits::TASK_DELAY_MAX),
+        "Cancels a task that has not started by then.",
+    ),
     Key("label", Text(limits::LABEL_BYTES_MAX), "Label of the tasks."),
     Key("key", Name(limits::TASK_KEY_BYTES_MAX), "Key of the tasks, for per-key limits."),
 ];
@@ -256,6 +297,11 @@ static ROUTE: &[Key] = &[
     Key("wait", Duration(Millis::ZERO, limits::INVOKE_WAIT_MAX), "Wait for the result."),
     Key("reply", Payload(limits::ROUTE_REPLY_BYTES_MAX), "Response when the wait ends."),
     Key("reply_content_type", LINE, "Content type of the reply."),
+    Key(
+        "event_format",
+        OneOf(&["http_api", "function_url"]),
+        "AWS rules for a handler's event and response.",
+    ),
     Key("rate_per_s", Count(0, u32::MAX), "Requests per second and node. 0 disables the limit."),
     Key("dedupe_header", Parsed(dedupe_header), "Header that identifies repeats; empty for none."),
 ];
@@ -282,7 +328,7 @@ fn expect(is_valid: bool, what: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err(format!("expected {what}")) }
 }
 
-fn identifier(name: &str) -> Result<(), String> {
+pub fn identifier(name: &str) -> Result<(), String> {
     let is_valid = name.len() <= 64
         && name.starts_with(|char: char| char.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));

@@ -23,19 +23,24 @@ pub struct Live {
     pub backlog: BTreeMap<Id, u64>,
     /// What uses each code package that left the manifest.
     pub dependents: BTreeMap<Id, Vec<Id>>,
+    /// With `--prune`: how unfinished work depends on what left the manifest.
+    pub pending: BTreeMap<Id, String>,
     /// The id and code package of each active or paused schedule without a name.
     pub unnamed: Vec<(String, String)>,
     pub secrets: BTreeSet<String>,
     pub project: v1::Project,
+    /// `None` below cluster version 4.
+    pub history: Option<v1::ListDeploymentsResponse>,
 }
 
 impl Live {
-    pub async fn read(session: &mut Session, app: &App) -> anyhow::Result<Live> {
+    pub async fn read(session: &mut Session, app: &App, prunes: bool) -> anyhow::Result<Live> {
         let project = session.call(v1::GetProjectRequest::default()).await?;
         let secrets = session.call(v1::ListSecretsRequest::default()).await?.secrets;
         let secrets = secrets.into_iter().map(|secret| secret.name).collect();
         let mut live = Live { project, secrets, ..Live::default() };
         live.read_triggers(session).await?;
+        live.history = super::history::read(session, &app.name).await?;
         let references = app.resources.values().flat_map(|resource| &resource.references);
         let named: BTreeSet<&Id> =
             references.map(|it| &it.to).chain(app.resources.keys()).collect();
@@ -49,6 +54,13 @@ impl Live {
             if id.kind == Kind::Code && live.exists(&id) {
                 live.dependents.insert(id.clone(), dependents(session, id.name).await?);
             }
+        }
+        if prunes {
+            let mut targets = live.undeclared(app);
+            targets.retain(|id| matches!(id.kind, Kind::Code | Kind::Queue) && live.exists(id));
+            let codes = live.resources.keys().filter(|id| id.kind == Kind::Code);
+            let codes = codes.map(|id| id.name.clone()).collect();
+            live.pending = super::pending::uses(session, &targets, codes).await?;
         }
         Ok(live)
     }

@@ -3,7 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use bessemer_wire_core::v1::{ApplicationResource, UpdateApplicationRequest};
+use bessemer_wire_core::operation::Routed;
+use bessemer_wire_core::reflect::Object;
+use bessemer_wire_core::v1::{ApplicationResource, DeploymentReport, UpdateApplicationRequest};
 use tokio::time::{Instant, sleep};
 
 use super::app::{App, Id};
@@ -33,16 +35,7 @@ impl Lock {
             lock_ms: LEASE_MS,
             ..Default::default()
         };
-        let (started, mut is_first) = (Instant::now(), true);
-        while let Err(error) = session.call(request.clone()).await {
-            if !has_code(&error, "ApplicationLocked") || started.elapsed() >= wait {
-                return Err(error);
-            }
-            if std::mem::take(&mut is_first) {
-                eprintln!("waiting up to {wait:?} for another deploy of {}", app.name);
-            }
-            sleep(POLL_PERIOD).await;
-        }
+        call_unlocked(&mut session, request.clone(), &app.name, wait).await?;
         let renewal = UpdateApplicationRequest { renew: true, ..request };
         Ok(Lock { session, renewal, environment: app.environment.clone() })
     }
@@ -69,6 +62,18 @@ impl Lock {
         self.session.call(request).await.map(drop)
     }
 
+    /// Records that the registration with this digest was applied.
+    pub async fn record_registration(&mut self, registration: String) -> anyhow::Result<()> {
+        let request = UpdateApplicationRequest { registration, ..self.renewal.clone() };
+        self.session.call(request).await.map(drop)
+    }
+
+    /// Writes this deploy's entry in the history.
+    pub async fn report(&mut self, report: DeploymentReport) -> anyhow::Result<()> {
+        let request = UpdateApplicationRequest { deployment: Some(report), ..self.renewal.clone() };
+        self.session.call(request).await.map(drop)
+    }
+
     /// If this fails, the lock expires by itself.
     pub async fn release(self) {
         let request = UpdateApplicationRequest { lock_ms: 0, ..self.renewal };
@@ -76,7 +81,27 @@ impl Lock {
     }
 }
 
-fn holder() -> String {
+/// Repeats `request` for up to `wait` while the application `name` is locked.
+pub async fn call_unlocked<O: Routed<Response: Object> + Clone>(
+    session: &mut Session,
+    request: O,
+    name: &str,
+    wait: Duration,
+) -> anyhow::Result<O::Response> {
+    let (started, mut is_first) = (Instant::now(), true);
+    loop {
+        match session.call(request.clone()).await {
+            Err(error) if has_code(&error, "ApplicationLocked") && started.elapsed() < wait => {}
+            result => return result,
+        }
+        if std::mem::take(&mut is_first) {
+            eprintln!("waiting up to {wait:?} for another deploy of {name}");
+        }
+        sleep(POLL_PERIOD).await;
+    }
+}
+
+pub fn holder() -> String {
     let user = std::env::var("USER").unwrap_or_else(|_| "a user".into());
     let host = super::output_of(Command::new("uname").arg("-n"));
     let host = host.unwrap_or_else(|| "an unknown host".into());

@@ -11,9 +11,12 @@ pub mod build;
 mod codes;
 mod diff;
 mod document;
+mod history;
 mod keys;
 mod live;
 mod lock;
+mod notifications;
+mod pending;
 mod plan;
 mod schema;
 mod setting;
@@ -21,22 +24,29 @@ mod setting;
 mod tests;
 mod triggers;
 mod watch;
+pub mod worker;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use bessemer_wire_core::v1::RevisionPolicy;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use self::app::{App, Id, Kind};
+use self::app::{App, Id, Kind, Spec};
 use self::apply::Applier;
+pub use self::diff::detail;
 use self::document::Node;
 pub use self::keys::settings_json;
 use self::live::Live;
 use self::lock::Lock;
-use self::plan::{Options, Plan, Step};
+pub use self::lock::{call_unlocked, holder};
+use self::notifications::NotificationPlan;
+use self::plan::{Change, Options, Plan, Step};
+use super::backlog::{self, Backlog};
 use super::output::{escaped, escaped_json, print};
 use super::what::warn;
 use crate::cli::examples;
@@ -64,6 +74,9 @@ pub struct DeployArgs {
     dry_run: bool,
     #[command(flatten)]
     options: Options,
+    /// Move the application's waiting and delayed tasks to the newest revisions.
+    #[arg(long)]
+    move_waiting: bool,
     /// Seconds to wait for another deploy of the application. 0 fails at once.
     #[arg(long, value_name = "SECS", default_value_t = 15)]
     lock_wait_secs: u64,
@@ -87,17 +100,24 @@ impl DeployArgs {
     }
 
     fn manifest(&self) -> anyhow::Result<Node> {
-        let path = self.manifest_path();
-        let file = path.display().to_string();
-        let text = crate::text::read_file(&path).map_err(|error| {
-            let why = match error.kind() {
-                ErrorKind::NotFound => "it does not exist; run `bessemer init`, or give --file",
-                _ => &error.to_string(),
-            };
-            ended(Exit::Usage, format!("cannot read {file}: {why}"))
-        })?;
-        app::parse(&file, &text, self.environment())
+        read_manifest(&self.manifest_path(), self.environment())
     }
+}
+
+fn read_manifest(path: &Path, environment: &str) -> anyhow::Result<Node> {
+    let file = path.display().to_string();
+    let text = crate::text::read_file(path).map_err(|error| {
+        let why = match error.kind() {
+            ErrorKind::NotFound => "it does not exist; run `bessemer init`, or give --file",
+            _ => &error.to_string(),
+        };
+        ended(Exit::Usage, format!("cannot read {file}: {why}"))
+    })?;
+    app::parse(&file, &text, environment)
+}
+
+pub fn application_name(manifest: &Path) -> anyhow::Result<String> {
+    Ok(read_manifest(manifest, "")?.text("name"))
 }
 
 pub struct Deployed {
@@ -125,8 +145,17 @@ pub fn sources(args: &DeployArgs) -> anyhow::Result<Vec<build::Source>> {
 pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed> {
     let (manifest, target) = (args.manifest()?, access.target()?);
     let mut session = target.session()?;
-    let app = App::build(&manifest, &args.manifest_path(), args.environment())?;
-    let mut plan = Plan::new(&app, &Live::read(&mut session, &app).await?, args.options)?;
+    let mut app = App::build(&manifest, &args.manifest_path(), args.environment())?;
+    let live = Live::read(&mut session, &app, args.options.prune).await?;
+    if live.history.is_none() {
+        adapt_to_version_3(&mut app, args)?;
+    }
+    let mut moved = 0;
+    let mut plan = Plan::new(&app, &live, args.options)?;
+    let notifications = NotificationPlan::read(&mut session, &manifest, args.options.prune).await?;
+    for name in notifications.names("delete").filter(|_| !args.dry_run) {
+        target.confirm(&format!("Delete notification {name}"))?;
+    }
     let show = |step: &Step| {
         if !access.json {
             print(escaped(&step.line()));
@@ -142,13 +171,65 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
             error = lock.clone().lost() => Err(error),
         };
         lock.release().await;
-        plan = result?;
+        (plan, moved) = result?;
     }
-    summarize(&app, &plan, args.dry_run, access.json);
-    Ok(Deployed { codes: app.names(Kind::Code).cloned().collect() })
+    for step in &notifications.steps {
+        if !args.dry_run {
+            step.apply(&mut target.session()?).await?;
+        }
+        if !access.json {
+            print(step.line());
+        }
+    }
+    let codes: Vec<String> = app.names(Kind::Code).cloned().collect();
+    let (session, move_waiting) = (&mut target.session()?, args.move_waiting);
+    let backlog = match args.dry_run {
+        true => backlog::predict(session, &codes, move_waiting, &new_revisions(&plan)).await?,
+        false => backlog::settle(session, &codes, move_waiting, moved).await?,
+    };
+    summarize(&app, &plan, &notifications, backlog, args.dry_run, access.json);
+    Ok(Deployed { codes })
 }
 
-/// Plans again, since another deploy may have run meanwhile, and applies that plan.
+/// The existing code packages that get a revision, and whether their waiting tasks follow it.
+fn new_revisions(plan: &Plan) -> BTreeMap<&str, bool> {
+    let mut all = BTreeMap::new();
+    for step in &plan.steps {
+        if let Change::Update { old: Spec::Code(old), new: Spec::Code(new) } = &step.change
+            && apply::creates_revision(old, new)
+        {
+            let mut both = old.settings.iter().chain(&new.settings);
+            let follow = both.any(|it| it.revision_policy() == RevisionPolicy::Latest);
+            all.insert(step.id.name.as_str(), follow);
+        }
+    }
+    all
+}
+
+/// `init` writes `revision = "latest"`, which must not keep an application from being deployed.
+fn adapt_to_version_3(app: &mut App, args: &DeployArgs) -> anyhow::Result<()> {
+    if args.move_waiting {
+        let why = "--move-waiting needs cluster version 4; finalize the upgrade, or omit it";
+        return Err(ended(Exit::Failure, why));
+    }
+    let mut is_changed = false;
+    for resource in app.resources.values_mut() {
+        if let Spec::Code(code) = &mut resource.spec
+            && let Some(settings) = &mut code.settings
+        {
+            is_changed |= std::mem::take(&mut settings.revision_policy) != 0;
+        }
+    }
+    if is_changed {
+        warn(
+            "revision = \"latest\" needs cluster version 4; until then, tasks keep their revision",
+        );
+    }
+    Ok(())
+}
+
+/// Plans again, since another deploy may have run meanwhile, and applies that plan. Also returns
+/// the number of tasks that were moved.
 async fn with_lock(
     args: &DeployArgs,
     target: &Target,
@@ -156,21 +237,30 @@ async fn with_lock(
     lock: Lock,
     app: &App,
     show: impl Fn(&Step),
-) -> anyhow::Result<Plan> {
-    let plan = Plan::new(app, &Live::read(&mut session, app).await?, args.options)?;
+) -> anyhow::Result<(Plan, u64)> {
+    let live = Live::read(&mut session, app, args.options.prune).await?;
+    let plan = Plan::new(app, &live, args.options)?;
     let deleted: Vec<String> = plan.ids("delete").map(Id::to_string).collect();
     if !deleted.is_empty() {
         target.confirm(&escaped(&format!("Delete {}", deleted.join(", "))))?;
     }
     let git_commit = git_commit(directory(&args.manifest_path())).unwrap_or_default();
-    let (force, (uploaded, warned)) = (args.options.force, Default::default());
-    Applier { session, lock, app, git_commit, force, uploaded, warned }.run(&plan, show).await?;
-    Ok(plan)
+    let mut applier = Applier::new(session, lock, app, git_commit);
+    (applier.force, applier.move_waiting) = (args.options.force, args.move_waiting);
+    let moved = applier.run(&plan, show).await?;
+    Ok((plan, moved))
 }
 
-fn summarize(app: &App, plan: &Plan, dry_run: bool, json: bool) {
+fn summarize(
+    app: &App,
+    plan: &Plan,
+    notifications: &NotificationPlan,
+    backlog: Backlog,
+    dry_run: bool,
+    json: bool,
+) {
     plan.warnings.iter().for_each(|warning| warn(&escaped(warning)));
-    let (name, unchanged) = (&app.name, plan.unchanged);
+    let (name, unchanged) = (&app.name, plan.unchanged + notifications.unchanged);
     if json {
         let entry = |id: &Id| json!({"kind": id.kind.word(), "name": id.name});
         let changes = plan.steps.iter().map(|step| {
@@ -178,20 +268,26 @@ fn summarize(app: &App, plan: &Plan, dry_run: bool, json: bool) {
             (change["action"], change["details"]) = (step.action().into(), json!(step.details));
             change
         });
+        let changes = changes.chain(notifications.steps.iter().map(|step| step.to_json()));
+        let kept = notifications.kept.iter().map(|it| json!({"kind": "notification", "name": it}));
         let summary = json!({
             "application": name,
             "environment": app.environment,
             "dry_run": dry_run,
             "changes": Vec::from_iter(changes),
-            "kept": Vec::from_iter(plan.kept.iter().map(entry)),
+            "kept": Vec::from_iter(plan.kept.iter().map(entry).chain(kept)),
             "unchanged": unchanged,
+            "moved": backlog.moved,
+            "waiting_on_older_revisions": backlog.waiting,
         });
         return print(escaped_json(&summary.to_string()));
     }
-    for id in &plan.kept {
+    let kept = notifications.kept.iter().map(|name| format!("notification {name}"));
+    for id in plan.kept.iter().map(Id::to_string).chain(kept) {
         print(escaped(&format!("keep {id}: not in the manifest; --prune deletes it")));
     }
-    let counts = ["create", "update", "delete"].map(|action| match plan.ids(action).count() {
+    let count = |action| plan.ids(action).count() + notifications.names(action).count();
+    let counts = ["create", "update", "delete"].map(|action| match count(action) {
         count if dry_run => format!("{count} to {action}"),
         count => format!("{count} {action}d"),
     });

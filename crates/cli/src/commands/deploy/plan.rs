@@ -7,11 +7,14 @@ use std::collections::BTreeSet;
 
 use bessemer_model::limits::{ROUTES_MAX, TASK_TIMEOUT_DEFAULT};
 use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_model::rejection::QuotaHint;
+use bessemer_model::route::RouteKey;
+use bessemer_model::units::ByteSize;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1;
 
 use super::app::{App, Id, Kind, Resource, Spec};
-use super::diff::differences;
+use super::diff::{detail, differences};
 use super::document::{Problems, suggest};
 use super::live::Live;
 use super::schema::duration;
@@ -21,13 +24,16 @@ pub struct Options {
     /// Delete what earlier deploys of the application created and the manifest no longer has.
     #[arg(long)]
     pub prune: bool,
-    /// With --prune, also delete queues and subscribers that have messages, and code packages that
-    /// are used from outside the application.
+    /// With --prune, also delete queues and subscribers that have messages, code packages that
+    /// are used from outside the application, and destinations of unfinished groups and tasks.
     #[arg(long, requires = "prune")]
     pub force: bool,
     /// Take over resources of the manifest that exist already and belong to no application.
     #[arg(long)]
     pub adopt: bool,
+    /// Also replace, or with --prune delete, functions that `bessemer worker` has registered.
+    #[arg(long)]
+    pub take_over: bool,
     /// Allow another environment than that of the application's previous deploy in this project.
     #[arg(long)]
     pub switch_env: bool,
@@ -70,18 +76,22 @@ pub struct Plan {
     /// Owned, but neither declared nor existing after the steps.
     pub forgotten: Vec<Id>,
     pub switches_environment: bool,
+    /// Limits that no deploy set. `None` if the cluster keeps no history.
+    pub changed_by_hand: Option<Vec<v1::DeploymentChange>>,
     pub warnings: Vec<String>,
 }
 
 impl Plan {
     pub fn new(app: &App, live: &Live, options: Options) -> anyhow::Result<Plan> {
-        let (plan, problems) = (Plan::default(), Problems::default());
+        let changed_by_hand = live.history.as_ref().map(|it| it.changed_by_hand.clone());
+        let (plan, problems) = (Plan { changed_by_hand, ..Plan::default() }, Problems::default());
         let mut planner = Planner { app, live, options, plan, problems };
         planner.check_environment();
         for id in order(app, live, &mut planner.problems) {
             planner.compare(id, &app.resources[id]);
         }
         planner.prune();
+        planner.resolve_route_conflicts();
         planner.check_references();
         planner.check_quotas();
         planner.problems.finish(planner.plan)
@@ -94,6 +104,11 @@ impl Plan {
     pub fn ids(&self, action: &str) -> impl Iterator<Item = &Id> {
         self.steps.iter().filter(move |step| step.action() == action).map(|step| &step.id)
     }
+}
+
+fn route_key(id: &Id) -> Option<RouteKey> {
+    let (method, path) = id.name.split_once(' ').filter(|_| id.kind == Kind::Route)?;
+    Some(RouteKey { path: path.into(), method: method.into() })
 }
 
 /// Targets first. New code packages lead, since a changed function may submit them.
@@ -162,6 +177,15 @@ impl Planner<'_> {
             let details = new.subscribers().iter().map(Id::to_string).collect();
             return self.plan.steps.push(Step { id, change: Change::Create(new), details });
         };
+        if old.is_on_workers() != new.is_on_workers() && !self.options.take_over {
+            let (now, then) = match old.is_on_workers() {
+                true => ("is registered by `bessemer worker`", "deploy it"),
+                false => ("is deployed to the cluster's runners", "run it on workers"),
+            };
+            return self
+                .problems
+                .add(at, format!("{id} {now}; rename it, or give --take-over to {then}"));
+        }
         match (&mut old, &mut new) {
             (Spec::Queue(old), Spec::Queue(new)) => self.align_queue(resource, old, new),
             // A revision cannot drop the zip of the one before.
@@ -171,7 +195,8 @@ impl Planner<'_> {
             _ => {}
         }
         self.align_trigger(&mut old, &mut new);
-        let mut details = differences(&old, &new);
+        let by_hand = self.plan.changed_by_hand.as_deref().unwrap_or_default();
+        let mut details = Vec::from_iter(differences(&id, &old, &new, by_hand).iter().map(detail));
         if owner.is_none() && self.options.adopt {
             details.insert(0, "adopted".into());
         } else if owner.is_none() && !details.is_empty() {
@@ -255,6 +280,13 @@ impl Planner<'_> {
         for id in undeclared.iter().cloned() {
             if !live.exists(&id) || (prune && goes_with_queue(&id)) {
                 self.plan.forgotten.push(id);
+            } else if prune
+                && !self.options.take_over
+                && live.resources.get(&id).is_some_and(Spec::is_on_workers)
+            {
+                let why =
+                    "is registered by `bessemer worker`, and was kept; --take-over deletes it";
+                self.plan.warnings.push(format!("{id} {why}"));
             } else if prune {
                 let count = live.backlog.get(&id).filter(|count| **count > 0);
                 let mut details = Vec::from_iter(count.map(|count| match count {
@@ -264,6 +296,7 @@ impl Planner<'_> {
                 let users = live.dependents.get(&id).into_iter().flatten();
                 let outside = users.filter(|user| live.owners.get(user) != Some(&app.name));
                 details.extend(outside.map(|user| format!("is used by {user}")));
+                details.extend(live.pending.get(&id).cloned());
                 if !details.is_empty() && !force {
                     let why = details.join(" and ");
                     let why = format!("{id} left the manifest, but {why}; --force deletes it");
@@ -299,6 +332,33 @@ impl Planner<'_> {
         self.live.project.quota.as_ref().and_then(field).unwrap_or(u64::MAX)
     }
 
+    /// Routes that differ only in parameter names cannot coexist, so a pruned one is deleted just
+    /// before its replacement is created.
+    fn resolve_route_conflicts(&mut self) {
+        let (app, live) = (self.app, self.live);
+        let all: BTreeSet<&Id> = app.resources.keys().chain(live.resources.keys()).collect();
+        for (id, resource) in &app.resources {
+            let Some(key) = route_key(id) else { continue };
+            let conflicts = |other: &Id| route_key(other).is_some_and(|it| it.conflicts_with(&key));
+            for other in all.iter().filter(|other| conflicts(other)) {
+                let steps = &mut self.plan.steps;
+                let find = |id: &Id, action: &str| {
+                    steps.iter().position(|step| step.id == *id && step.action() == action)
+                };
+                if let (Some(create), Some(delete)) = (find(id, "create"), find(other, "delete")) {
+                    let step = steps.remove(delete);
+                    steps.insert(create.min(delete), step);
+                } else {
+                    let why = format!(
+                        "{other} matches the same requests; use its parameter names, or remove \
+                         it, for example with --prune"
+                    );
+                    self.problems.add(&resource.node.at, why);
+                }
+            }
+        }
+    }
+
     fn check_quotas(&mut self) {
         let (app, live) = (self.app, self.live);
         let max = self.quota(|it| it.run_time_ms_max);
@@ -310,9 +370,10 @@ impl Planner<'_> {
         let max = self.quota(|it| it.package_bytes_max);
         for package in app.packages.iter().filter(|package| package.bytes > max) {
             let why = format!(
-                "the zip has {} bytes, above the project's quota package_bytes_max of {max}; add \
-                 files to package.exclude, or have the quota raised",
-                package.bytes
+                "the zip has {}, above the project's limit of {}; add files to package.exclude. {}",
+                ByteSize(package.bytes),
+                ByteSize(max),
+                QuotaHint::package_bytes(max)
             );
             self.problems.add(&package.at, why);
         }

@@ -4,13 +4,12 @@
 
 use bessemer_model::Millis;
 use bessemer_model::work::Rate;
+pub use bessemer_wire_core::diff::duration;
 use bessemer_wire_core::reflect::Word;
 use jiff::{Span, SpanRelativeTo};
 use serde_json::{Map, Value, json};
 
 use super::document::{Node, Problems, suggest};
-
-const UNITS: [(&str, u64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
 
 /// A key's name, type and description.
 #[derive(Clone, Copy)]
@@ -181,15 +180,6 @@ fn milliseconds(value: &Value) -> Option<u64> {
     }
     let span: Span = value.as_str()?.parse().ok()?;
     span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_millis().try_into().ok()
-}
-
-/// In the largest unit that is exact.
-pub fn duration(ms: u64) -> String {
-    match UNITS.iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)) {
-        _ if ms == 0 => "0s".into(),
-        Some((unit, unit_ms)) => format!("{}{unit}", ms / unit_ms),
-        None => format!("{ms}ms"),
-    }
 }
 
 /// The number of the API's enum value that `key` names, or of `default`.

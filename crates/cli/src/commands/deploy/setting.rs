@@ -36,11 +36,6 @@ impl Setting {
         Setting { input: Some((label, placeholder)), ..self }
     }
 
-    /// The name of its API field.
-    pub fn field(&self) -> &'static str {
-        self.path.trim_start_matches("limits.")
-    }
-
     /// What `Setting` in `sdk/generate/model.py` reads.
     pub fn to_json(&self) -> Value {
         let Key(key, kind, help) = self.key;

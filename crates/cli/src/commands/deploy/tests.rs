@@ -7,7 +7,8 @@ use super::keys;
 use super::live::Live;
 use super::plan::{Options, Plan, Step};
 
-const PRUNE: Options = Options { prune: true, force: false, adopt: false, switch_env: false };
+const PRUNE: Options =
+    Options { prune: true, force: false, adopt: false, take_over: false, switch_env: false };
 const JOB: &str = "code.job.image = 'i'\n";
 
 /// `text` starts at line 2.
@@ -195,5 +196,14 @@ fn the_manual_names_every_key() {
         }
         open.extend(value.as_array().into_iter().flatten());
         open.extend(value.as_object().into_iter().flat_map(|all| all.values()));
+    }
+}
+
+#[test]
+fn differences_use_the_keys_of_the_manifest() {
+    for setting in keys::settings() {
+        let row = setting.to_json();
+        let field = row["path"].as_str().unwrap().trim_start_matches("limits.");
+        assert_eq!(super::diff::manifest_key(field), setting.key.0);
     }
 }

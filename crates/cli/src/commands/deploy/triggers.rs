@@ -168,10 +168,14 @@ fn schedule(name: &str, node: &Node, problems: &mut Problems) -> v1::NewSchedule
         timeout_ms: node.ms("timeout"),
         delay_ms: node.ms("delay").unwrap_or(0),
         pool: node.text("pool"),
+        expires_ms: node.ms("expires"),
         label: node.text("label"),
         key: node.text("key"),
         ..Default::default()
     };
+    if task.expires_ms.is_some_and(|expires| expires <= task.delay_ms) {
+        problems.forbid(node, &["expires"], "must be longer than delay");
+    }
     let mut schedule = v1::NewSchedule {
         name: name.into(),
         task: Some(task),
@@ -227,6 +231,7 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
         dedupe_header: node.optional("dedupe_header").map(|name| name.to_ascii_lowercase()),
         reply: node.optional("reply"),
         reply_content_type: node.text("reply_content_type"),
+        event_format: choice(node, "event_format", v1::EventFormat::Unspecified),
     };
     let default = match route.auth() {
         RouteAuth::Github => "x-hub-signature-256",
@@ -240,7 +245,11 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
         problems.require_one(node, &["secret"]);
     }
     if !node.has("code") {
-        problems.forbid(node, &["pool", "timeout", "wait", "reply"], "requires code");
+        problems.forbid(
+            node,
+            &["pool", "timeout", "wait", "reply", "event_format"],
+            "requires code",
+        );
     }
     let content_type = route.reply_content_type.as_str().into();
     match node.optional("reply").map(|body| FixedReply { body: body.into(), content_type }.check())

@@ -3,11 +3,14 @@
 //! Invariant: a bulk action lists its tasks before it changes one. So it changes only what was
 //! confirmed, and a retry that fails at once is not retried again.
 
+use std::collections::BTreeSet;
+use std::time::UNIX_EPOCH;
+
 use anyhow::Context;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse, CancelTaskRequest,
-    ListTasksRequest, RetryTaskRequest, TaskState,
+    GetTaskRequest, ListTasksRequest, RetryTaskRequest, Task, TaskState,
 };
 
 use super::search::{
@@ -16,7 +19,7 @@ use super::search::{
 use crate::client::access::Target;
 use crate::client::pages::{Page, Paging};
 use crate::client::session::Session;
-use crate::commands::output::{print, show};
+use crate::commands::output::{moment, print, show};
 use crate::exit::{Exit, code_of, has_code};
 
 /// Tasks per request, and so per audit record.
@@ -53,6 +56,13 @@ pub struct RetryArgs {
     /// Run the retries in this runner pool. Default: each task's own pool.
     #[arg(long, value_name = "POOL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to_pool: Option<String>,
+    /// Start no retry before its task was due, which undoes the cancellation of a delayed task.
+    /// Default: retries start at once.
+    #[arg(long)]
+    keep_due: bool,
+    /// Run saved steps and waits again. Default: a retry resumes after them.
+    #[arg(long)]
+    fresh: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -68,7 +78,7 @@ pub struct CancelArgs {
     #[arg(long)]
     all: bool,
     /// Cancel tasks in these states, separated by commas: delayed, waiting, preparing, running.
-    /// Default: all but running.
+    /// Default: all but running. A task that is suspended in a wait is delayed.
     #[arg(long, value_delimiter = ',', value_parser = unfinished_state)]
     state: Vec<TaskState>,
     #[command(flatten)]
@@ -97,9 +107,10 @@ fn unfinished_state(word: &str) -> Result<TaskState, String> {
 }
 
 pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Result<()> {
-    let pool = args.to_pool.unwrap_or_default();
+    let (pool, keep_due, fresh) = (args.to_pool.unwrap_or_default(), args.keep_due, args.fresh);
     if let Some(task) = args.task {
-        return retry_one(&mut target.session()?, task, pool, json).await;
+        let request = RetryTaskRequest { task, pool, keep_due, fresh, ..Default::default() };
+        return retry_one(&mut target.session()?, request, json).await;
     }
     args.filters.refuse_empty(&args.content, args.cause.as_deref())?;
     let failed = vec![TaskState::Error, TaskState::TimedOut];
@@ -107,17 +118,64 @@ pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Resu
     let request =
         ListTasksRequest { not_retried: true, ..args.filters.request(states, args.cause) };
     let request = args.content.narrow(args.end_times.narrow(request));
-    Bulk::Retry { pool }.run(target, request, args.dry_run, json).await
+    Bulk::Retry { pool, keep_due, fresh }.run(target, request, args.dry_run, json).await
+}
+
+/// Retries the tasks of `codes` that failed from `since_ms` on and have no retry, oldest first.
+/// Returns their number, and prints to standard error what a retry does not repair.
+pub async fn retry_failed(
+    session: &mut Session,
+    codes: &[String],
+    since_ms: u64,
+    dry_run: bool,
+) -> anyhow::Result<u64> {
+    let request = ListTasksRequest {
+        states: vec![TaskState::Error.into(), TaskState::TimedOut.into()],
+        not_retried: true,
+        ended_from_ms: Some(since_ms),
+        ..Default::default()
+    };
+    let (paging, mut groups) = (Paging::ALL, BTreeSet::new());
+    let found = paging.fetch(async |previous, per_page| {
+        let page =
+            matching(session, ListTasksRequest { previous, per_page, ..request.clone() }).await?;
+        let wanted = page.tasks.into_iter().filter(|task| codes.contains(&task.code));
+        let wanted = wanted.inspect(|task| groups.extend(task.group.clone()));
+        Ok(Page { entries: wanted.map(|task| task.id).collect(), next: page.next })
+    });
+    let ids: Vec<String> = found.await?.entries.into_iter().rev().collect();
+    super::group::hint_retry(session, groups).await;
+    hint_redrive(session, request, |task| codes.contains(&task.code)).await;
+    if dry_run {
+        return Ok(ids.len() as u64);
+    }
+    let mut retried = 0;
+    for batch in ids.chunks(BATCH_MAX) {
+        let mut tasks = batch.to_vec();
+        while !tasks.is_empty() {
+            let done = session.call(BulkRetryTasksRequest { tasks, ..Default::default() }).await?;
+            retried += u64::from(done.changed);
+            tasks = done.remaining;
+        }
+    }
+    Ok(retried)
 }
 
 async fn retry_one(
     session: &mut Session,
-    task: String,
-    pool: String,
+    request: RetryTaskRequest,
     json: bool,
 ) -> anyhow::Result<()> {
-    let last = last_try(session, task.clone()).await?;
-    let new = session.call(RetryTaskRequest { task, pool, ..Default::default() }).await?;
+    let last = last_try(session, request.task.clone()).await?;
+    let keep_due = request.keep_due;
+    let new = session.call(request).await?;
+    if let Some(last) = last.as_ref().filter(|_| !json && !new.existed) {
+        if !keep_due && is_not_due(last) {
+            let due = moment(last.due_at_ms);
+            eprintln!("warning: the task was due at {due}, but without --keep-due it starts now");
+        }
+        super::group::hint_retry(session, last.group.clone()).await;
+    }
     match last.filter(|last| last.ended_at_ms.is_none()).map(|last| last.id) {
         Some(id) if id != new.id && !new.existed => eprintln!(
             "warning: task {id} is an unfinished try of the same task, so both will run. \
@@ -150,7 +208,7 @@ pub async fn cancel(target: &Target, args: CancelArgs, json: bool) -> anyhow::Re
 }
 
 enum Bulk {
-    Retry { pool: String },
+    Retry { pool: String, keep_due: bool, fresh: bool },
     Cancel { keep_running: bool },
 }
 
@@ -164,7 +222,8 @@ impl Bulk {
     ) -> anyhow::Result<()> {
         let mut session = target.session()?;
         // Cancelling goes from the newest, so that a freed slot starts no other listed task.
-        let mut ids = all_ids(&mut session, request.clone()).await?;
+        let Matches { mut ids, not_due, groups } =
+            all_matches(&mut session, request.clone()).await?;
         if ids.is_empty() {
             hint_missing_code(&mut session, &request.code).await;
         }
@@ -177,6 +236,12 @@ impl Bulk {
         };
         let (matched, mut changed) = (ids.len(), 0);
         let tasks = if matched == 1 { "task" } else { "tasks" };
+        let early = if matches!(self, Bulk::Retry { keep_due: false, .. }) { not_due } else { 0 };
+        if early > 0 {
+            eprintln!(
+                "warning: {early} of {matched} {tasks} would start early; --keep-due keeps the due times"
+            );
+        }
         if !dry_run && matched > 0 {
             target
                 .confirm(&format!("{verb} {matched} {tasks} of project {}", session.project()))?;
@@ -192,7 +257,11 @@ impl Bulk {
             }
         }
         if json {
-            print(serde_json::json!({"matched": matched, done: changed}));
+            let mut counts = serde_json::json!({"matched": matched, done: changed});
+            if early > 0 {
+                counts["early"] = early.into();
+            }
+            print(counts);
         } else if dry_run {
             print(format!("would {} {matched} {tasks}", verb.to_lowercase()));
         } else if changed < matched {
@@ -200,11 +269,14 @@ impl Bulk {
         } else {
             print(format!("{done} {changed} {tasks}"));
         }
-        if request.not_retried && !json && has_worker_tasks(&mut session, request).await {
-            eprintln!(
-                "tasks of queue workers are left out, because their queue retries them; use \
-                 `bessemer queue redrive` on its dead-letter queue"
-            );
+        match self {
+            _ if json => {}
+            Bulk::Retry { .. } => super::group::hint_retry(&mut session, groups).await,
+            Bulk::Cancel { .. } if changed > 0 => hint_undo(&mut session, ids[0].clone()).await,
+            Bulk::Cancel { .. } => {}
+        }
+        if request.not_retried && !json {
+            hint_redrive(&mut session, request, |_| true).await;
         }
         Ok(())
     }
@@ -215,8 +287,8 @@ impl Bulk {
         session: &mut Session,
         mut tasks: Vec<String>,
     ) -> anyhow::Result<BulkTasksResponse> {
-        let pool = match *self {
-            Bulk::Retry { ref pool } => pool.clone(),
+        let (pool, keep_due, fresh) = match *self {
+            Bulk::Retry { ref pool, keep_due, fresh } => (pool.clone(), keep_due, fresh),
             Bulk::Cancel { keep_running } => {
                 let request = BulkCancelTasksRequest { tasks, keep_running, ..Default::default() };
                 return session.call(request).await;
@@ -225,6 +297,8 @@ impl Bulk {
         let all = BulkRetryTasksRequest {
             tasks: tasks.clone(),
             pool: pool.clone(),
+            keep_due,
+            fresh,
             ..Default::default()
         };
         match session.call(all).await {
@@ -232,29 +306,71 @@ impl Bulk {
             Err(error) if has_code(&error, "RouteMissing") => {}
             response => return response,
         }
-        let first = RetryTaskRequest { task: tasks.remove(0), pool, ..Default::default() };
+        let first =
+            RetryTaskRequest { task: tasks.remove(0), pool, keep_due, fresh, ..Default::default() };
         let changed = match session.call(first).await {
             Err(error) if code_of(&error) == Exit::NotFound => 0,
             response => u32::from(!response?.existed),
         };
-        Ok(BulkTasksResponse { changed, skipped: 1 - changed, remaining: tasks })
+        Ok(BulkTasksResponse { changed, skipped: 1 - changed, remaining: tasks, early: 0 })
     }
 }
 
-/// Whether the first page of matches has a task of a queue worker, which `not_retried` hides.
-async fn has_worker_tasks(session: &mut Session, request: ListTasksRequest) -> bool {
-    let page = matching(session, ListTasksRequest { not_retried: false, ..request }).await;
-    page.is_ok_and(|page| page.tasks.iter().any(|task| task.message_id.is_some()))
+/// Takes the time from the first task that was cancelled, because the local clock may differ.
+async fn hint_undo(session: &mut Session, task: String) {
+    let first = session.call(GetTaskRequest { task, ..Default::default() }).await;
+    // Other tasks of its batch may have ended just before it.
+    let since = first.ok().and_then(|task| task.ended_at_ms).map(|at| at.saturating_sub(1_000));
+    eprintln!(
+        "to undo this, run `bessemer task retry --all --state cancelled --keep-due --ended-since \
+         {}` with the same filters",
+        since.map_or("WHEN".to_owned(), |_| moment(since))
+    );
 }
 
-/// Newest first.
-async fn all_ids(session: &mut Session, request: ListTasksRequest) -> anyhow::Result<Vec<String>> {
+/// Warns if the first page of matches has a task of a queue worker, which `not_retried` hides.
+async fn hint_redrive(
+    session: &mut Session,
+    request: ListTasksRequest,
+    is_wanted: impl Fn(&Task) -> bool,
+) {
+    let page = matching(session, ListTasksRequest { not_retried: false, ..request }).await;
+    let is_hidden = |task: &Task| task.message_id.is_some() && is_wanted(task);
+    if page.is_ok_and(|page| page.tasks.iter().any(is_hidden)) {
+        eprintln!(
+            "tasks of queue workers are left out, because their queue retries them; use \
+             `bessemer queue redrive` on its dead-letter queue"
+        );
+    }
+}
+
+fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
+}
+
+/// Whether the task was cancelled during a delay that is not over yet.
+fn is_not_due(task: &Task) -> bool {
+    task.due_at_ms.is_some_and(|due| due > now_ms())
+}
+
+struct Matches {
+    /// Newest first.
+    ids: Vec<String>,
+    not_due: usize,
+    /// Of which the tasks are members or callbacks.
+    groups: BTreeSet<String>,
+}
+
+async fn all_matches(session: &mut Session, request: ListTasksRequest) -> anyhow::Result<Matches> {
     require_filters(session, &request).await?;
-    let paging = Paging::ALL;
+    let (paging, mut not_due, mut groups) = (Paging::ALL, 0, BTreeSet::new());
     let found = paging.fetch(async |previous, per_page| {
         let request = ListTasksRequest { previous, per_page, ..request.clone() };
         let page = matching(session, request).await?;
+        not_due += page.tasks.iter().filter(|task| is_not_due(task)).count();
+        groups.extend(page.tasks.iter().filter_map(|task| task.group.clone()));
         Ok(Page { entries: page.tasks.into_iter().map(|task| task.id).collect(), next: page.next })
     });
-    Ok(found.await?.entries)
+    let ids = found.await?.entries;
+    Ok(Matches { ids, not_due, groups })
 }

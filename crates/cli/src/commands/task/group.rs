@@ -6,8 +6,8 @@ use bessemer_wire_core::v1::{
     AddTaskGroupMembersRequest, CancelTaskGroupRequest, CreateTaskGroupRequest,
     DeleteTaskGroupRequest, GetTaskGroupRequest, ListTaskGroupMembersRequest,
     ListTaskGroupMembersResponse, ListTaskGroupsRequest, ListTaskGroupsResponse, NewTask,
-    NewTaskGroupMember, SealTaskGroupRequest, SubmitTasksRequest, SubmitTasksResponse, Task,
-    TaskDestination, TaskGroup, TaskGroupMemberState, TaskGroupState,
+    NewTaskGroupMember, RetryTaskGroupRequest, SealTaskGroupRequest, SubmitTasksRequest,
+    SubmitTasksResponse, Task, TaskDestination, TaskGroup, TaskGroupMemberState, TaskGroupState,
 };
 use clap::builder::NonEmptyStringValueParser;
 
@@ -17,8 +17,11 @@ use crate::client::session::Session;
 use crate::commands::output::{dash_if_empty, escaped, hint_more, moment, row, show, table};
 use crate::commands::trace::TraceArgs;
 use crate::commands::{ms, results};
-use crate::exit::{Exit, ended};
+use crate::exit::{Exit, ended, has_code};
 use crate::text::whole_number;
+
+/// Groups that are read for the hints of one `task retry`.
+const HINTS_MAX: usize = 10;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum GroupCommand {
@@ -52,6 +55,9 @@ pub enum GroupCommand {
         /// Only members in this state: pending, complete, failed or cancelled.
         #[arg(long, value_parser = TaskGroupMemberState::from_word)]
         state: Option<TaskGroupMemberState>,
+        /// Show each member as a call with its arguments, and hide generated names.
+        #[arg(long)]
+        arguments: bool,
         #[command(flatten)]
         paging: Paging,
     },
@@ -62,6 +68,19 @@ pub enum GroupCommand {
     Results(Named),
     /// End a group without its callback, and cancel its pending members.
     Cancel(Named),
+    /// Run a group's failed and cancelled members and its callback again, as a new group.
+    ///
+    /// The new group reuses the successful results. Prints its name. A group is retried once, so
+    /// repeating the command prints the same name.
+    #[command(after_help = examples(&["task group retry album-7 --wait"]))]
+    Retry {
+        #[command(flatten)]
+        named: Named,
+        /// Wait until the new group has ended. Exit with 1 unless it and all its members are
+        /// complete.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Delete a group whose members and callback have ended, which frees its name.
     Delete(Named),
 }
@@ -87,6 +106,9 @@ pub struct CreateArgs {
     /// Text for the callback's `payload` field. `-` reads standard input.
     #[arg(long, value_name = "TEXT", requires = "then")]
     then_payload: Option<String>,
+    /// Send the callback only if every member succeeds. Otherwise the group fails.
+    #[arg(long, requires = "then")]
+    callback_on_success: bool,
     /// Seconds after which the group fails unless it is sealed, at most 7 days. Default: 86400.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     seal_within_secs: Option<u64>,
@@ -147,14 +169,15 @@ pub async fn run(command: GroupCommand, session: &mut Session, json: bool) -> an
             check_success(&found)?;
         }
         GroupCommand::List { state, paging } => list(state, &paging, session, json).await?,
-        GroupCommand::Members { named, state, paging } => {
-            members(&named.group, state, &paging, session, json).await?;
+        GroupCommand::Members { named, state, arguments, paging } => {
+            members(&named.group, state, arguments, &paging, session, json).await?;
         }
         GroupCommand::Results(Named { group }) => print_results(group, session, json).await?,
         GroupCommand::Cancel(Named { group }) => {
             let request = CancelTaskGroupRequest { group, ..Default::default() };
             show(json, &session.call(request).await?, "cancelled");
         }
+        GroupCommand::Retry { named, wait } => retry(named.group, wait, session, json).await?,
         GroupCommand::Delete(Named { group }) => {
             let request = DeleteTaskGroupRequest { group, ..Default::default() };
             show(json, &session.call(request).await?, "deleted");
@@ -170,6 +193,7 @@ async fn create(args: CreateArgs, session: &mut Session, json: bool) -> anyhow::
         name: args.name,
         then: args.then.map(|given| TaskDestination { pool, ..given }),
         then_payload: super::payload(&args.then_payload.unwrap_or_default())?,
+        callback_on_success: args.callback_on_success,
         seal_within_ms: ms(args.seal_within_secs),
         ..Default::default()
     };
@@ -180,6 +204,58 @@ async fn create(args: CreateArgs, session: &mut Session, json: bool) -> anyhow::
     };
     show(json, &response, text);
     Ok(())
+}
+
+async fn retry(group: String, wait: bool, session: &mut Session, json: bool) -> anyhow::Result<()> {
+    let request = RetryTaskGroupRequest { group, ..Default::default() };
+    let mut response = session.call(request).await.inspect_err(|error| {
+        if has_code(error, "TaskGroupBusy") && !json {
+            eprintln!("`bessemer task group status` shows its pending members and its callback");
+        }
+    })?;
+    let mut new = response.group.take().unwrap_or_default();
+    let TaskGroup { complete, total, pending, .. } = new;
+    match response.created {
+        _ if json => {}
+        false => eprintln!("already retried; to try once more, retry {}", escaped(&new.name)),
+        true if new.preparing => eprintln!("copying {total} members in the background"),
+        true => eprintln!("members: {complete} reused, {pending} to run again"),
+    }
+    if wait {
+        new = session.group_ended(new.name).await?;
+    }
+    if new.not_rerun > 0 {
+        eprintln!(
+            "warning: {} of {total} members could not be run again; see `bessemer task group members`",
+            new.not_rerun
+        );
+    }
+    response.group = Some(new.clone());
+    show(json, &response, escaped(&new.name));
+    if wait { check_success(&new) } else { Ok(()) }
+}
+
+/// For a manual retry of tasks of these groups: names those whose outcome it does not repair.
+pub(super) async fn hint_retry(session: &mut Session, groups: impl IntoIterator<Item = String>) {
+    let mut groups = groups.into_iter();
+    for group in groups.by_ref().take(HINTS_MAX) {
+        let request = GetTaskGroupRequest { group, ..Default::default() };
+        let Ok(found) = session.call(request).await else { continue };
+        let (name, complete, total) = (escaped(&found.name), found.complete, found.total);
+        if !found.retried_as.is_empty() {
+            let retry = escaped(&found.retried_as);
+            eprintln!("group {name} keeps its old results; it was retried as group {retry}");
+        } else if found.ended_at_ms.is_some() && complete < total {
+            eprintln!(
+                "group {name} has ended with {complete} of {total} members complete, and retrying \
+                 a task does not change that. `bessemer task group retry {name}` runs what is \
+                 missing, and then the callback"
+            );
+        }
+    }
+    if groups.next().is_some() {
+        eprintln!("the tasks belong to further groups; see `bessemer task group list`");
+    }
 }
 
 async fn show_status(group: &TaskGroup, session: &mut Session, json: bool) -> anyhow::Result<()> {
@@ -215,6 +291,9 @@ fn status(group: &TaskGroup, last_try: Option<Task>) -> String {
         ("members", Some(counts)),
         ("dropped", (*results_dropped > 0).then(|| format!("{results_dropped} results"))),
         ("seal by", group.seal_by_ms.map(|at| moment(Some(at)))),
+        ("not rerun", (group.not_rerun > 0).then(|| format!("{} members", group.not_rerun))),
+        ("retry of", Some(group.retry_of.clone()).filter(|name| !name.is_empty())),
+        ("retried", (!group.retried_as.is_empty()).then(|| format!("as {}", group.retried_as))),
         ("then", then),
         ("callback", callback),
     ];
@@ -262,26 +341,44 @@ async fn list(
 async fn members(
     group: &str,
     state: Option<TaskGroupMemberState>,
+    arguments: bool,
     paging: &Paging,
     session: &mut Session,
     json: bool,
 ) -> anyhow::Result<()> {
     let page = async |previous, per_page| {
         let (group, state) = (group.to_owned(), state.map_or(0, i32::from));
-        let request =
-            ListTaskGroupMembersRequest { group, previous, per_page, state, ..Default::default() };
+        let request = ListTaskGroupMembersRequest {
+            group,
+            previous,
+            per_page,
+            state,
+            arguments,
+            ..Default::default()
+        };
         let found = session.call(request).await?;
         anyhow::Ok(Page { entries: found.members, next: found.next })
     };
     let Page { entries: members, next } = paging.fetch(page).await?;
     let rows = members.iter().map(|it| {
-        row![it.index, dash_if_empty(&it.name), it.task, it.code, it.state().word(), it.summary]
+        let name = if arguments && is_derived(&it.name) { "" } else { &it.name };
+        let call = crate::commands::lineage::call(&it.code, it.arguments.as_deref());
+        row![it.index, dash_if_empty(name), it.task, call, it.state().word(), it.summary]
     });
     let text = table(["index", "name", "task", "code", "state", "message"], rows);
     let found = ListTaskGroupMembersResponse { members, next };
     show(json, &found, text);
     hint_more("members", found.next.as_deref());
     Ok(())
+}
+
+/// Whether an SDK derived a member's name from its content, as `DIGEST-OCCURRENCE`.
+fn is_derived(name: &str) -> bool {
+    name.split_once('-').is_some_and(|(digest, occurrence)| {
+        matches!(digest.len(), 24 | 32)
+            && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && occurrence.parse::<u32>().is_ok()
+    })
 }
 
 /// Holds one page in memory at a time.

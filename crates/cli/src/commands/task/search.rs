@@ -59,7 +59,8 @@ pub struct Content {
     /// Only tasks with this key.
     #[arg(long)]
     key: Option<String>,
-    /// Only tasks whose payload, label, key or unique value contains this text, ignoring ASCII case.
+    /// Only tasks whose payload, label, key, unique value or reference contains this text, ignoring
+    /// ASCII case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     search: Option<String>,
 }
@@ -229,7 +230,8 @@ pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::
     let rows = tasks.iter().map(|task| {
         let (created, message) =
             (moment(Some(task.created_at_ms)), headline(&task.summary, &task.message));
-        row![task.id, task.code, task.state().word(), created, message]
+        let wait = task.wait.as_ref().map(super::steps::wait_summary);
+        row![task.id, task.code, task.state().word(), created, wait.as_deref().unwrap_or(message)]
     });
     let text = if request.preview || !request.search.is_empty() {
         let column = if request.search.is_empty() { "payload" } else { "match" };

@@ -97,6 +97,7 @@ fn describe(outcome: SpanOutcome) -> (&'static str, Option<&'static str>) {
         SpanOutcome::Ended(End::Cancelled) => ("cancelled", None),
         SpanOutcome::Ended(End::Error) => ("error", Some("The task failed")),
         SpanOutcome::Ended(End::TimedOut) => ("timed_out", Some("The task exceeded its timeout")),
+        SpanOutcome::Suspended => ("suspended", None),
         SpanOutcome::Lost(reason) => ("lost", Some(reason.unwrap_or("The runner was lost"))),
     }
 }

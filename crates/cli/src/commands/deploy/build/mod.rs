@@ -5,12 +5,19 @@
 //! sources and dependencies give equal bytes, in any directory.
 
 mod cache;
+pub mod checks;
+mod imports;
+pub mod local;
+mod locks;
 mod node;
+mod node_workspace;
 mod platform;
+mod project;
 mod python;
 mod requirements;
 pub mod select;
 mod wheels;
+mod workspace;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -21,16 +28,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::Context;
-use bessemer_package::{Files, pack_files};
+use bessemer_package::{Files, Item, pack_files};
 pub use platform::{check_platform, check_python_version};
 use serde_json::Value;
 
-use crate::commands::what::pack_error;
+use crate::commands::what::{pack_error, warn};
 use crate::exit::{Exit, ended};
+use crate::syntax::requirements::leading_name;
 
 /// The value of `Source::dependencies` that installs nothing.
 const NO_DEPENDENCIES: &str = "none";
-const PYTHON_FILES: [&str; 2] = ["requirements.txt", "pyproject.toml"];
+const PYPROJECT: &str = "pyproject.toml";
+const PYTHON_FILES: [&str; 2] = ["requirements.txt", PYPROJECT];
 const NODE_FILE: &str = "package.json";
 const NODE_EXTENSIONS: [&str; 6] = ["js", "mjs", "cjs", "ts", "mts", "cts"];
 
@@ -46,6 +55,8 @@ pub struct Source {
     pub dependencies: Option<String>,
     pub platform: Option<String>,
     pub python_version: Option<String>,
+    /// Python dependencies that need no wheel.
+    pub build_from_source: Vec<String>,
     pub exclude: Vec<String>,
     /// Variables that the modules may read at import.
     pub env: BTreeMap<String, String>,
@@ -55,6 +66,7 @@ pub struct Source {
 
 pub struct Built {
     pub zip: File,
+    pub files: Files,
     /// The output of the SDK's `describe`; `None` without modules.
     pub described: Option<Value>,
 }
@@ -70,14 +82,31 @@ pub fn build(source: &Source) -> anyhow::Result<Built> {
     let own = select::application(source)?;
     let language = source.language()?;
     let list = source.dependency_file(language);
-    let (files, described) = match language {
-        Language::Python => python::build(source, list.as_deref(), own)?,
-        Language::Node => node::build(source, list.as_deref(), own)?,
+    checks::warn_of_private_keys(&own, &source.exclude);
+    source.warn_of_unreadable_env_file();
+    let assemble = |list: Option<&Path>| match language {
+        Language::Python => python::build(source, list, own.clone()),
+        Language::Node => node::build(source, list, own.clone()),
     };
+    let (mut files, described) = match source.parent_dependency_file(language, &own) {
+        // With more files at the top, that folder would no longer be the task's directory.
+        Some(parent) if list.is_none() && source.modules.is_empty() && is_one_folder(&own) => {
+            let parent = shown(&parent);
+            warn(&format!("{parent} is not installed; set `dependencies` to it, or to \"none\""));
+            assemble(None)?
+        }
+        // The manifest does not ask for this file, and the application may work without it.
+        Some(parent) if list.is_none() => assemble(Some(&parent)).or_else(|error| {
+            let warning = format!("{} is not installed. {error:#}", shown(&parent));
+            assemble(None).inspect(|_| warn(&warning)).map_err(|_| error)
+        })?,
+        _ => assemble(list.as_deref())?,
+    };
+    let _modules = imports::list_modules(&mut files, &source.modules)?;
     let mut zip = tempfile::tempfile().context("cannot create a temporary file")?;
     pack_files(&files, &zip).map_err(pack_error)?;
     zip.rewind()?;
-    Ok(Built { zip, described })
+    Ok(Built { zip, files, described })
 }
 
 impl Source {
@@ -119,13 +148,32 @@ impl Source {
         }
     }
 
+    /// The dependency file of the project whose `src` directory is packed.
+    fn parent_dependency_file(&self, language: Language, own: &Files) -> Option<PathBuf> {
+        let has_code = language == Language::Node || own.0.keys().any(|it| has_extension(it, "py"));
+        let applies = has_code && self.dependencies.is_none() && self.dir.ends_with("src");
+        let dir = self.dir.parent().filter(|_| applies)?.to_owned();
+        Source { dir, ..Source::default() }.dependency_file(language)
+    }
+
+    fn warn_of_unreadable_env_file(&self) {
+        let path = self.dir.join(".env");
+        if !self.modules.is_empty()
+            && self.secrets.iter().any(|name| std::env::var(name).is_err())
+            && path.is_file()
+            && let Err(error) = crate::env_file::read(Path::new(&shown(&path)))
+        {
+            warn(&format!("{error}. The file is ignored, so secrets are placeholders at import"));
+        }
+    }
+
     /// A secret cannot be read from the cluster, so its value comes from the environment or from
     /// `.env`, or is a placeholder.
     fn import_variables(&self) -> BTreeMap<String, String> {
         // The file is the application's, and may have another syntax.
         let file = crate::env_file::read(&self.dir.join(".env")).unwrap_or_default();
         let secrets = self.secrets.iter().map(|name| {
-            let value = std::env::var(name).ok().or_else(|| file.get(name).cloned());
+            let value = std::env::var(name).ok().or_else(|| file.values.get(name).cloned());
             (name.clone(), value.unwrap_or_else(|| "placeholder".to_owned()))
         });
         self.env.clone().into_iter().chain(secrets).collect()
@@ -174,6 +222,37 @@ fn errors(output: &Output) -> String {
 fn read(path: &Path) -> anyhow::Result<String> {
     let text = crate::text::read_file(path);
     text.map_err(|error| invalid(format!("cannot read {}: {error}", shown(path))))
+}
+
+/// A JSON or TOML file. Null if it is missing or invalid, which its own tool reports.
+fn document(path: &Path) -> Value {
+    let parse = |text: String| serde_json::from_str(&text).or_else(|_| toml::from_str(&text)).ok();
+    read(path).ok().and_then(parse).unwrap_or_default()
+}
+
+/// Whether `path` is a file, a link or a directory.
+fn has_path(files: &Files, path: &Path) -> bool {
+    files.0.range(path.to_owned()..).next().is_some_and(|next| next.0.starts_with(path))
+}
+
+fn is_one_folder(files: &Files) -> bool {
+    let top = files.0.keys().next().and_then(|name| name.iter().next()).map(Path::new);
+    top.is_some_and(|top| files.0.keys().all(|name| name.starts_with(top) && name.as_path() != top))
+}
+
+/// The link `name` to `target`. Both are paths from the top of the package.
+fn link(name: &Path, target: &Path) -> Item {
+    Item::Link(name.iter().skip(1).map(|_| Path::new("..")).chain([target]).collect())
+}
+
+/// The versions of the Python distributions in `files`, by normalized name.
+fn distributions(files: &Files) -> BTreeMap<String, String> {
+    let mut found = Vec::from_iter(files.0.keys().filter(|path| path.ends_with("METADATA")));
+    // A copy that another distribution vendors does not replace the one at the top.
+    found.sort_by_key(|path| std::cmp::Reverse(path.iter().count()));
+    let dirs = found.into_iter().filter_map(|path| path.parent()?.file_name()?.to_str());
+    let names = dirs.filter_map(|dir| dir.strip_suffix(".dist-info")?.rsplit_once('-'));
+    names.map(|(name, version)| (leading_name(name), version.to_owned())).collect()
 }
 
 /// Relative to the current directory, if it is inside.

@@ -24,10 +24,15 @@ pub fn check_platform(text: &str) -> Result<(), String> {
 
 /// Validates `package.python_version`.
 pub fn check_python_version(text: &str) -> Result<(), String> {
-    match text.strip_prefix("3.").map(str::parse::<u8>) {
-        Some(Ok(7..)) => Ok(()),
-        _ => Err(format!("{text:?} is not a Python version such as \"3.12\"")),
+    match Vec::from_iter(text.split('.').map(str::parse::<u8>))[..] {
+        [Ok(3), Ok(7..)] | [Ok(3), Ok(7..), Ok(_)] => Ok(()),
+        _ => Err(format!("{text:?} is not a Python version such as \"3.12\" or \"3.12.4\"")),
     }
+}
+
+/// A Python version without its patch number.
+pub fn minor_version(version: &str) -> &str {
+    version.match_indices('.').nth(1).map_or(version, |(at, _)| &version[..at])
 }
 
 impl Platform {

@@ -8,11 +8,13 @@ use bessemer_package::Files;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::platform::{Platform, check_python_version, report_assumed};
+use super::platform::{Platform, check_python_version, minor_version, report_assumed};
 use super::requirements::Requirements;
 use super::wheels::{self, Installed, Target};
-use super::{Source, describe, invalid, merged, select};
+use super::workspace::Workspace;
+use super::{Source, describe, imports, invalid, locks, merged, project, select};
 use crate::commands::what::warn;
+use crate::syntax::requirements::leading_name;
 
 /// Prints a `Python`. It imports nothing from the current directory.
 const PROBE: &str = r#"
@@ -46,11 +48,22 @@ pub struct Python {
 pub fn build(
     source: &Source,
     list: Option<&Path>,
-    own: Files,
+    mut own: Files,
 ) -> anyhow::Result<(Files, Option<Value>)> {
-    let wanted = list.map(Requirements::read).transpose()?.unwrap_or_default();
+    let mut wanted = list.map(Requirements::read).transpose()?.unwrap_or_default();
+    wanted.from_source = source.build_from_source.iter().map(|name| leading_name(name)).collect();
+    let check_locks = |installed: &Files| {
+        if source.installs() {
+            let dir = list.and_then(Path::parent).unwrap_or(&source.dir);
+            locks::warn_if_unapplied(dir, &wanted, installed);
+        }
+    };
     let needs_sdk = wanted.names_sdk || !source.modules.is_empty();
     if wanted.is_empty() && !needs_sdk {
+        check_locks(&Files::default());
+        project::link_src(source, &mut own, &Files::default());
+        let hook = imports::python_dependencies(&own, &Files::default())?;
+        own.0.extend(hook.0);
         return Ok((own, None));
     }
     let python = Python::find(&source.dir, needs_sdk)?;
@@ -62,6 +75,8 @@ pub fn build(
         None => Ok(Installed::default()),
     };
     let installed = install(Some(target))?;
+    check_locks(&installed.files);
+    project::add(source, &python, target, &mut own, &installed.files)?;
     if let Some(name) = &installed.compiled
         && (source.platform.is_none() || source.python_version.is_none())
     {
@@ -76,19 +91,18 @@ pub fn build(
         Some(dir) => select::installed(dir, "bessemer", &[])?,
         None => return Err(missing_sdk()),
     };
-    let files = merged([&sdk, &own, &installed.files])?;
+    let package = |added: &Files| merged([&sdk, &own, &imports::python_dependencies(&own, added)?]);
+    let files = package(&installed.files)?;
     if source.modules.is_empty() {
         return Ok((files, None));
     }
-    if target.platform.is_local() && *version == python.version {
+    if target.platform.is_local() && minor_version(version) == python.version {
         let described = python.describe(source, &files, source.installs())?;
         return Ok((files, Some(described)));
     }
     // The modules are imported on this machine, which needs its own build of the dependencies.
     let described = match install(None) {
-        Ok(local) => {
-            python.describe(source, &merged([&sdk, &own, &local.files])?, source.installs())?
-        }
+        Ok(local) => python.describe(source, &package(&local.files)?, source.installs())?,
         Err(error) => python
             .describe(source, &files, false)
             .or_else(|_| python.describe(source, &merged([&sdk, &own, &Files::default()])?, false))
@@ -98,11 +112,15 @@ pub fn build(
 }
 
 impl Python {
-    fn find(dir: &Path, needs_sdk: bool) -> anyhow::Result<Python> {
+    pub fn find(dir: &Path, needs_sdk: bool) -> anyhow::Result<Python> {
         let active = std::env::var_os("VIRTUAL_ENV").filter(|dir| !dir.is_empty());
+        let project = dir.canonicalize()?;
+        let project = project.parent().filter(|_| dir.ends_with("src")).unwrap_or(&project);
+        let root = Workspace::of_python(project).map_or(project.to_owned(), |it| it.root);
         let candidates = [
             active.map(|dir| Path::new(&dir).join("bin/python")),
             Some(dir.join(".venv/bin/python")),
+            Some(root.join(".venv/bin/python")),
             Some("python3".into()),
             std::env::current_exe().ok().map(|own| own.with_file_name("python3")),
         ];
@@ -128,7 +146,7 @@ impl Python {
                 // The SDK checks the imports inside the functions of these files.
                 command.env("BESSEMER_DESCRIBE_SOURCE", std::path::absolute(&source.dir)?);
             }
-            command.env_remove("PYTHONSAFEPATH").args(["-B", "-m", "bessemer.describe"]);
+            command.env_remove("PYTHONSAFEPATH").arg("-B").args(imports::describe_arguments(files));
             describe(source, files, &mut command)
         };
         match attempt(is_complete) {

@@ -4,20 +4,22 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::{directory_of, errors, has_extension, invalid, location, read, run, shown};
+use super::locks::{UV_LOCK, UvLock};
+use super::workspace::Workspace;
+use super::{PYPROJECT, directory_of, document, has_extension, invalid, location, read, shown};
 use crate::commands::what::warn;
 use crate::syntax::requirements::{leading_name, logical_lines, name_of, option};
 
 const INCLUDE_DEPTH_MAX: usize = 8;
 /// The distributions of the SDK and of this program.
-const OWN_NAMES: [&str; 2] = ["bessemer", "bessemer-server"];
+pub const OWN_NAMES: [&str; 2] = ["bessemer", "bessemer-server"];
 
 /// A requirement or an installer option.
+#[derive(Clone)]
 pub struct Line {
     pub text: String,
     /// `FILE:LINE`.
@@ -28,14 +30,19 @@ pub struct Line {
     pub local: Option<(String, PathBuf)>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Requirements {
     /// Without the SDK.
     pub lines: Vec<Line>,
     pub constraints: Vec<Line>,
     pub names_sdk: bool,
-    /// Whether they come from `uv.lock`.
-    pub is_locked: bool,
+    /// Set if they come from it.
+    pub lock: Option<UvLock>,
+    /// Whether the lines' own dependencies are not to be installed.
+    pub is_complete: bool,
+    /// Normalized names of the distributions that need no wheel.
+    pub from_source: Vec<String>,
+    pub workspace: Option<Workspace>,
     /// The base of relative paths.
     pub dir: PathBuf,
 }
@@ -59,11 +66,48 @@ impl Requirements {
     pub fn read(path: &Path) -> anyhow::Result<Requirements> {
         let text = read(path)?;
         let mut all = Requirements { dir: directory_of(path)?, ..Requirements::default() };
+        all.workspace = Workspace::of_python(&all.dir);
+        // In any member, `uv export` writes paths from the root.
+        if let Some(Workspace { root, .. }) = &all.workspace {
+            let is_from_root = |(_, text): &(usize, String)| {
+                let exists = |dir: &Path| Line::new(text, String::new(), dir).local.is_some();
+                exists(root) && !exists(&all.dir)
+            };
+            if !has_extension(path, "toml") && logical_lines(&text).iter().any(is_from_root) {
+                all.dir = root.clone();
+            }
+        }
         match has_extension(path, "toml") {
             true => all.add_project(path, &text)?,
             false => all.add_list(path, &text, false, 0)?,
         }
         Ok(all)
+    }
+
+    /// Only the project that `path` describes, to be built from `copy`.
+    pub fn of_project(path: &Path, copy: &Path) -> anyhow::Result<Requirements> {
+        let (lines, dir) = (vec![Line::new(".", shown(path), copy)], directory_of(path)?);
+        Ok(Requirements { lines, dir, is_complete: true, ..Requirements::default() })
+    }
+
+    /// pip wants hashes for all lines or for none, and a directory or a git URL cannot have one. So
+    /// a list with both becomes two.
+    pub fn split_by_hashes(&self) -> Vec<Requirements> {
+        let has_hash = |line: &Line| line.text.contains("--hash");
+        let is_exempt = |line: &Line| {
+            let is_dir = line.local.as_ref().is_some_and(|(_, path)| path.is_dir());
+            line.is_source() && !has_hash(line) && (is_dir || line.text.contains("git+"))
+        };
+        if !self.lines.iter().any(has_hash) || !self.lines.iter().any(is_exempt) {
+            return vec![self.clone()];
+        }
+        let mut hashed = Requirements { is_complete: true, ..self.clone() };
+        let mut exempt = Requirements { constraints: Vec::new(), ..hashed.clone() };
+        hashed.lines.retain(|line| !is_exempt(line));
+        exempt
+            .lines
+            .retain(|it| is_exempt(it) || (it.is_option() && it.text != "--require-hashes"));
+        vec![hashed, exempt]
     }
 
     pub fn is_empty(&self) -> bool {
@@ -100,15 +144,21 @@ impl Requirements {
             let at = location(path, text, error.span().map_or(0, |span| span.start));
             invalid(format!("{at}: {}", error.message()))
         })?;
-        let lock = path.with_file_name("uv.lock");
-        if lock.is_file() {
-            return self.add_lock(&lock);
-        }
         let has =
             |name: &str, key: &str| tool.get(name).is_some_and(|tool| tool.get(key).is_some());
         let file = shown(path);
         // Installing such a dependency by name would fetch another package.
-        if has("uv", "sources") {
+        let has_sources = has("uv", "sources") || self.inherits_source(&project);
+        let dirs = self.workspace.iter().map(|workspace| &workspace.root).chain([&self.dir]);
+        let lock = dirs.map(|dir| dir.join(UV_LOCK)).find(|lock| lock.is_file());
+        if let Some(lock) = lock {
+            let is_optional = !has_sources && !self.dir.join(UV_LOCK).is_file();
+            match self.add_lock(UvLock::read(lock, &self.dir)?) {
+                Err(error) if is_optional => warn(&format!("versions are not locked. {error:#}")),
+                result => return result,
+            }
+        }
+        if has_sources {
             return Err(invalid(format!("{file}: [tool.uv.sources] needs uv.lock; run `uv lock`")));
         }
         if has("poetry", "dependencies") || project.dynamic.iter().any(|key| key == "dependencies")
@@ -116,36 +166,32 @@ impl Requirements {
             let why = "only project.dependencies is read; export the list to requirements.txt";
             return Err(invalid(format!("{file}: {why}")));
         }
-        for lock in ["poetry.lock", "pdm.lock"] {
-            if self.dir.join(lock).exists() {
-                warn(&format!("{lock} is not read; export it to requirements.txt"));
-            }
-        }
         for one in project.dependencies {
             self.add(one.get_ref().trim(), location(path, text, one.span().start), false);
         }
         Ok(())
     }
 
-    fn add_lock(&mut self, lock: &Path) -> anyhow::Result<()> {
-        let mut uv = Command::new("uv");
-        uv.args([
-            "export",
-            "--locked",
-            "--no-default-groups",
-            "--no-emit-project",
-            "--color=never",
-        ]);
-        let output = run(uv.current_dir(&self.dir)).map_err(|error| error.context(shown(lock)))?;
-        if !output.status.success() {
-            return Err(invalid(format!("{}: {}", shown(lock), errors(&output))));
+    /// Whether the workspace decides where one of the project's dependencies comes from.
+    fn inherits_source(&self, project: &Project) -> bool {
+        let Some(Workspace { root, members }) = &self.workspace else { return false };
+        let root = document(&root.join(PYPROJECT));
+        let sources = root["tool"]["uv"]["sources"].as_object().into_iter().flatten();
+        let mut names = sources.map(|(name, _)| leading_name(name)).chain(members.keys().cloned());
+        names.any(|name| {
+            !OWN_NAMES.contains(&name.as_str())
+                && project.dependencies.iter().any(|it| leading_name(it.get_ref().trim()) == name)
+        })
+    }
+
+    fn add_lock(&mut self, lock: UvLock) -> anyhow::Result<()> {
+        let exported = lock.export(&[])?;
+        self.dir = directory_of(&lock.path)?;
+        for (_, text) in logical_lines(&exported) {
+            let entry = lock.text.find(&format!("\nname = \"{}\"", leading_name(&text)));
+            self.add(&text, location(&lock.path, &lock.text, entry.map_or(0, |at| at + 1)), false);
         }
-        let locked = read(lock)?;
-        for (_, text) in logical_lines(&String::from_utf8_lossy(&output.stdout)) {
-            let entry = locked.find(&format!("\nname = \"{}\"", leading_name(&text)));
-            self.add(&text, location(lock, &locked, entry.map_or(0, |at| at + 1)), false);
-        }
-        self.is_locked = true;
+        (self.lock, self.is_complete) = (Some(lock), true);
         Ok(())
     }
 
@@ -168,7 +214,8 @@ impl Requirements {
             |name: &str| self.lines.iter().find(|line| !name.is_empty() && line.name == name);
         // uv wraps its lines.
         let errors = errors.split_whitespace().collect::<Vec<_>>().join(" ");
-        let phrases = ["the requirement ", "you require ", "Cannot install ", "(from "];
+        let phrases =
+            ["the requirement ", "you require ", "Cannot install ", "(from ", "Package `"];
         let names =
             phrases.iter().flat_map(|phrase| errors.split(phrase).skip(1).map(leading_name));
         let names: Vec<String> = names.collect();
@@ -217,8 +264,12 @@ impl Line {
 
     /// Whether the line points to source code, which has to be built.
     pub fn is_source(&self) -> bool {
-        let is_direct = self.local.is_some() || self.text.contains("://");
-        is_direct && !self.is_option() && !self.text.contains(".whl")
+        self.is_direct() && !self.text.contains(".whl")
+    }
+
+    /// Whether it is a requirement with a path or a URL.
+    pub fn is_direct(&self) -> bool {
+        (self.local.is_some() || self.text.contains("://")) && !self.is_option()
     }
 }
 

@@ -34,12 +34,22 @@ const PRIVATE: [&str; 8] =
 /// The application's own files. The manifest is left out, so that a change to a queue or a schedule
 /// creates no revision.
 pub fn application(source: &Source) -> anyhow::Result<Files> {
+    below(source, |dir| dir.join(MANIFEST).is_file())
+}
+
+/// The files of a member of the workspace at `root`.
+pub(super) fn member(dir: &Path, root: &Path) -> anyhow::Result<Files> {
+    below(&Source { dir: dir.to_owned(), ..Source::default() }, |dir| dir == root)
+}
+
+/// Ignore files apply up to the first directory that `is_top`.
+fn below(source: &Source, is_top: impl Fn(&Path) -> bool) -> anyhow::Result<Files> {
     let installed = source.installs().then_some("node_modules");
     let defaults = CLUTTER.iter().copied().chain([MANIFEST]).chain(installed);
     let patterns: Vec<String> = defaults.map(str::to_owned).chain(source.exclude.clone()).collect();
     // `select` reports a missing directory.
     let dir = source.dir.canonicalize().unwrap_or_default();
-    let parents = dir.ancestors().position(|dir| dir.join(MANIFEST).is_file()).unwrap_or(0);
+    let parents = dir.ancestors().position(is_top).unwrap_or(0);
     let filter = Filter { patterns: &patterns, parents, is_private };
     Files::select(&source.dir, Path::new(""), &filter).map_err(pack_error)
 }

@@ -8,7 +8,8 @@ use bessemer_package::{Files, pack_contents};
 use serde_json::json;
 
 use super::cache::{self, Key};
-use super::platform::Platform;
+use super::locks;
+use super::platform::{Platform, minor_version};
 use super::python::Python;
 use super::requirements::{Line, Requirements};
 use super::{errors, has_extension, invalid, run, select, shown};
@@ -62,29 +63,43 @@ pub fn install(
     let origin = |line: Option<&Line>| line.map_or_else(|| shown(list), |line| line.origin.clone());
     let dir = cache::entry(&key(&label, wanted)?, |work| {
         // Each tool has its own index settings, so use the one that manages the environment.
-        let (tool, mut command) = match python.has_pip && !wanted.is_locked {
-            true => ("pip", pip(python, target, work)?),
-            false => ("uv", uv(python, target, wanted)),
-        };
-        eprintln!("installing {} for {label} with {tool}", shown(list));
-        let to = work.join("installed");
-        fs::create_dir(&to)?;
-        write_inputs(wanted, work)?;
-        command.arg("--target").arg(&to).arg("-r").arg(work.join("requirements.txt"));
-        let output = run(command.current_dir(&wanted.dir))?;
-        if !output.status.success() {
+        let uses_pip = python.has_pip && wanted.lock.is_none();
+        let tool = if uses_pip { "pip" } else { "uv" };
+        let note = target.filter(|it| wanted.lock.is_none() && it.full_version() != it.version);
+        let note = note.map(|it| format!(", which selects releases for {}", it.full_version()));
+        eprintln!("installing {} for {label} with {tool}{}", shown(list), note.unwrap_or_default());
+        let install = |wanted: &Requirements, work: &Path| -> anyhow::Result<PathBuf> {
+            let to = work.join("installed");
+            fs::create_dir_all(&to)?;
+            let mut command =
+                if uses_pip { pip(python, target, work)? } else { uv(python, target, wanted) };
+            command.args(wanted.is_complete.then_some("--no-deps")).arg("--target").arg(&to);
+            if let Some(lock) = wanted.lock.as_ref().filter(|lock| lock.pins_index()) {
+                command.arg("-r").arg(lock.write_pylock(work)?);
+                command.envs(locks::member_indexes(wanted).map(|all| ("UV_INDEX", all)));
+            } else {
+                write_inputs(wanted, work)?;
+                command.arg("-r").arg(work.join("requirements.txt"));
+            }
+            let output = run(command.current_dir(&wanted.dir))?;
+            if output.status.success() {
+                return Ok(to);
+            }
             let errors = errors(&output);
             let line = wanted.culprit(&errors, &String::from_utf8_lossy(&output.stdout));
             let name = line.map(|line| &*line.name).filter(|name| !name.is_empty());
-            let hint = match errors.contains("No matching") || errors.contains("wheels") {
-                true => " Every dependency needs a wheel for it; see docs/dependencies.md.",
-                false => "",
-            };
-            return Err(invalid(format!(
-                "{}: cannot install {} for {label}.{hint} {tool} reports:\n{errors}",
+            Err(invalid(format!(
+                "{}: cannot install {} for {label}.{} {tool} reports:\n{errors}",
                 origin(line),
                 name.unwrap_or("the dependencies"),
-            )));
+                hints(&errors, target),
+            )))
+        };
+        let parts = if uses_pip { wanted.split_by_hashes() } else { vec![wanted.clone()] };
+        let to = install(&parts[0], work)?;
+        if let Some(rest) = parts.get(1) {
+            // pip does not add to a directory that exists, such as that of a namespace package.
+            select::installed(&install(rest, &work.join("rest"))?, "", &[])?.copy_to(&to)?;
         }
         normalize(&to)?;
         Ok(to)
@@ -116,10 +131,37 @@ pub fn install(
     })
 }
 
+/// Remedies for an installer's failure, each after a space.
+fn hints(errors: &str, target: Option<Target>) -> String {
+    let (errors, mut hints) = (errors.to_lowercase(), String::new());
+    let has = |signs: &[&str]| signs.iter().any(|sign| errors.contains(sign));
+    if has(&["no matching", "wheels", "--no-build"]) {
+        hints.push_str(
+            " Every dependency needs a wheel for it. If one is pure Python and has none, add its \
+             name to package.build_from_source; see docs/dependencies.md.",
+        );
+    }
+    if let Some(target) = target.filter(|it| it.full_version() != it.version)
+        && has(&["different python", "python>"])
+    {
+        let (version, full) = (target.version, target.full_version());
+        hints.push_str(&format!(
+            " {version} is read as {full}; set package.python_version to the runners' full version."
+        ));
+    }
+    hints
+}
+
 impl Target<'_> {
+    /// The version as installers read it.
+    fn full_version(self) -> String {
+        let has_patch = minor_version(self.version) != self.version;
+        format!("{}{}", self.version, if has_patch { "" } else { ".0" })
+    }
+
     /// Whether a wheel tag has this system, processor and Python ABI.
     fn accepts(self, tag: &str) -> bool {
-        let own = format!("-cp{}", self.version.replace('.', ""));
+        let own = format!("-cp{}", minor_version(self.version).replace('.', ""));
         ["-none-", "-abi3-", &own].iter().any(|abi| tag.contains(abi))
             && tag.contains("linux")
             && tag.contains(self.platform.architecture)
@@ -129,6 +171,8 @@ impl Target<'_> {
 fn key(label: &str, wanted: &Requirements) -> anyhow::Result<Key> {
     let mut key = Key::new(label);
     key.add(wanted.lines.len().to_le_bytes());
+    key.add(format!("{} {:?}", wanted.is_complete, wanted.from_source));
+    key.add(wanted.lock.as_ref().filter(|lock| lock.pins_index()).map_or("", |lock| &lock.text));
     for name in INDEX_VARIABLES {
         key.add(std::env::var(name).unwrap_or_default());
     }
@@ -148,13 +192,13 @@ fn key(label: &str, wanted: &Requirements) -> anyhow::Result<Key> {
 fn pip(python: &Python, target: Option<Target>, work: &Path) -> anyhow::Result<Command> {
     let mut markers = json!({});
     let mut flags = Vec::new();
-    if let Some(Target { platform, version }) = target {
+    if let Some(target @ Target { platform, version }) = target {
         markers = json!({
             "sys_platform": "linux",
             "platform_system": "Linux",
             "platform_machine": platform.architecture,
-            "python_version": version,
-            "python_full_version": format!("{version}.0"),
+            "python_version": minor_version(version),
+            "python_full_version": target.full_version(),
         });
         flags.extend(["--only-binary=:all:".to_owned(), format!("--python-version={version}")]);
         flags.extend(platform.wheel_tags().iter().map(|tag| format!("--platform={tag}")));
@@ -178,13 +222,12 @@ fn uv(python: &Python, target: Option<Target>, wanted: &Requirements) -> Command
         "--link-mode=copy",
         "--no-sources",
     ]);
-    command.arg("--python").arg(&python.program).args(wanted.is_locked.then_some("--no-deps"));
+    command.arg("--python").arg(&python.program);
     if let Some(Target { platform, version }) = target {
         command.args(["--python-version", version, "--python-platform", &platform.uv_name()]);
         let built = wanted.lines.iter().filter(|line| line.is_source() && !line.name.is_empty());
-        command
-            .arg("--only-binary=:all:")
-            .args(built.map(|line| format!("--no-binary={}", line.name)));
+        let built = built.map(|line| &line.name).chain(&wanted.from_source);
+        command.arg("--only-binary=:all:").args(built.map(|name| format!("--no-binary={name}")));
     }
     command
 }
@@ -209,6 +252,8 @@ fn write_inputs(wanted: &Requirements, work: &Path) -> anyhow::Result<()> {
             _ => line.text.clone(),
         });
     }
+    // On its command line, pip refuses this option together with a platform.
+    lines.extend(wanted.from_source.iter().map(|name| format!("--no-binary {name}")));
     lines.push("-c constraints.txt\n".to_owned());
     fs::write(work.join("requirements.txt"), lines.join("\n"))?;
     let mut lines: Vec<String> = wanted.constraints.iter().map(|line| line.text.clone()).collect();

@@ -30,9 +30,31 @@ pub struct Logs {
     json: bool,
     /// The highest task id seen; `None` before the first poll. Ids sort by creation.
     newest: Option<String>,
-    /// Tasks that are not followed yet.
-    pending: VecDeque<Task>,
-    followed: JoinSet<()>,
+    pending: VecDeque<Pending>,
+    /// Each returns its task if that is suspended.
+    followed: JoinSet<Option<Pending>>,
+}
+
+/// A task that is not followed: it has not started, or is suspended.
+struct Pending {
+    task: Task,
+    /// The position up to which its log was printed.
+    from: u64,
+    /// The name of the last wait that was printed.
+    wait: String,
+}
+
+impl Pending {
+    fn new(task: Task) -> Pending {
+        Pending { task, from: 0, wait: String::new() }
+    }
+
+    fn has_output(&self) -> bool {
+        match &self.task.wait {
+            Some(wait) => wait.name != self.wait,
+            None => self.task.started_at_ms.or(self.task.ended_at_ms).is_some(),
+        }
+    }
 }
 
 impl Logs {
@@ -44,21 +66,22 @@ impl Logs {
     /// Requires a `LocalSet`.
     pub async fn poll(&mut self, codes: &[String]) -> anyhow::Result<()> {
         self.discover(codes).await?;
-        while self.followed.try_join_next().is_some() {}
-        let has_log = |task: &Task| task.started_at_ms.or(task.ended_at_ms).is_some();
+        while let Some(joined) = self.followed.try_join_next() {
+            self.pending.extend(joined.ok().flatten());
+        }
         for _ in 0..self.pending.len().min(FOLLOWED_MAX - self.followed.len()) {
-            let Some(task) = self.pending.pop_front() else { break };
-            if has_log(&task) {
-                self.followed.spawn_local(follow(self.session.clone(), task, self.json));
+            let Some(mut entry) = self.pending.pop_front() else { break };
+            if entry.has_output() {
+                self.followed.spawn_local(follow(self.session.clone(), entry, self.json));
                 continue;
             }
-            let request = GetTaskRequest { task: task.id.clone(), ..Default::default() };
-            match self.session.call(request).await {
-                Ok(task) if has_log(&task) => self.pending.push_front(task),
-                Ok(_) => self.pending.push_back(task),
+            let request = GetTaskRequest { task: entry.task.id.clone(), ..Default::default() };
+            match self.session.call(request).await.map(|task| entry.task = task) {
+                Ok(()) if entry.has_output() => self.pending.push_front(entry),
+                Ok(()) => self.pending.push_back(entry),
                 Err(error) if code_of(&error) == Exit::NotFound => {}
                 Err(error) => {
-                    self.pending.push_back(task);
+                    self.pending.push_back(entry);
                     return Err(error);
                 }
             }
@@ -80,7 +103,8 @@ impl Logs {
             new.extend(page.tasks.into_iter().filter(is_new));
         }
         self.newest = Some(top.unwrap_or_default());
-        self.pending.extend(new.into_iter().rev().filter(|task| codes.contains(&task.code)));
+        let own = new.into_iter().rev().filter(|task| codes.contains(&task.code));
+        self.pending.extend(own.map(Pending::new));
         let excess = self.pending.len().saturating_sub(PENDING_MAX);
         self.pending.drain(..excess);
         if excess > 0 || next.is_some() {
@@ -91,7 +115,8 @@ impl Logs {
 }
 
 /// Prints whole lines, so that the logs of concurrent tasks do not mix.
-async fn follow(mut session: Session, Task { id, code, .. }: Task, json: bool) {
+async fn follow(mut session: Session, entry: Pending, json: bool) -> Option<Pending> {
+    let Pending { task: Task { id, code, .. }, mut from, .. } = entry;
     let label = format!("{} {id}", escaped(&code));
     let emit = |fields: serde_json::Value, text: String| match json {
         true => print(escaped_json(&fields.to_string())),
@@ -114,10 +139,17 @@ async fn follow(mut session: Session, Task { id, code, .. }: Task, json: bool) {
         let end = if bytes.len() - end >= LINE_BYTES_MAX { bytes.len() } else { end };
         write(bytes.drain(..end).as_slice());
     };
-    let followed = session.follow(&id, receive).await;
+    let followed = session.follow_until_suspended(&id, &mut from, receive).await;
     write(&unfinished.take());
-    if let Err(error) = followed {
-        warn(&format!("{label}: cannot read the log: {error:#}"));
+    match followed {
+        Ok(None) => {}
+        Ok(Some(task)) => {
+            let wait = task.wait.as_ref()?.name.clone();
+            let fields = json!({"code": code, "task": id, "state": "suspended", "message": wait});
+            emit(fields, format!("suspended: {wait}"));
+            return Some(Pending { task, from, wait });
+        }
+        Err(error) => warn(&format!("{label}: cannot read the log: {error:#}")),
     }
     match session.ended(&id).await {
         Ok(task) => {
@@ -128,4 +160,5 @@ async fn follow(mut session: Session, Task { id, code, .. }: Task, json: bool) {
         }
         Err(error) => warn(&format!("{label}: {error:#}")),
     }
+    None
 }
