@@ -168,12 +168,18 @@ class ConsoleTest(unittest.TestCase):
 
     @contextlib.contextmanager
     def clicks_at_most(self, limit: int, **options: Any) -> Iterator[Page]:
-        """Opens the Overview. Fails if the block needs more clicks, or loads a URL."""
+        """Opens the Overview, and counts the clicks from there."""
         page = self.open(**options)
         expect(page.get_by_role("heading", name="Overview")).to_be_visible()
-        page.evaluate(COUNT_CLICKS)
-        yield page
-        clicks = page.evaluate("window.clicks")
+        with self.counting_clicks(limit):
+            yield page
+
+    @contextlib.contextmanager
+    def counting_clicks(self, limit: int) -> Iterator[None]:
+        """Fails if the block needs more clicks, or loads a URL."""
+        self.page.evaluate(COUNT_CLICKS)
+        yield
+        clicks = self.page.evaluate("window.clicks")
         self.assertIsNotNone(clicks, "the test loaded a URL instead of clicking")
         self.assertIn(clicks, range(1, limit + 1))
 

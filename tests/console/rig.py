@@ -40,7 +40,12 @@ CHROMIUM_FLAGS = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
-NODE_SETTINGS = {**STABLE_LEADER_ENV, "BESSEMER_DRAIN_DELAY_MS": "0"}
+NODE_SETTINGS = {
+    **STABLE_LEADER_ENV,
+    "BESSEMER_DRAIN_DELAY_MS": "0",
+    "BESSEMER_NOTIFY_INTERVAL_MS": "250",
+    "BESSEMER_NOTIFY_CLEAR_AFTER_MS": "2000",
+}
 
 
 _running = contextlib.ExitStack()

@@ -58,6 +58,10 @@ def views(shop: Shop) -> dict[str, str]:
         "task-groups": "/tasks/groups",
         "task-group": "/tasks/groups/spring-catalog",
         "task-limited": f"/tasks/{task('code=send-sms&state=waiting')}",
+        "applications": "/applications",
+        "application": "/applications/billing",
+        "application-resources": "/applications/billing/resources",
+        "project-notifications": "/project/notifications",
         "code": "/code",
         "code-limits": "/code/send-sms/limits",
         "code-settings": "/code/send-sms/settings",
@@ -69,7 +73,7 @@ def views(shop: Shop) -> dict[str, str]:
         below_project[f"project-{tab}"] = f"/project/{tab}"
     paths = {name: f"/ui/p/{shop.project}{path}" for name, path in below_project.items()}
     paths["cluster"] = "/ui/cluster"
-    for tab in ("runners", "pools", "backups", "sign-ins"):
+    for tab in ("runners", "pools", "backups", "notifications", "sign-ins"):
         paths[f"cluster-{tab}"] = f"/ui/cluster/{tab}"
     return paths
 

@@ -30,6 +30,17 @@ for part in $(seq 1 900); do echo "Aggregated partition $part of 900"; sleep 1; 
 """,
     "sync-inventory": 'echo "Synchronized 1,284 items"\n',
 }
+MANIFEST = """
+name = "billing"
+
+[code.send-invoice]
+file = "invoice.sh"
+rate = "{rate}"
+
+[schedules.monthly-invoices]
+code = "send-invoice"
+cron = "0 6 1 * *"
+"""
 QUEUES = {
     "orders": {"dead_letter": {"queue": "orders-dead", "max_reservations": 1}},
     "emails": {},
@@ -58,6 +69,7 @@ class Shop:
         self.create_code()
         self.create_keys_and_groups()
         self.create_refunds()
+        self.create_application()
         for name, role in (("admins", "owner"), ("deploy-ci", "member"), ("support", "reader")):
             self.api("POST", "tokens", {"name": name, "role": role})
         self.api(
@@ -126,6 +138,18 @@ class Shop:
         dead = {"queue": "orders-dead", "max_reservations": 2}
         self.api("PUT", "queues/refunds", {"worker": {"code": "pay-refund"}, "dead_letter": dead})
         self.submit("check-return", {"order": 4711})
+
+    def create_application(self) -> None:
+        """Two deploys, of which the second is broken."""
+        source = self.nodes.directory / "billing"
+        source.mkdir()
+        for command, rate in (("echo Sent", "50/s"), ("ecoh Sent", "5/s")):
+            (source / "invoice.sh").write_text(command)
+            (source / "bessemer.app.toml").write_text(MANIFEST.format(rate=rate))
+            self.nodes.cli("deploy", project=self.project, cwd=source)
+            for delay_ms in (0, 0, 0, 86_400_000):
+                self.submit("send-invoice", self.order(), delay_ms=delay_ms)
+        self.cli("notify", "add", "on-call", "--url", f"{self.nodes.url()}/hooks/chat")
 
     def order(self) -> dict[str, Any]:
         return {

@@ -7,6 +7,7 @@ import urllib.request
 import zipfile
 
 from console_support import expect, segment
+from testkit import temporary_directory
 from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest, file
 
 
@@ -53,9 +54,9 @@ class Code(WorkTest):
         expect(row).to_contain_text("100%")
         row.get_by_role("button").click()
         upload = self.field("Or use a file's bytes")
-        upload.set_input_files(file("large", bytes(70_000)))
+        upload.set_input_files(file("large", bytes(1_100_000)))
         self.confirm("Run task")
-        self.expect_error("up to 64 KiB")
+        self.expect_error("up to 1 MiB")
         upload.set_input_files(file("bytes", BINARY))
         self.confirm("Run task")
         task = self.ended(self.opened("tasks"))
@@ -129,7 +130,8 @@ class Code(WorkTest):
     def test_pause_webhook_and_routes_of_a_hostile_name(self) -> None:
         self.put_code(HOSTILE, f"true # {HOSTILE}")
         code = f"codes/{segment(HOSTILE)}"
-        self.api("PUT", "routes", {"method": "POST", "path": "/hooks/x", "code": HOSTILE})
+        route = {"method": "POST", "path": "/hooks/{x}", "event_format": "http_api"}
+        self.api("PUT", "routes", {**route, "code": HOSTILE})
         self.api("PUT", "routes", {"method": "POST", "path": "/other", "queue": "other"})
         self.submit(HOSTILE, 2, delay_ms=3_600_000)
         page = self.open("code")
@@ -148,7 +150,8 @@ class Code(WorkTest):
         self.assertFalse(self.api("GET", code)["paused"])
 
         self.link("Webhook and routes").click()
-        expect(self.rows("Routes")).to_contain_text([f"/r/{self.project}/hooks/x"])
+        expect(self.rows("Routes")).to_contain_text([f"/r/{self.project}/hooks/{{x}}"])
+        expect(self.rows("Routes")).to_contain_text(["http_api"])
         expect(self.rows("Routes")).to_have_count(1)
         self.check_page()
         self.button("Create webhook URL").click()
@@ -168,3 +171,60 @@ class Code(WorkTest):
         self.open(f"code/{segment(HOSTILE)}/triggers", role="reader")
         expect(self.page.get_by_text("needs the owner role")).to_be_visible()
         expect(self.page.get_by_role("main").get_by_role("button")).to_have_count(0)
+
+    def test_waiting_tasks_move_after_an_upload_and_with_a_rollback(self) -> None:
+        self.put_code("pinned", "echo one")
+        task, _ = self.submit("pinned", 2, delay_ms=3_600_000)
+        page = self.open("code/pinned/revisions", role="member")
+        self.button("New revision").click()
+        self.field("Command").fill("echo two")
+        self.confirm("Create revision")
+        notice = page.get_by_text("2 tasks wait on older revisions")
+        expect(notice).to_be_visible()
+        self.check_page()
+        self.button("Move to newest").click()
+        self.confirm("Move 2 tasks")
+        expect(notice).to_have_count(0)
+        self.button("Roll back").click()
+        self.field("Move 2 waiting tasks to the new revision").check()
+        self.confirm("Roll back to revision 1")
+        expect(self.rows("Revisions")).to_have_count(3)
+        self.assertEqual(self.api("GET", f"tasks/{task}")["revision"], 3)
+
+
+class Figures(WorkTest):
+    def test_only_final_failures_are_red_and_the_list_sorts_by_its_figures(self) -> None:
+        marks = self.enterContext(temporary_directory())
+        self.put_code("flaky", f'! mkdir "{marks}/$(cat)"', retries=1, retry_delay_ms=1)
+        for payload in "abc":
+            retry = self.ended(self.submit("flaky", payload=payload)[0])["again"]
+            self.assertEqual(self.ended(retry)["state"], "complete")
+        page = self.open(role="reader")
+        red = page.get_by_role("main").locator(".tone-bad, .text-bad")
+        for view, text in (("", "Needed retries"), ("code/flaky", "100%"), ("code", "100%")):
+            page.goto(self.url(view))
+            expect(page.get_by_text(text)).to_be_visible()
+            self.check_page()
+            expect(red).to_have_count(0)
+
+        self.put_code("broken", "exit 1")
+        self.put_code("absent", "true")
+        self.ended(self.submit("broken")[0])
+        self.button("Last hour").click()
+        names = self.rows("Code packages").locator("th a")
+        self.link("Rate").click()
+        expect(names).to_have_text(["flaky", "broken", "absent"])
+        for column in ("Wait", "Run time"):
+            self.link("Failures").click()
+            expect(names).to_have_text(["broken", "absent", "flaky"])
+            self.link(column).click()
+            expect(names.last).to_have_text("absent")
+        expect(red).to_have_text(["1"])
+
+    def test_run_time_leaves_out_the_cold_start(self) -> None:
+        task = {"id": "1", "code": "cold", "state": "complete", "message": "", "run_ms": 40}
+        task |= {"created_at_ms": 1000, "started_at_ms": 1000, "ended_at_ms": 4000}
+        page = self.open()
+        page.route("**/api/**/tasks?*", lambda route: route.fulfill(json={"tasks": [task]}))
+        page.get_by_role("link", name="Tasks", exact=True).click()
+        expect(page.locator('td[data-label="Run time"]')).to_have_text("40ms")

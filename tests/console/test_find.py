@@ -103,3 +103,23 @@ class Results(FindTest):
         self.post("z-one", ["pallet"])
         self.find("pallet")
         expect(self.rows("Messages")).to_have_count(1)
+
+
+class ManyFunctions(FindTest):
+    def test_a_reference_and_a_function_beyond_the_first_page_are_found(self) -> None:
+        for number in range(101):
+            self.put_code(f"shop.f{number:03}", "true")
+        self.api("PUT", "codes/shop.last", {"command": "true", "on_abort": "shop.f000"})
+        self.api("POST", "tasks", {"tasks": [{"code": "shop.last", "reference": "<b>a/7"}]})
+        page = self.open("code", role="reader")
+        page.get_by_label("Filter by name").fill("LAST")
+        expect(self.rows("Code packages")).to_have_count(1)
+        self.check_page()
+        self.link("shop.last").click()
+        self.link("Settings").click()
+        expect(self.link("shop.f000")).to_be_visible()
+        page.goto(self.url("tasks"))
+        page.get_by_label("Code package").select_option("shop.last")
+        self.find("<b>a/7")
+        self.rows("Ids and names").get_by_role("link", name="<b>a/7").click()
+        expect(self.button("Copy reference")).to_be_visible()

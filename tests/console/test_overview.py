@@ -35,8 +35,9 @@ class Overview(OverviewTest):
         expect(self.tile("Failed tasks")).to_have_text("3")
         expect(page.locator(".stat", has_text="Posted")).to_contain_text("1.23K in 1 hour")
         attention = page.get_by_role("region", name="Needs attention")
-        expect(attention.get_by_role("link", name="Tasks failing: fail")).to_have_attribute(
-            "href", f"/ui/p/{self.project}/tasks/failures?code=fail"
+        expect(attention.get_by_role("link", name="Tasks failed: fail")).to_have_attribute(
+            "href",
+            f"/ui/p/{self.project}/tasks/failures?code=fail&not_retried=true&ended_since=24h",
         )
 
         backlog = page.get_by_role("group", name="Backlog in the last hour. Peak 1,234")
@@ -72,7 +73,7 @@ class Charts(OverviewTest):
         counts = {"posted": 30, "acked": 15, "dead_lettered": 1, "push_failed": 2}
         counts |= {"redelivered": 3, "expired": 4, "tasks_complete": 5, "tasks_failed": 6}
         for point in stats["points"]:
-            point.update(counts)
+            point.update(counts, tasks_final_failures=2)
         stats["now_ms"] = stats["points"][-1]["at_ms"] + stats["step_ms"]
         stats["current"]["queues"] = 1
         page = self.new_page()
@@ -82,7 +83,7 @@ class Charts(OverviewTest):
         expect(self.tile("Acked")).to_have_text("1/s")
         for chart, text in (
             ("Throughput", "Posted 2/s Acked 1/s"),
-            ("Tasks", "Complete 5 Failed 6"),
+            ("Tasks", "Complete 5 Retried 4 Failed 2"),
             ("Delivery failures", "Dead letters 1 Pushes 2 Redelivered 3 Expired 4"),
         ):
             plot = page.get_by_role("group", name=f"{chart} in the last 15 minutes")
@@ -100,6 +101,15 @@ class OldCluster(OverviewTest):
         page.goto(f"{self.url()}#token={self.token()}")
         expect(page.get_by_text("bessemer cluster upgrade")).to_be_visible()
         expect(page.get_by_text("Nothing needs attention")).to_be_visible()
+
+    def test_failures_are_reported_without_the_newer_kind(self) -> None:
+        page = self.new_page()
+        item = {"kind": "tasks_failing", "subject": "resize", "detail": "3 of 20 tasks failed."}
+        problem = {"code": "UpgradeRequired", "detail": "cluster version 4 is required"}
+        page.route("**/attention", lambda route: route.fulfill(json={"items": [item]}))
+        page.route("**/code-stats", lambda route: route.fulfill(status=409, json=problem))
+        page.goto(f"{self.url()}#token={self.token()}")
+        expect(page.get_by_role("link", name="High failure rate: resize")).to_be_visible()
 
 
 class Outages(OverviewTest):

@@ -118,9 +118,9 @@ class Schedules(WorkTest):
 
         self.button("Edit").click()
         self.field("Runs").select_option("interval")
-        self.field("Interval").fill("10s")
+        self.field("Interval").fill("9s")
         self.confirm("Save")
-        self.expect_error("at least 1m")
+        self.expect_error("at least 10s")
         self.field("Interval").fill("1h30m")
         self.field("Start").fill("2039-01-01T08:00")
         self.expect_preview("2039, 08:00", "09:30", "11:00")
@@ -198,3 +198,23 @@ class Schedules(WorkTest):
         self.link("gone").click()
         expect(page.locator(".notice")).to_contain_text(message)
         expect(page.locator(".stat").filter(has_text="Failed to start")).to_contain_text("1")
+
+
+class Skipping(WorkTest):
+    def test_runs_that_are_skipped_behind_a_task_are_flagged(self) -> None:
+        self.put_code("sync", "true")
+        body = {"name": "stock", "task": {"code": "sync"}, "every_ms": 10_000, "overlap": "skip"}
+        self.api("POST", "schedules", {"schedules": [body]})
+        self.addCleanup(self.cli, "schedule", "cancel", "stock")
+        self.until(lambda: self.api("GET", "schedules/stock").get("last_success_task"))
+        self.api("POST", "codes/sync/pause")
+        self.until(lambda: self.api("GET", "schedules/stock").get("skipped_in_a_row"))
+        found = self.api("GET", "schedules/stock")
+        page = self.open("schedules", role="reader")
+        expect(page.locator('td[data-label="Last success"] time')).to_be_visible()
+        self.check_page()
+        self.rows("Schedules").get_by_role("link", name="skipped").click()
+        expect(page.locator(".notice")).to_contain_text(found["running_task"])
+        self.check_page()
+        page.get_by_role("link", name="Last success").click()
+        self.assertEqual(self.opened("tasks"), found["last_success_task"])

@@ -198,6 +198,30 @@ class BulkRetry(WorkTest):
         expect(summary).to_have_text("Retried 10 of 10 tasks.")
         self.assertEqual(self.api("GET", "codes/bulk")["waiting"], 511)
 
+    def test_the_undo_of_a_cancellation_keeps_the_due_times(self) -> None:
+        self.put_code("later", "true")
+        earlier, *tasks = self.submit("later", 3, delay_ms=86_400_000)
+        due = self.api("GET", f"tasks/{earlier}")["delayed_until_ms"]
+        self.api("POST", f"tasks/{earlier}/cancel", {})
+        page = self.open("tasks?code=later", role="member")
+        self.button("Cancel all…").click()
+        self.confirm("Cancel 2 tasks")
+        self.confirm("Undo")
+        self.field("Keep the due times").uncheck()
+        expect(self.dialog()).to_contain_text("2 tasks will start early")
+        self.check_page()
+        self.field("Keep the due times").check()
+        self.confirm("Retry 2 tasks")
+        expect(self.dialog().get_by_role("status")).to_have_text("Retried 2 of 2 tasks.")
+
+        page.goto(self.url(f"tasks/{earlier}"))
+        self.button("Retry").click()
+        self.confirm("Retry 1 task")
+        self.opened("tasks", other_than=earlier)
+        for task in earlier, *tasks:
+            retry = self.api("GET", f"tasks/{self.ended(task)['again']}")
+            self.assertEqual(retry["delayed_until_ms"], due)
+
 
 class OneTask(WorkTest):
     def test_details_result_and_links(self) -> None:

@@ -24,6 +24,7 @@ export const PAGES = [
   { id: "overview", label: "Overview" },
   { id: "queues", label: "Queues" },
   { id: "tasks", label: "Tasks" },
+  { id: "applications", label: "Applications" },
   { id: "code", label: "Code" },
   { id: "schedules", label: "Schedules" },
   { id: "project", label: "Project" },
@@ -36,10 +37,13 @@ const loaded = new Map();
 /** @param {string} id */
 async function load(id) {
   const directory = `${ROOT}/assets/pages/${id}`;
-  const styles = new Promise((onload, onerror) => {
-    const attributes = { rel: "stylesheet", href: `${directory}/${id}.css`, onload, onerror };
-    document.head.append(Object.assign(document.createElement("link"), attributes));
-  });
+  // The page `attention` only redirects.
+  const styles =
+    id !== "attention" &&
+    new Promise((onload, onerror) => {
+      const attributes = { rel: "stylesheet", href: `${directory}/${id}.css`, onload, onerror };
+      document.head.append(Object.assign(document.createElement("link"), attributes));
+    });
   const [module] = await Promise.all([import(`${directory}/index.js`), styles]);
   loaded.set(id, module.default);
 }
@@ -77,7 +81,7 @@ class Boundary extends Component {
 /** @param {PageProps & {id: string}} props */
 export function Page({ id, ...props }) {
   const [status, setStatus] = useState("loading");
-  const known = id === "search" || PAGES.some((page) => page.id === id);
+  const known = id === "search" || id === "attention" || PAGES.some((page) => page.id === id);
   useEffect(() => {
     if (!known || loaded.has(id)) return;
     load(id).then(

@@ -43,7 +43,7 @@ const RUNNER_COMMAND =
   "bessemer runner --nodes URL --token-file token --dir data --task-user nobody";
 
 /** Label and tone by runner state. @type {Record<string, [string, string] | undefined>} */
-const STATES = {
+export const STATES = {
   active: ["Active", "ok"],
   draining: ["Draining", "warn"],
   drained: ["Drained", "neutral"],

@@ -16,6 +16,7 @@ import {
   useGet,
 } from "../../kit.js";
 import { Prose } from "../../ui/prose.js";
+import { Notifications } from "../project/notifications.js";
 import { Backups } from "./backups.js";
 import { Pools, Runners } from "./fleet.js";
 import { health } from "./model.js";
@@ -31,6 +32,7 @@ const TABS = [
   { id: "runners", label: "Runners", view: Runners },
   { id: "pools", label: "Pools", view: Pools },
   { id: "backups", label: "Backups", view: Backups },
+  { id: "notifications", label: "Notifications", view: () => h(Notifications, {}) },
   { id: "sign-ins", label: "Sign-ins", view: SignIns },
 ];
 

@@ -19,8 +19,10 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { ApplicationLink } from "../applications/common.js";
 import { RunDialog } from "../tasks/actions.js";
 import { LimitsView } from "./limits.js";
+import { OlderRevisions } from "./move.js";
 import { Overview } from "./overview.js";
 import { Revisions } from "./revisions.js";
 import { SettingsView, Starts } from "./settings.js";
@@ -100,6 +102,7 @@ export function CodePage({ project, name, tab = "overview", query }) {
           { tone: "warn", title: "New tasks do not start while it is paused" },
           `${plural(code.waiting, "task is", "tasks are")} waiting.`,
         ),
+      h(OlderRevisions, { project, codes: [code] }),
       h(Tabs, { label: "Views of the code package", items }),
       current === "overview" && h(Overview, { project, code, query }),
       current === "limits" && h(LimitsView, { project, code }),
@@ -117,7 +120,20 @@ export function CodePage({ project, name, tab = "overview", query }) {
         h(Badge, { key: "revision" }, `Revision ${shown.revision}`),
         shown.paused && h(Badge, { key: "paused", tone: "warn" }, "Paused"),
       ],
-      description: shown && h(Starts, { of: shown }),
+      description:
+        shown &&
+        h(
+          "span",
+          null,
+          h(Starts, { of: shown }),
+          shown.application &&
+            h(
+              "span",
+              null,
+              " · in the application ",
+              h(ApplicationLink, { project, name: shown.application }),
+            ),
+        ),
       actions: shown && h(Actions, { project, code: shown }),
     }),
     h(Panel, { of: poll, render }),

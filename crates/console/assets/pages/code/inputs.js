@@ -32,6 +32,12 @@
  * @property {string} [pool]
  * @property {number} [timeout_ms]
  * @property {number} [memory_mib]
+ * @property {boolean} [lambda_compat]
+ * @property {boolean} [on_workers]
+ * @property {boolean} [at_most_once]
+ * @property {string} [on_abort]
+ * @property {number} [instance_concurrency]
+ * @property {"pinned" | "latest"} [revision_policy]
  * @property {string} [git_commit]
  */
 
@@ -54,7 +60,12 @@ export const SETTING_INPUTS = {
   memory_mib: { label: "Memory in MiB", type: "number", min: 16, placeholder: "Runner's limit" },
   concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
   warm_min: { label: "Instances kept ready per runner", type: "number", min: 0, max: 100, placeholder: "0" },
+  instance_concurrency: { label: "Tasks per instance", type: "number", min: 1, max: 1000, placeholder: "1, or a worker's threads" },
+  lambda_compat: { label: "Private /tmp and Lambda's rules", type: "checkbox" },
   reuse: { label: "Reuse a container for consecutive tasks", type: "checkbox" },
+  on_abort: { label: "On abort", type: "text", placeholder: "No code package" },
+  at_most_once: { label: "Fail a lost task instead of running it again", type: "checkbox" },
+  revision_policy: { label: "Revision of waiting tasks", type: "select", options: ["pinned", "latest"] },
   pool: { label: "Default pool", type: "text", placeholder: "default" },
   timeout_ms: { label: "Default timeout", type: "duration", min: 1000, placeholder: "1h" },
 };

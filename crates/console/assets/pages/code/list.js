@@ -5,65 +5,64 @@ import {
   Button,
   Card,
   Empty,
+  errorMessage,
   formatCount,
-  formatPercent,
   h,
+  Notice,
   openDialog,
   PageHeader,
   Pager,
   Panel,
   path,
+  SearchBox,
+  Segmented,
+  setQuery,
   Table,
   Time,
-  useGet,
   useSession,
 } from "../../kit.js";
 import { useListing } from "../../lib/listing.js";
 import { RunDialog } from "../tasks/actions.js";
 import { CodeLink } from "../tasks/common.js";
 import { Starts } from "./settings.js";
+import { statsColumns, useCodeStats } from "./stats.js";
 import { UploadDialog } from "./upload.js";
 
 /** @typedef {import("./settings.js").Code} Code */
 
-const USAGE_DAYS = 7;
-const DAY_MS = 86_400_000;
+const PERIODS = [
+  { value: "hour", label: "Last hour", days: 0 },
+  { value: "today", label: "Today", days: 1 },
+  { value: "", label: "7 days", days: 7 },
+  { value: "30d", label: "30 days", days: 30 },
+];
 
 /** @param {number} value */
 const count = (value) => h("span", { className: value ? undefined : "muted" }, formatCount(value));
 
-/** The success rate of each code package, if one response holds all recent usage. @param {string} project */
-function useSuccessRate(project) {
-  const from = new Date(Date.now() - (USAGE_DAYS - 1) * DAY_MS).toISOString().slice(0, 10);
-  const url = path`/v1/projects/${project}/usage`;
-  const { data, error } = useGet(url, { from, per_page: 1000 }, { everyMs: 30_000 });
-  if (error || data?.next) return undefined;
-  /** @type {{code: string, complete: number, error: number, timed_out: number}[]} */
-  const days = data?.days ?? [];
-  /** @param {Code} code */
-  return ({ name }) => {
-    let [complete, failed] = [0, 0];
-    for (const day of days.filter(({ code }) => code === name)) {
-      complete += day.complete;
-      failed += day.error + day.timed_out;
-    }
-    const rate = complete / (complete + failed);
-    const className = Number.isNaN(rate) ? "muted" : rate < 0.9 ? "text-bad" : undefined;
-    return h("span", { className }, formatPercent(rate));
-  };
-}
-
-/** @param {{project: string, listing: import("../../lib/listing.js").Listing}} props */
-function CodeTable({ project, listing }) {
+/**
+ * @param {{project: string, listing: import("../../lib/listing.js").Listing,
+ *   stats: import("./stats.js").CodeStats}} props
+ */
+function CodeTable({ project, listing, stats }) {
   const { can } = useSession();
-  const successRate = useSuccessRate(project);
   /** @param {Code} code */
-  const title = ({ name, paused }) =>
+  const title = (code) =>
     h(
       "div",
-      { className: "row" },
-      h(CodeLink, { project, name }),
-      paused && h(Badge, { tone: "warn" }, "Paused"),
+      null,
+      h(
+        "div",
+        { className: "row" },
+        h(CodeLink, { project, name: code.name }),
+        code.paused && h(Badge, { tone: "warn" }, "Paused"),
+      ),
+      h(
+        "div",
+        { className: "muted small code-starts" },
+        `Revision ${code.revision} · `,
+        h(Starts, { of: code }),
+      ),
     );
   /** @param {Code} code */
   const run = ({ name }) => {
@@ -82,10 +81,8 @@ function CodeTable({ project, listing }) {
       "A code package is the program that tasks run: a script, a zip or a container image.",
     ),
     columns: [
-      { label: "Name", sort: (row) => row.name, cell: title },
-      { label: "Command", wide: true, cell: (code) => h(Starts, { of: code }) },
-      { label: "Revision", numeric: true, cell: (code) => code.revision },
-      successRate && { label: `Success, ${USAGE_DAYS} days`, numeric: true, cell: successRate },
+      { label: "Name", wide: true, sort: (row) => row.name, cell: title },
+      ...statsColumns(project, stats),
       {
         label: "Waiting",
         sort: (row) => row.waiting,
@@ -109,28 +106,55 @@ function CodeTable({ project, listing }) {
 }
 
 /** @param {{project: string, query: Record<string, string>}} props */
-export function CodeList({ project, query: { sort } }) {
+export function CodeList({ project, query: { sort, name = "", period } }) {
+  const { value, days } = PERIODS.find((one) => one.value === period) ?? PERIODS[2];
+  const stats = useCodeStats(project, days);
   const { can } = useSession();
-  const list = useListing(path`/v1/projects/${project}/codes`, "codes");
+  const list = useListing(path`/v1/projects/${project}/codes`, "codes", { whole: Boolean(name) });
+  /** @param {Code} code */
+  const matches = (code) => code.name.toLowerCase().includes(name.toLowerCase());
   const onClick = () => openDialog((onClose) => h(UploadDialog, { project, onClose }));
   return h(
     "div",
     { className: "stack" },
     h(PageHeader, {
       title: "Code",
+      description:
+        "Failures are counted after all automatic retries. Wait and run time are means. Days are in UTC.",
       actions:
         can("member", "deploy") &&
         h(Button, { kind: "primary", icon: "upload", onClick }, "Upload code"),
     }),
     h(
+      "div",
+      { className: "toolbar" },
+      h(SearchBox, { label: "Filter by name", param: "name" }),
+      h(Segmented, {
+        label: "Period",
+        value,
+        options: PERIODS,
+        onChange: (period) => setQuery({ period }),
+      }),
+    ),
+    stats.error &&
+      !list.error &&
+      h(Notice, { tone: "warn", title: "No figures for this period" }, errorMessage(stats.error)),
+    h(
       Card,
       { flush: true },
       h(Panel, {
         of: list,
-        render: (listing) => [
-          h(CodeTable, { key: "table", project, listing }),
-          !sort && h(Pager, { key: "pager", next: listing.next }),
-        ],
+        render: (all) => {
+          const listing = { ...all, rows: all.rows.filter(matches) };
+          if (name && listing.rows.length === 0) {
+            const limit = all.partial && `Only the first ${all.rows.length} were examined.`;
+            return h(Empty, { icon: "search", title: "No code package matches" }, limit);
+          }
+          return [
+            h(CodeTable, { key: "table", project, listing, stats }),
+            !sort && !name && h(Pager, { key: "pager", next: listing.next }),
+          ];
+        },
       }),
     ),
   );

@@ -18,28 +18,35 @@ import {
   useGet,
 } from "../../kit.js";
 import { RecentTasks } from "../tasks/recent.js";
+import { successRate } from "./stats.js";
 
 /**
  * @typedef {import("./settings.js").CodeProps} Props
- * @typedef {{complete: number, error: number, timed_out: number, cancelled: number}} Counts
+ * @typedef {{complete: number, error: number, timed_out: number, cancelled: number,
+ *   final_failures: number}} Counts
  * @typedef {Counts & {run_ms: number, run_ms_p50?: number, run_ms_p95?: number, run_ms_p99?: number,
- *   wait_ms_p50?: number, wait_ms_p95?: number, days: (Counts & {day: string})[]}} Stats
+ *   wait_ms_p50?: number, wait_ms_p95?: number, unresolved_failures: number,
+ *   days: (Counts & {day: string})[]}} Stats
  */
 
 const RANGES = ["7", "30", "90"];
 /** @type {{label: string, value: (day: Counts) => number, color: string}[]} */
 const SERIES = [
   { label: "Complete", value: (day) => day.complete, color: "green" },
-  { label: "Error", value: (day) => day.error, color: "red" },
-  { label: "Timed out", value: (day) => day.timed_out, color: "amber" },
+  {
+    label: "Retried",
+    value: (day) => day.error + day.timed_out - day.final_failures,
+    color: "amber",
+  },
+  { label: "Failed", value: (day) => day.final_failures, color: "red" },
   { label: "Cancelled", value: (day) => day.cancelled, color: "gray" },
 ];
 
 /** @param {Props & {stats?: Stats, days: string}} props */
 function Figures({ project, code: { name: code, waiting, running }, stats, days }) {
-  const failed = stats && stats.error + stats.timed_out;
+  const unresolved = stats?.unresolved_failures;
   // A cancellation says nothing about the code.
-  const ended = stats && stats.complete + stats.error + stats.timed_out;
+  const ended = stats && stats.complete + stats.final_failures;
   /** @param {string} state */
   const tasks = (state) => href(project, "tasks", [], { code, state });
   return h(
@@ -47,14 +54,16 @@ function Figures({ project, code: { name: code, waiting, running }, stats, days 
     { className: "stats" },
     h(Stat, {
       label: "Success rate",
-      value: formatPercent(ended ? stats.complete / ended : undefined),
+      value: formatPercent(stats && successRate(stats)),
       hint: stats && `Of ${plural(ended ?? 0, "task")} in ${days} days`,
     }),
     h(Stat, {
       label: "Failed",
-      value: formatCount(failed),
-      tone: failed ? "bad" : undefined,
-      hint: "See the causes",
+      value: formatCount(stats?.final_failures),
+      tone: unresolved ? "bad" : undefined,
+      hint: unresolved
+        ? `${formatCount(unresolved)} unresolved in 24 hours`
+        : "After all automatic retries",
       href: href(project, "tasks", ["failures"], { code }),
     }),
     h(Stat, {
@@ -121,7 +130,7 @@ export function Overview({ project, code, query }) {
       current &&
         h(
           Card,
-          { title: "Durations", description: "Percentiles are estimates" },
+          { title: "Durations", description: "Estimates. Run time excludes cold starts." },
           h(Durations, { stats: current }),
         ),
     ),

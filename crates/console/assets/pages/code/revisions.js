@@ -6,21 +6,21 @@ import {
   Badge,
   Button,
   Card,
-  Confirm,
   download,
+  FormDialog,
   formatBytes,
   h,
   openDialog,
   Pager,
   Panel,
   path,
-  plural,
   Table,
   Time,
   useGet,
   useSession,
 } from "../../kit.js";
-import { differences, Starts } from "./settings.js";
+import { MoveField } from "./move.js";
+import { differences, Starts, shortHash } from "./settings.js";
 import { announce } from "./upload.js";
 
 /**
@@ -28,36 +28,34 @@ import { announce } from "./upload.js";
  * @typedef {import("./settings.js").Revision} Revision
  */
 
-/** Keeps a suffix such as `-dirty`. @param {string} [hash] */
-const shortHash = (hash) =>
-  hash
-    ? h("code", { className: "nowrap", title: hash }, hash.replace(/^([\da-f]{12})[\da-f]+/, "$1"))
-    : h("span", { className: "muted" }, "–");
-
 /** @param {Props & {target: Revision, onClose: () => void}} props */
 function RollbackDialog({ project, code, target, onClose }) {
   const { revision } = target;
   const differing = differences(code, target);
-  /** @param {string} key */
-  async function onConfirm(key) {
+  /** @param {Record<string, any>} values @param {string} key */
+  async function onSubmit({ move_waiting }, key) {
     const url = path`/v1/projects/${project}/codes/${code.name}/rollback`;
-    announce(await api.post(url, { revision }, { key }));
+    announce(await api.post(url, { revision, move_waiting: move_waiting || undefined }, { key }));
   }
   return h(
-    Confirm,
+    FormDialog,
     {
       title: `Roll back ${code.name}?`,
-      confirm: `Roll back to revision ${revision}`,
+      submit: `Roll back to revision ${revision}`,
       onClose,
-      onConfirm,
+      onSubmit,
     },
     h("p", null, `A new revision gets the files and the settings of revision ${revision}.`),
     differing.length > 0 && h("p", null, "This changes: ", h("strong", null, differing.join(", "))),
     h(
       "p",
       null,
-      `${plural(code.waiting + code.running, "unfinished task")} will keep their revision.`,
+      "Rate limits and limits per key stay as they are.",
+      code.application && " To restore them too, roll back the application.",
     ),
+    target.revision_policy === "latest"
+      ? h("p", null, "Waiting tasks will run the new revision.")
+      : h(MoveField, { code }),
   );
 }
 

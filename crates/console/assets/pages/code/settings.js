@@ -19,7 +19,8 @@ import { SETTING_INPUTS } from "./inputs.js";
  * @typedef {Settings & {revision: number, package_bytes?: number, package_checksum?: string,
  *   created_at_ms: number}} Revision
  * @typedef {Revision & {name: string, paused: boolean, changed_at_ms: number, waiting: number,
- *   running: number, limits?: import("./inputs.js").Limits}} Code
+ *   running: number, limits?: import("./inputs.js").Limits, application?: string,
+ *   waiting_on_older_revisions?: number}} Code
  * @typedef {{project: string, code: Code}} CodeProps
  */
 
@@ -31,6 +32,8 @@ const WORDED = [
   ["handler", "handler"],
   ["warm", "warm process"],
   ["warm_min", "instances kept ready"],
+  ["lambda_compat", "Lambda compatibility"],
+  ["on_workers", "where it runs"],
   ["runtime", "runtime"],
   ["stack", "stack"],
   ["image", "image"],
@@ -50,6 +53,8 @@ const WORDED = [
   ["writable_root", "writable root"],
   ["on_success", "on success"],
   ["on_failure", "on failure"],
+  ["on_abort", "on abort"],
+  ["at_most_once", "at most once"],
 ];
 
 /** Any other setting is shown under the label of its input. */
@@ -69,6 +74,12 @@ export function differences(a, b) {
   const differing = COMPARED.filter(([key]) => JSON.stringify(a[key]) !== JSON.stringify(b[key]));
   return differing.map(([, label]) => label);
 }
+
+/** Keeps a suffix such as `-dirty`. @param {string} [hash] */
+export const shortHash = (hash) =>
+  hash
+    ? h("code", { className: "nowrap", title: hash }, hash.replace(/^([\da-f]{12})[\da-f]+/, "$1"))
+    : h("span", { className: "muted" }, "–");
 
 /** What a revision starts. @param {{of: Settings}} props */
 export function Starts({ of: { command, handler, file_name, image } }) {
@@ -94,6 +105,10 @@ export function SettingsView({ project, code }) {
       ["Command", mono(code.command)],
       ["File to run", mono(code.file_name)],
       ["Handler", mono(code.handler)],
+      code.on_workers && [
+        "Runs on",
+        h("a", { href: href(project, "project", ["workers"]) }, "Workers"),
+      ],
       ["Runtime", code.runtime],
       ["Stack", code.stack],
       ["Image", mono(code.image)],
@@ -116,10 +131,13 @@ export function SettingsView({ project, code }) {
       ["Priority", code.priority],
       ["Process", code.warm ? "Warm" : "New for each task"],
       code.warm_min && ["Kept ready", `${code.warm_min} per runner`],
+      code.lambda_compat && ["Lambda compatibility", "On"],
       ["Container reuse", code.reuse ? "On" : "Off"],
       ...PLAIN.map(({ name, label, type }) => [label, plainValue(type, code[name])]),
       ["On success", code.on_success && h(DestinationLink, { project, to: code.on_success })],
       ["On failure", code.on_failure && h(DestinationLink, { project, to: code.on_failure })],
+      code.on_abort && ["On abort", h(DestinationLink, { project, to: { code: code.on_abort } })],
+      code.at_most_once && ["Lost tasks", "Fail, and do not run again"],
     ],
   });
   const environment = h(KeyValues, {

@@ -29,7 +29,7 @@ import { INHERITED } from "../tasks/common.js";
 /**
  * @typedef {import("./settings.js").CodeProps} Props
  * @typedef {{method: string, path: string, code?: string, auth: string, pool?: string,
- *   rate_per_s?: number, url_path: string}} Route
+ *   rate_per_s?: number, event_format?: string, url_path: string}} Route
  */
 
 const TOKEN_NAME_BYTES_MAX = 255;
@@ -125,6 +125,7 @@ function Routes({ project, code: { name } }) {
         { label: "Route", cell: (route) => `${route.method} ${route.path}` },
         { label: "URL", wide: true, cell: url },
         { label: "Authentication", cell: (route) => h(Badge, null, route.auth) },
+        { label: "Event format", cell: (route) => route.event_format ?? "Default" },
         { label: "Pool", cell: (route) => route.pool || INHERITED },
         {
           label: "Rate limit",

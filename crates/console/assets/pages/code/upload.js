@@ -13,11 +13,13 @@ import {
   newKey,
   openDialog,
   path,
+  plural,
   Text,
   toast,
 } from "../../kit.js";
 import { editableVariables, settingChanges } from "./changes.js";
 import { SETTING_INPUTS } from "./inputs.js";
+import { MoveField } from "./move.js";
 import { zipOf } from "./zip.js";
 
 /** @typedef {import("./settings.js").Settings} Settings */
@@ -38,10 +40,11 @@ const TRAILING = Object.keys(SETTING_INPUTS).filter(
 
 /**
  * Reports a new revision. Warnings and removed settings need more time to read than a toast gives.
- * @param {{name: string, revision: number, warnings?: string[], dropped_settings?: string[]}} created
+ * @param {{name: string, revision: number, warnings?: string[], dropped_settings?: string[],
+ *   moved?: number}} created
  */
-export function announce({ name, revision, warnings = [], dropped_settings = [] }) {
-  const title = `Created revision ${revision} of ${name}`;
+export function announce({ name, revision, warnings = [], dropped_settings = [], moved }) {
+  const title = `Created revision ${revision} of ${name}${moved ? `, and moved ${plural(moved, "task")}` : ""}`;
   const removed = `Settings that it no longer has: ${dropped_settings.join(", ")}`;
   const notes = dropped_settings.length > 0 ? [removed, ...warnings] : warnings;
   if (notes.length === 0) return toast(title);
@@ -138,7 +141,10 @@ export function UploadDialog({ project, code, onClose }) {
     const name = code?.name ?? values.name.trim();
     if (!name) throw new Error("Name must not be blank.");
     const url = path`/v1/projects/${project}/codes/${name}`;
-    const settings = settingChanges(previous, values);
+    const settings = {
+      ...settingChanges(previous, values),
+      move_waiting: values.move_waiting || undefined,
+    };
     const { file } = values;
     // A single script is what runs, unless there is a command or the user named another file.
     if (file && !isZip(file) && !values.command) settings.file_name ||= file.name;
@@ -202,6 +208,7 @@ export function UploadDialog({ project, code, onClose }) {
       defaultValue: previous.handler,
       hint: "A Python or Node function to call for each task, in a process that stays alive.",
     }),
+    code && code.revision_policy !== "latest" && h(MoveField, { code }),
     h(MoreFields, { settings: previous }),
   );
 }

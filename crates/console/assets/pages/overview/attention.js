@@ -3,6 +3,7 @@
 
 import {
   Badge,
+  Button,
   Card,
   Empty,
   h,
@@ -14,48 +15,57 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
+import { describeKind, itemHref } from "../attention/kinds.js";
+import { stripEscapes } from "../tasks/escapes.js";
 
 /**
- * @typedef {{tone: string, title: string, subject?: string, detail: string, href: string}} Item
- * @typedef {(subject: string) => [string, string[], Record<string, string>?]} Target
+ * @typedef {{tone: string, title: string, subject?: string, detail: string, error?: string,
+ *   href: string}} Item
+ * @typedef {{kind: string, subject: string, detail: string, error?: string}} Finding
  */
 
-/** The tone, title and view of each kind of ListAttention. @type {Record<string, [string, string, Target?] | undefined>} */
-const KINDS = {
-  quota: ["warn", "Quota nearly used", () => ["project", ["quotas"]]],
-  dead_letters: ["bad", "Dead letters", (queue) => ["queues", [queue, "dead-letters"]]],
-  subscriber_failing: ["bad", "Subscriber failing", (queue) => ["queues", [queue, "subscribers"]]],
-  tasks_failing: ["bad", "Tasks failing", (code) => ["tasks", ["failures"], { code }]],
-  task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],
-  code_missing: ["bad", "Code package missing", () => ["code", []]],
-  nodes_differ: ["bad", "Nodes differ in a setting"],
-  schedule_missed: ["warn", "Schedule missed", (id) => ["schedules", [id]]],
-  old_messages: ["warn", "Old messages", (queue) => ["queues", [queue]]],
-  tasks_waiting: ["warn", "Tasks waiting", (code) => ["tasks", [], { code, state: "waiting" }]],
-  code_paused: ["info", "Code package paused", (code) => ["code", [code]]],
-  buried_messages: ["warn", "Buried messages", (queue) => ["queues", [queue, "buried"]]],
-  queue_paused: ["info", "Queue paused", (queue) => ["queues", [queue]]],
-  multiplying_loop: ["bad", "Messages multiply in a loop", (queue) => ["queues", [queue]]],
-};
 const TONES = ["bad", "warn", "info"];
 
 /**
+ * `tasks_failing` also counts failures that were retried, so it is a finding only in a cluster that
+ * is too old for `tasks_failed`. Otherwise its items are in `retried`.
  * @param {string} project
- * @param {{kind: string, subject: string, detail: string}} item
- * @param {boolean} operator
- * @returns {Item}
  */
-function projectItem(project, { kind, subject, detail }, operator) {
-  // A newer node may report kinds that this console does not know.
-  const [tone, title, target] = KINDS[kind] ?? ["warn", kind.replaceAll("_", " ")];
-  const page = kind === "nodes_differ" && operator ? href("", "cluster") : href(project);
+export function useAttention(project) {
+  const poll = useGet(path`/v1/projects/${project}/attention`);
+  /** @type {Finding[]} */
+  const all = poll.error ? [] : (poll.data?.items ?? []);
+  const failed = all.filter(({ kind }) => kind === "tasks_failed").map(({ subject }) => subject);
+  const failing = all.filter(({ kind }) => kind === "tasks_failing");
+  // The statistics of the last hour need the same cluster version.
+  const unsure = failing.length > 0 && failed.length === 0;
+  const probe = useGet(
+    unsure ? path`/v1/projects/${project}/code-stats` : null,
+    {},
+    { everyMs: 60_000 },
+  );
+  if (probe.error) return { poll, findings: all, retried: [], unresolved: true };
   return {
-    tone,
-    title,
-    subject,
-    detail,
-    href: target ? href(project, ...target(subject)) : page,
+    poll,
+    findings: all.filter((item) => !failing.includes(item)),
+    retried:
+      unsure && probe.loading ? [] : failing.filter(({ subject }) => !failed.includes(subject)),
+    unresolved: failed.length > 0,
   };
+}
+
+/** @param {{project: string, items: Finding[]}} props */
+function Retried({ project, items }) {
+  const links = items.flatMap((item, index) => [
+    index > 0 && ", ",
+    h("a", { href: itemHref(project, item, false) }, h(Text, { value: item.subject, max: 40 })),
+  ]);
+  return h(
+    "p",
+    { className: "overview-remark muted small" },
+    "Needed retries in the last hour: ",
+    ...links,
+  );
 }
 
 /** @param {any} status The response of GetStatus. @returns {Item[]} */
@@ -78,9 +88,12 @@ function clusterItems(status) {
   return items;
 }
 
+/** A failure's message ends with its output, and that with the cause. @param {string} error */
+const lastLine = (error) => stripEscapes(error).trim().split("\n").at(-1);
+
 /** @param {{items: Item[]}} props */
 function List({ items }) {
-  const rows = items.map(({ tone, title, subject, detail, href }, index) =>
+  const rows = items.map(({ tone, title, subject, detail, error, href }, index) =>
     h(
       "li",
       { key: index },
@@ -98,6 +111,12 @@ function List({ items }) {
             subject && [": ", h(Text, { key: "subject", value: subject, max: 80 })],
           ),
           h("div", { className: "muted small" }, h(Text, { value: detail, max: 500 })),
+          error &&
+            h(
+              "div",
+              { className: "small" },
+              h(Text, { value: lastLine(error), max: 120, mono: true }),
+            ),
         ),
         h(Icon, { name: "right" }),
       ),
@@ -106,17 +125,18 @@ function List({ items }) {
   return h("ul", { className: "overview-attention" }, rows);
 }
 
-/** @param {{project: string}} props */
-export function Attention({ project }) {
+/** @param {{project: string, attention: ReturnType<typeof useAttention>}} props */
+export function Attention({ project, attention: { poll, findings, retried } }) {
   const operator = useSession().can("operator");
-  const attention = useGet(path`/v1/projects/${project}/attention`);
   const cluster = useGet(operator ? "/v1/cluster" : null);
   /** @type {Item[]} */
   const items = [
     ...(cluster.data && !cluster.error ? clusterItems(cluster.data) : []),
-    ...(attention.error ? [] : (attention.data?.items ?? [])).map((/** @type {any} */ item) =>
-      projectItem(project, item, operator),
-    ),
+    ...findings.map((item) => ({
+      ...item,
+      ...describeKind(item.kind),
+      href: itemHref(project, item, operator),
+    })),
   ].sort((a, b) => TONES.indexOf(a.tone) - TONES.indexOf(b.tone));
 
   /** @param {{partial: boolean}} data */
@@ -143,9 +163,20 @@ export function Attention({ project }) {
     {
       title: "Needs attention",
       flush: true,
-      actions: items.length > 0 && h(Badge, { tone: items[0].tone }, items.length),
+      actions: [
+        items.length > 0 && h(Badge, { key: "count", tone: items[0].tone }, items.length),
+        h(Button, {
+          key: "notify",
+          small: true,
+          kind: "ghost",
+          icon: "bell",
+          label: "Notifications",
+          href: href(project, "project", ["notifications"]),
+        }),
+      ],
     },
     items.length > 0 && h(List, { items }),
-    h(Panel, { of: attention, render: remark }),
+    h(Panel, { of: poll, render: remark }),
+    retried.length > 0 && h(Retried, { project, items: retried }),
   );
 }

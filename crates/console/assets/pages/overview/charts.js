@@ -99,7 +99,12 @@ export function Charts({ stats: { points, step_ms, now_ms }, range, ofQueue }) {
         ...bars,
         series: [
           series("Complete", "tasks_complete", "green"),
-          series("Failed", "tasks_failed", "red"),
+          {
+            label: "Retried",
+            color: "amber",
+            value: (point) => point.tasks_failed - point.tasks_final_failures,
+          },
+          series("Failed", "tasks_final_failures", "red"),
         ],
       }),
     card("Delivery failures", `Per ${interval}`, {

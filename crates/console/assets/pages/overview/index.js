@@ -21,7 +21,7 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
-import { Attention } from "./attention.js";
+import { Attention, useAttention } from "./attention.js";
 import { Charts, DEFAULT_RANGE, RANGES } from "./charts.js";
 
 /** @typedef {import("./charts.js").Stats} Stats */
@@ -29,12 +29,12 @@ import { Charts, DEFAULT_RANGE, RANGES } from "./charts.js";
 /** @param {Stats["points"]} points @param {string} field */
 const total = (points, field) => points.reduce((sum, point) => sum + point[field], 0);
 
-/** @param {{project: string, stats: Stats, range: string}} props */
-function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) {
+/** @param {{project: string, stats: Stats, range: string, unresolved: boolean}} props */
+function Tiles({ project, stats: { current, points, step_ms, now_ms }, range, unresolved }) {
   // The last minute of an hour, and the last two steps of a day.
   const recent = points.slice(-1 - Math.ceil(60_000 / step_ms));
   const seconds = (now_ms - recent[0].at_ms) / 1000;
-  const failed = total(points, "tasks_failed");
+  const failed = total(points, "tasks_final_failures");
   const ended = failed + total(points, "tasks_complete");
   /** @param {string} label @param {string} field */
   const rate = (label, field) =>
@@ -63,7 +63,7 @@ function Tiles({ project, stats: { current, points, step_ms, now_ms }, range }) 
     h(Stat, {
       label: "Failed tasks",
       value: formatCount(failed),
-      tone: failed > 0 ? "bad" : undefined,
+      tone: failed > 0 && unresolved ? "bad" : undefined,
       hint:
         ended > 0
           ? `${formatPercent(failed / ended)} of ${formatCompact(ended)} in ${range}`
@@ -119,6 +119,7 @@ const unused = ({ current, points }) =>
 /** @param {import("../../kit.js").PageProps} props */
 export default function Overview({ project, query }) {
   const range = RANGES.find(({ value }) => value === query.range) ?? DEFAULT_RANGE;
+  const attention = useAttention(project);
   // Of a scoped token, the statistics need `read:*`.
   const { scoped, permissions = [] } = useSession();
   const allowed = !scoped || permissions.includes("read:*");
@@ -152,7 +153,7 @@ export default function Overview({ project, query }) {
       actions:
         allowed && h(Segmented, { label: "Time range", value: range.value, options, onChange }),
     }),
-    data && h(Tiles, { project, stats: data, range: range.span }),
-    h("div", { className: "overview-columns" }, h(Attention, { project }), history()),
+    data && h(Tiles, { project, stats: data, range: range.span, unresolved: attention.unresolved }),
+    h("div", { className: "overview-columns" }, h(Attention, { project, attention }), history()),
   );
 }

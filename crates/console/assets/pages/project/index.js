@@ -16,16 +16,20 @@ import {
 import { AccessKeys } from "./access-keys.js";
 import { Audit } from "./audit.js";
 import { Egress } from "./egress.js";
+import { Notifications } from "./notifications.js";
 import { Quotas } from "./quotas.js";
 import { Secrets } from "./secrets.js";
 import { Tokens } from "./tokens.js";
 import { Usage } from "./usage.js";
+import { Workers } from "./workers.js";
 
 /** @type {{id: string, label: string, view: (props: {project: string}) => import("../../kit.js").Node, owner?: boolean}[]} */
 const TABS = [
   { id: "tokens", label: "Tokens", view: Tokens, owner: true },
   { id: "access-keys", label: "Access keys", view: AccessKeys, owner: true },
   { id: "secrets", label: "Secrets", view: Secrets },
+  { id: "notifications", label: "Notifications", view: Notifications },
+  { id: "workers", label: "Workers", view: Workers },
   { id: "quotas", label: "Quotas", view: Quotas },
   { id: "usage", label: "Usage", view: Usage },
   { id: "egress", label: "Egress", view: Egress },

@@ -109,7 +109,11 @@ export function Quotas({ project }) {
             used: stats.data?.current.schedules,
             max: quota.schedules_max,
           }),
-          h(Gauge, { label: "Running tasks", used: usage.running_tasks, max: share.running_max }),
+          h(Gauge, {
+            label: "Task slots",
+            used: usage.slots_used ?? usage.running_tasks,
+            max: share.running_max,
+          }),
         ),
       ),
       h(History, { quota, usage }),

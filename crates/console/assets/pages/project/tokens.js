@@ -100,7 +100,7 @@ const TOKENS = {
   },
   defaultRole: "reader",
   placeholder: "post:orders-*\ninvoke:resize",
-  actions: "post, consume, invoke, read, deploy and manage",
+  actions: "post, consume, invoke, signal, read, deploy, manage, work and reference",
   users: "Every client and console session",
   Created,
 };

@@ -20,6 +20,10 @@ import { Badge, exactDuration, h, Table, Text, Time, timeZone } from "../../kit.
  * @property {number} created_at_ms
  * @property {number} [next_at_ms]
  * @property {number} [last_at_ms]
+ * @property {number} [last_success_at_ms]
+ * @property {string} [last_success_task]
+ * @property {string} [running_task]
+ * @property {number} [skipped_in_a_row] Runs that were skipped behind `running_task`.
  * @property {number} runs
  * @property {number} errors
  * @property {number} skipped

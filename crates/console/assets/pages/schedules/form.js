@@ -12,11 +12,11 @@ import {
   path,
   timeZone,
   toast,
-  useGet,
   usePoll,
   useState,
 } from "../../kit.js";
 import { pause } from "../../lib/http.js";
+import { useCodeNames } from "../../lib/listing.js";
 import { OptionFields, PayloadFields, taskChanges } from "../tasks/fields.js";
 import { isSameLine } from "../tasks/line-ends.js";
 import { CATCH_UP, nameOf, OVERLAP, RunTable } from "./common.js";
@@ -29,7 +29,7 @@ import { newTiming, previewRequest, timingChanges, timingOf } from "./timing.js"
 
 const RUNS_SHOWN = 3;
 const TYPING_PAUSE_MS = 250;
-const EVERY_MS_MIN = 60_000;
+const EVERY_MS_MIN = 10_000;
 const KINDS = { cron: "By cron expression", interval: "At an interval", once: "Once" };
 const ZONES = [...new Set(["UTC", ...Intl.supportedValuesOf("timeZone")])];
 
@@ -40,7 +40,7 @@ const optionsOf = (labels) => Object.entries(labels).map(([value, label]) => ({ 
 function missing({ kind, cron, every_ms = 0 }) {
   if (kind === "cron" && !cron?.trim()) return "Enter a cron expression to see its runs.";
   const tooShort = kind === "interval" && !(every_ms >= EVERY_MS_MIN);
-  return tooShort ? "Enter an interval of at least 1m, such as 15m or 1h30m." : "";
+  return tooShort ? "Enter an interval of at least 10s, such as 15m or 1h30m." : "";
 }
 
 /** @param {{project: string, schedule?: Schedule, before: Timing, timing: Timing}} props */
@@ -91,6 +91,7 @@ async function update(project, schedule, before, values, key) {
   if (priority === "") patch.clear.push("priority");
   if (pool === "") patch.clear.push("pool");
   if ("timeout_ms" in task && !task.timeout_ms) patch.clear.push("timeout_ms");
+  if ("expires_ms" in task && !task.expires_ms) patch.clear.push("expires_ms");
   const code = isSameLine(schedule.task.code, values.code) ? undefined : values.code;
   const body = {
     ...patch,
@@ -109,9 +110,7 @@ export function ScheduleDialog({ project, schedule, onClose }) {
   const [timing, setTiming] = useState(
     /** @type {Timing} */ ({ ...before, time_zone: before.time_zone ?? timeZone() }),
   );
-  const codes = useGet(path`/v1/projects/${project}/codes`, { per_page: 100 }, { everyMs: 0 });
-  /** @type {{name: string}[]} */
-  const known = codes.data?.codes ?? [];
+  const codes = useCodeNames(project);
   const task = schedule?.task ?? {};
   const { kind } = timing;
 
@@ -156,7 +155,7 @@ export function ScheduleDialog({ project, schedule, onClose }) {
         name: "code",
         label: "Code package",
         required: true,
-        options: known.map(({ name }) => name),
+        options: codes.names,
         defaultValue: schedule?.task.code,
       }),
       h(Field, {
@@ -189,7 +188,7 @@ export function ScheduleDialog({ project, schedule, onClose }) {
       start,
     ),
     h(Preview, { project, schedule, before, timing }),
-    h(PayloadFields, { task, rows: 3 }),
+    h(PayloadFields, { task, rows: 3, limit: "64 KiB" }),
     h(
       "details",
       { className: "schedules-more" },

@@ -1,6 +1,7 @@
 // The list of schedules.
 
 import {
+  Badge,
   Button,
   Card,
   Empty,
@@ -12,6 +13,7 @@ import {
   Pager,
   Panel,
   path,
+  plural,
   Table,
   Text,
   Time,
@@ -88,7 +90,13 @@ function ScheduleTable({ project, listing }) {
   const failures = useLastFailures(project, listing.rows);
   const tasks = [...useNewestTasks(project), ...(failures.data?.rows ?? [])];
   /** @param {Schedule} schedule */
-  const outcome = ({ id, last_at_ms, message }) => {
+  const outcome = ({ id, last_at_ms, message, skipped_in_a_row }) => {
+    if (skipped_in_a_row)
+      return h(
+        "a",
+        { href: href(project, "schedules", [id]) },
+        h(Badge, { tone: "warn" }, `${plural(skipped_in_a_row, "run")} skipped`),
+      );
     if (message)
       return h("span", { className: "small text-warn" }, h(Text, { value: message, max: 80 }));
     const task = tasks.find((task) => isLastRun(task, { id, last_at_ms }));
@@ -99,7 +107,7 @@ function ScheduleTable({ project, listing }) {
     return h(
       "a",
       { href: href(project, "tasks", [task.id]) },
-      h(StateBadge, { state: task.state }),
+      h(StateBadge, { state: task.state, wait: task.wait }),
     );
   };
   /** @param {Schedule} schedule */
@@ -137,9 +145,15 @@ function ScheduleTable({ project, listing }) {
       {
         label: "Last run",
         sort: (row) => row.last_at_ms,
-        cell: (row) => h(Time, { ms: row.last_at_ms }),
+        cell: (row) =>
+          twoLines(h(Time, { ms: row.last_at_ms }), row.skipped_in_a_row > 0 && "skipped"),
       },
       { label: "Outcome", cell: outcome },
+      {
+        label: "Last success",
+        sort: (row) => row.last_success_at_ms,
+        cell: (row) => h(Time, { ms: row.last_success_at_ms }),
+      },
       { label: "Runs", sort: (row) => row.runs, numeric: true, cell: ({ runs }) => count(runs) },
       {
         label: "Skipped",

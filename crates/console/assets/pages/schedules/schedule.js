@@ -13,12 +13,13 @@ import {
   PageHeader,
   Panel,
   path,
+  plural,
   Stat,
   Text,
   Time,
   useGet,
 } from "../../kit.js";
-import { CodeLink, INHERITED } from "../tasks/common.js";
+import { CodeLink, INHERITED, TaskLink } from "../tasks/common.js";
 import { RecentTasks } from "../tasks/recent.js";
 import { Actions } from "./actions.js";
 import {
@@ -39,11 +40,28 @@ const RUNS_SHOWN = 7;
 
 /** @param {Props} props */
 function Figures({
-  schedule: { next_at_ms, last_at_ms, runs, runs_max, skipped, errors, queued },
+  project,
+  schedule: {
+    next_at_ms,
+    last_at_ms,
+    last_success_at_ms,
+    last_success_task,
+    runs,
+    runs_max,
+    skipped,
+    skipped_in_a_row,
+    errors,
+    queued,
+  },
 }) {
-  /** @param {string} label @param {number | undefined} ms */
-  const moment = (label, ms) =>
-    h(Stat, { label, value: h(Time, { ms }), hint: ms && formatRun(ms) });
+  /** @param {string} label @param {number | undefined} ms @param {string} [task] */
+  const moment = (label, ms, task) =>
+    h(Stat, {
+      label,
+      value: h(Time, { ms }),
+      hint: ms && formatRun(ms),
+      href: task && href(project, "tasks", [task]),
+    });
   /** @param {string} label @param {number} count @param {string} hint @param {string} tone */
   const problem = (label, count, hint, tone) =>
     h(Stat, { label, value: formatCount(count), hint, tone: count > 0 ? tone : undefined });
@@ -51,7 +69,8 @@ function Figures({
     "div",
     { className: "stats" },
     moment("Next run", next_at_ms),
-    moment("Last run", last_at_ms),
+    moment(skipped_in_a_row ? "Last skipped" : "Last run", last_at_ms),
+    moment("Last success", last_success_at_ms, last_success_task),
     h(Stat, {
       label: "Runs",
       value: formatCount(runs),
@@ -60,6 +79,18 @@ function Figures({
     problem("Skipped", skipped, "A task was still running", "warn"),
     problem("Failed to start", errors, "No task could be created", "bad"),
     queued > 0 && problem("Queued", queued, "Waiting for the previous task", "warn"),
+  );
+}
+
+/** @param {Props} props */
+function Skipping({ project, schedule: { skipped_in_a_row, running_task } }) {
+  if (!skipped_in_a_row || !running_task) return null;
+  return h(
+    Notice,
+    { tone: "warn", title: `${plural(skipped_in_a_row, "run was", "runs in a row were")} skipped` },
+    "Task ",
+    h(TaskLink, { project, id: running_task }),
+    " has not ended. Cancel it if it hangs, and consider a shorter timeout.",
   );
 }
 
@@ -104,6 +135,7 @@ function Definition({ project, schedule }) {
         ["Priority", task.priority],
         ["Timeout", task.timeout_ms ? formatDuration(task.timeout_ms) : INHERITED],
         task.delay_ms && ["Delay", formatDuration(task.delay_ms)],
+        task.expires_ms && ["Expires after", formatDuration(task.expires_ms)],
         ["Created", h(Time, { ms: schedule.created_at_ms, absolute: true })],
         ["Id", h(Text, { value: id, mono: true })],
       ],
@@ -128,7 +160,9 @@ export function SchedulePage({ project, id }) {
     h(
       "div",
       { className: "stack" },
+      h(Skipping, { project, schedule }),
       schedule.message &&
+        !schedule.skipped_in_a_row &&
         h(
           Notice,
           { tone: "warn", title: "The last run created no task" },

@@ -97,6 +97,12 @@ export function idsAndNames(project, text) {
       return { rows: [{ kind: "Task", name: task.id, to, place: task.code, state: task.state }] };
     },
     async (signal) => {
+      const task = (await lookUp(path`/v1/projects/${project}/references/${text}`, signal))?.task;
+      if (!task) return {};
+      const to = href(project, "tasks", [task.id]);
+      return { rows: [{ kind: "Reference", name: text, to, place: task.code, state: task.state }] };
+    },
+    async (signal) => {
       const group = await lookUp(path`/v1/projects/${project}/task-groups/${text}`, signal);
       if (!group) return {};
       const to = href(project, "tasks", ["groups", group.name]);

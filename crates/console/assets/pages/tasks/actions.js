@@ -5,6 +5,7 @@ import {
   Confirm,
   Field,
   FormDialog,
+  formatTime,
   h,
   href,
   Notice,
@@ -34,10 +35,11 @@ async function submit(project, task, key) {
   navigate(href(project, "tasks", ids));
 }
 
-/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{delay_ms?: number, pool?: string}} options */
+/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{delay_ms?: number, pool?: string, keep_due?: boolean, fresh?: boolean}} options */
 async function retry(project, id, key, options) {
   const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, options, { key });
-  if (created.existed) toast("No task was created: this one has the same unique value", "warn");
+  if (created.existed)
+    toast("No task was created: this one has the same unique value or steps", "warn");
   navigate(href(project, "tasks", [created.id]));
 }
 
@@ -58,15 +60,16 @@ export function RunDialog({ project, code, onClose }) {
   );
 }
 
-/** @param {Props} props */
-export function RetryDialog({ project, task, onClose }) {
+/** @param {Props & {hasSteps: boolean}} props */
+export function RetryDialog({ project, task, hasSteps, onClose }) {
   return h(
     FormDialog,
     {
       title: `Retry task ${task.id}?`,
       submit: "Retry 1 task",
       onClose,
-      onSubmit: ({ pool }, key) => retry(project, task.id, key, { pool: pool || undefined }),
+      onSubmit: ({ pool, keep_due, fresh }, key) =>
+        retry(project, task.id, key, { pool: pool || undefined, keep_due, fresh }),
     },
     h(
       "p",
@@ -76,12 +79,27 @@ export function RetryDialog({ project, task, onClose }) {
       " with the same payload.",
     ),
     h(Field, { name: "pool", label: "Pool", placeholder: task.pool }),
+    (task.due_at_ms ?? 0) > Date.now() &&
+      h(Field, {
+        name: "keep_due",
+        type: "checkbox",
+        label: "Keep the due time",
+        defaultValue: true,
+        hint: `It is due ${formatTime(task.due_at_ms)}. Otherwise it starts now.`,
+      }),
+    hasSteps &&
+      h(Field, {
+        name: "fresh",
+        type: "checkbox",
+        label: "Start fresh",
+        hint: "Runs the saved steps again, and waits for new signals. Otherwise their results are reused.",
+      }),
     task.again && h(Notice, { tone: "warn" }, `This task was already retried as ${task.again}.`),
   );
 }
 
-/** @param {Props} props */
-export function EditDialog({ project, task, onClose }) {
+/** @param {Props & {hasSteps: boolean}} props */
+export function EditDialog({ project, task, hasSteps, onClose }) {
   const mayRetry = managesAndStarts(useSession(), task.code);
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit(values, key) {
@@ -96,7 +114,7 @@ export function EditDialog({ project, task, onClose }) {
     const settings = { code, priority, timeout_ms, pool, label, key: task.key, unique };
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
-    return submit(project, { ...settings, ...kept, ...changes }, key);
+    return submit(project, { ...settings, reference: task.reference, ...kept, ...changes }, key);
   }
   return h(
     FormDialog,
@@ -110,6 +128,7 @@ export function EditDialog({ project, task, onClose }) {
       onSubmit,
     },
     task.group && h(Notice, { tone: "warn" }, "An edited task does not belong to the group."),
+    hasSteps && h(Notice, { tone: "warn" }, "An edited task runs all steps again."),
     h(PayloadFields, { task, rows: 8 }),
     h(OptionFields, { task }),
   );

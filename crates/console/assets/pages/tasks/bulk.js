@@ -6,6 +6,7 @@ import {
   Button,
   Dialog,
   errorMessage,
+  Field,
   formatCount,
   h,
   KeyValues,
@@ -32,8 +33,9 @@ const NOT_STARTED = ["delayed", "waiting", "preparing"];
 
 /**
  * @typedef {Record<string, string>} Filters
- * @typedef {{ids: string[], codes: Map<string, number>, denied: number, more: boolean}} Found
- * @typedef {{changed: number, skipped: number, error: string}} Progress
+ * @typedef {{ids: string[], codes: Map<string, number>, denied: number, notDue: number,
+ *   more: boolean}} Found
+ * @typedef {{changed: number, skipped: number, early: number, error: string}} Progress
  *
  * @typedef {object} Action
  * @property {string} verb
@@ -51,7 +53,12 @@ const NOT_STARTED = ["delayed", "waiting", "preparing"];
  * @property {string} note
  * @property {string} whySkipped
  *
- * @typedef {{project: string, action: Action, filters: Filters}} Selection
+ * @typedef {object} Selection
+ * @property {string} project
+ * @property {Action} action
+ * @property {Filters} filters
+ * @property {(task: import("./common.js").Task) => boolean} [only] Narrows the filters.
+ * @property {boolean} [keepDue] Retries of cancelled tasks wait until those were due.
  */
 
 /** @type {Action} */
@@ -88,7 +95,7 @@ export const CANCEL = {
   options: (states) => ({ keep_running: !states.includes("running") }),
   effect: (states) =>
     `will be cancelled. Running tasks ${states.includes("running") ? "are stopped" : "continue"}.`,
-  note: "The message of a queue worker's task returns to its queue.",
+  note: "Delayed tasks include suspended ones. The message of a queue worker's task returns to its queue. To undo this, retry the cancelled tasks with their due times.",
   whySkipped: "started or ended meanwhile",
 };
 
@@ -96,34 +103,42 @@ export const CANCEL = {
 export const statesFor = ({ states, defaults }, { state }) =>
   state ? state.split(",").filter((one) => states.includes(one)) : defaults;
 
-/** @param {string} project @param {Action} action @param {Filters} query The page's filters. */
-export function openBulk(project, action, query) {
+/**
+ * @param {string} project @param {Action} action @param {Filters} query The page's filters.
+ * @param {Selection["only"]} [only]
+ */
+export function openBulk(project, action, query, only) {
   const filters = apiFilters(query);
-  openDialog((onClose) => h(BulkDialog, { project, action, filters, onClose }));
+  openDialog((onClose) => h(BulkDialog, { project, action, filters, only, onClose }));
 }
 
 /**
  * The matching tasks, newest first. It searches to the end, unless it finds too many.
  * @param {Selection} selection
- * @param {(code: string) => boolean} isAllowed
  * @param {AbortSignal} signal
- * @param {(count: number) => void} report
+ * @param {{isAllowed?: (code: string) => boolean, report?: (count: number) => void}} [options]
  */
-async function findTasks({ project, action, filters }, isAllowed, signal, report) {
+export async function findTasks(
+  { project, action, filters, only },
+  signal,
+  { isAllowed = () => true, report } = {},
+) {
   const state = statesFor(action, filters).join(",");
   /** @type {Found} */
-  const found = { ids: [], codes: new Map(), denied: 0, more: false };
+  const found = { ids: [], codes: new Map(), denied: 0, notDue: 0, more: false };
   let previous = "";
   do {
     const query = { ...filters, ...action.filters, state, per_page: 100, previous };
     const page = await listTasks(project, query, signal);
-    const allowed = page.rows.filter(({ code }) => isAllowed(code));
-    found.denied += page.rows.length - allowed.length;
-    for (const { id, code } of allowed) {
+    const rows = only ? page.rows.filter(only) : page.rows;
+    const allowed = rows.filter(({ code }) => isAllowed(code));
+    found.denied += rows.length - allowed.length;
+    for (const { id, code, due_at_ms = 0 } of allowed) {
+      if (due_at_ms > Date.now()) found.notDue++;
       found.ids.push(id);
       found.codes.set(code, (found.codes.get(code) ?? 0) + 1);
     }
-    report(found.ids.length);
+    report?.(found.ids.length);
     previous = page.next ?? "";
   } while (previous && found.ids.length < TASKS_MAX);
   return { ...found, more: previous !== "" };
@@ -136,11 +151,11 @@ async function findTasks({ project, action, filters }, isAllowed, signal, report
  * @param {AbortSignal} signal
  * @param {(progress: Progress) => void} report
  */
-async function changeTasks({ project, action, filters }, ids, signal, report) {
+export async function changeTasks({ project, action, filters, keepDue }, ids, signal, report) {
   const url = path`/v1/projects/${project}/${action.route}`;
-  const options = action.options(statesFor(action, filters));
+  const options = { ...action.options(statesFor(action, filters)), keep_due: keepDue || undefined };
   const left = action.oldestFirst ? [...ids].reverse() : [...ids];
-  const progress = { changed: 0, skipped: 0, error: "" };
+  const progress = { changed: 0, skipped: 0, early: 0, error: "" };
   try {
     while (left.length > 0 && !signal.aborted) {
       report({ ...progress });
@@ -148,16 +163,24 @@ async function changeTasks({ project, action, filters }, ids, signal, report) {
       const response = await api.post(url, { ...options, tasks }, { key: true });
       progress.changed += response.changed;
       progress.skipped += response.skipped;
+      progress.early += response.early ?? 0;
       left.unshift(...response.remaining);
     }
   } catch (error) {
     progress.error = errorMessage(error);
   }
   report(progress);
+  return progress;
 }
 
-/** @param {Selection & {found: Found}} props */
-function Counted({ action, filters, found: { ids, codes, denied, more } }) {
+/** @param {Selection & {found: Found, onKeepDue: (keep: boolean) => void}} props */
+function Counted({
+  action,
+  filters,
+  keepDue,
+  onKeepDue,
+  found: { ids, codes, denied, notDue, more },
+}) {
   const states = statesFor(action, filters);
   const labels = states.map((state) => STATES[state].label.toLowerCase());
   const inStates = `in the state ${new Intl.ListFormat("en", { type: "disjunction" }).format(labels)}`;
@@ -182,6 +205,18 @@ function Counted({ action, filters, found: { ids, codes, denied, more } }) {
           ` ${inStates} ${action.effect(states)}`,
         ),
     ids.length > 0 && h(KeyValues, { items }),
+    notDue > 0 &&
+      h(Field, {
+        name: "keep_due",
+        type: "checkbox",
+        label: "Keep the due times",
+        hint: `${plural(notDue, "task is", "tasks are")} not due yet.`,
+        defaultValue: keepDue,
+        onChange: onKeepDue,
+      }),
+    notDue > 0 &&
+      !keepDue &&
+      h(Notice, { tone: "warn" }, `${plural(notDue, "task")} will start early.`),
     h("p", { className: "muted small" }, action.note),
     denied > 0 &&
       h(
@@ -194,7 +229,7 @@ function Counted({ action, filters, found: { ids, codes, denied, more } }) {
 }
 
 /** @param {{action: Action, progress: Progress, total: number, running: boolean}} props */
-function Outcome({ action, progress: { changed, skipped, error }, total, running }) {
+function Outcome({ action, progress: { changed, skipped, early, error }, total, running }) {
   const done = changed + skipped;
   const count = `${formatCount(changed)} of ${plural(total, "task")}`;
   const summary = `${done < total ? "Stopped. " : ""}${action.done} ${count}.`;
@@ -210,6 +245,7 @@ function Outcome({ action, progress: { changed, skipped, error }, total, running
     h(KeyValues, {
       items: [
         [action.done, formatCount(changed)],
+        early > 0 && ["Started early", formatCount(early)],
         skipped > 0 && ["Skipped", `${formatCount(skipped)}: ${action.whySkipped}`],
         done < total && ["Remaining", formatCount(total - done)],
       ],
@@ -226,25 +262,38 @@ function BulkDialog({ onClose, ...selection }) {
   const [countError, setCountError] = useState("");
   const [progress, setProgress] = useState(/** @type {Progress | undefined} */ (undefined));
   const [running, setRunning] = useState(false);
+  const [keep, onKeepDue] = useState(true);
+  const keepDue = keep && Boolean(found?.notDue);
   const session = useSession();
   const { current: stop } = useRef(new AbortController());
   useEffect(() => {
-    findTasks(selection, (code) => action.isAllowed(session, code), stop.signal, setCounted).then(
-      setFound,
-      (error) => setCountError(errorMessage(error)),
-    );
+    findTasks(selection, stop.signal, {
+      isAllowed: (code) => action.isAllowed(session, code),
+      report: setCounted,
+    }).then(setFound, (error) => setCountError(errorMessage(error)));
     return () => stop.abort();
   }, []);
 
   const ids = found?.ids ?? [];
   async function start() {
     setRunning(true);
-    await changeTasks(selection, ids, stop.signal, setProgress);
+    await changeTasks({ ...selection, keepDue }, ids, stop.signal, setProgress);
     setRunning(false);
     refresh();
   }
+  function undo() {
+    // A task that ended by itself before its cancellation must not run again.
+    const filters = { ...selection.filters, state: "cancelled" };
+    const chosen = new Set(ids);
+    onClose();
+    openBulk(selection.project, RETRY, filters, ({ id }) => chosen.has(id));
+  }
+  const undoable = action === CANCEL && Boolean(progress?.changed) && RETRY.isAllowed(session);
+  const afterStart = running
+    ? h(Button, { key: "stop", kind: "danger", onClick: () => stop.abort() }, "Stop")
+    : undoable && h(Button, { key: "undo", icon: "undo", onClick: undo }, "Undo");
   const actions = progress
-    ? running && h(Button, { key: "stop", kind: "danger", onClick: () => stop.abort() }, "Stop")
+    ? afterStart
     : ids.length > 0 &&
       h(
         Button,
@@ -253,7 +302,7 @@ function BulkDialog({ onClose, ...selection }) {
       );
   function content() {
     if (progress) return h(Outcome, { action, progress, total: ids.length, running });
-    if (found) return h(Counted, { ...selection, found });
+    if (found) return h(Counted, { ...selection, found, keepDue, onKeepDue });
     if (countError) return h(Notice, { tone: "bad", role: "alert" }, countError);
     return h(
       "p",

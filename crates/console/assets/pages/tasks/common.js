@@ -23,12 +23,15 @@ import { stripEscapes } from "./escapes.js";
  * @property {string} [priority]
  * @property {number} [timeout_ms]
  * @property {number} [delay_ms]
+ * @property {number} [expires_ms]
  * @property {string} [pool]
  * @property {string} [label]
  * @property {string} [key]
  * @property {string} [unique]
+ * @property {string} [reference]
  *
  * @typedef {{queue?: string, code?: string, pool?: string}} Destination
+ * @typedef {{name: string, kind: string, deadline_ms: number}} Wait
  *
  * @typedef {object} Attempt
  * @property {number} number
@@ -38,8 +41,10 @@ import { stripEscapes } from "./escapes.js";
  * @property {number} [ended_at_ms]
  * @property {boolean} lost
  * @property {string} [lost_reason]
+ * @property {boolean} [suspended]
  * @property {string} [egress_address]
  * @property {boolean} [cold_start]
+ * @property {number} [run_ms]
  *
  * @typedef {object} TaskStatus
  * @property {string} id
@@ -48,6 +53,9 @@ import { stripEscapes } from "./escapes.js";
  * @property {string} state
  * @property {string} message
  * @property {string} [summary] A failure's message as one line, if that differs.
+ * @property {string} [started_by]
+ * @property {string[]} [failed_groups]
+ * @property {string[]} [failed_tasks]
  * @property {string} [payload_preview]
  * @property {{field: string, before: string, text: string, after: string}} [excerpt]
  * @property {number} percent
@@ -71,6 +79,11 @@ import { stripEscapes } from "./escapes.js";
  * @property {number} [group_index] Absent for the group's callback.
  * @property {string} [after]
  * @property {number} [delayed_until_ms]
+ * @property {Wait} [wait] Of a suspended task, whose state is `delayed`.
+ * @property {number} [due_at_ms] Of a task that was cancelled before it was due.
+ * @property {number} [run_ms]
+ * @property {number} [expires_at_ms]
+ * @property {{traceback: string}} [error]
  * @property {boolean} [no_retry]
  * @property {number} [retry_after_ms]
  * @property {number} [memory_mib]
@@ -135,9 +148,17 @@ export function Unfinished() {
 export const managesAndStarts = ({ can }, code) =>
   can("member", "manage", code) && can("member", "invoke", code);
 
-/** @param {{state: string}} props */
-export function StateBadge({ state }) {
-  return h(Badge, { tone: STATES[state]?.tone }, STATES[state]?.label ?? state);
+/** @param {Wait} wait */
+export function waitText({ kind, name }) {
+  if (kind === "sleep") return `Sleeping: ${name}`;
+  return `Waiting for ${kind === "signal" ? "a signal" : kind}: ${name}`;
+}
+
+/** @param {{state: string, again?: string, wait?: Wait}} props A failure that was retried (`again`) is not red. */
+export function StateBadge({ state, again, wait }) {
+  if (wait) return h(Badge, null, "Suspended");
+  const tone = again && FAILED.includes(state) ? "neutral" : STATES[state]?.tone;
+  return h(Badge, { tone }, STATES[state]?.label ?? state);
 }
 
 /** @param {{project: string, id: string}} props */
@@ -179,16 +200,21 @@ export function DestinationLink({ project, to: { queue, code } = {} }) {
 /** @param {number} mib */
 export const formatMib = (mib) => formatBytes(mib * 2 ** 20);
 
-/** How long it ran, or has run so far. @param {{started_at_ms?: number, ended_at_ms?: number}} run */
-export function runTime({ started_at_ms, ended_at_ms }) {
-  return formatDuration(started_at_ms && (ended_at_ms ?? Date.now()) - started_at_ms);
+/**
+ * How long the code ran, without a cold start. That is known only at the end, so until then this
+ * shows the start.
+ * @param {{run_ms?: number, started_at_ms?: number, ended_at_ms?: number}} run
+ */
+export function runTime({ run_ms, started_at_ms, ended_at_ms }) {
+  if (!started_at_ms || ended_at_ms) return formatDuration(run_ms);
+  return h("span", { className: "muted small" }, "started ", h(Time, { ms: started_at_ms }));
 }
 
 /** @param {Task} task */
-function details({ label, message, summary, state, percent, again, original }) {
+function details({ label, message, summary, state, percent, again, original, wait }) {
   const notes = [
     state === "running" && percent > 0 && `${percent}%`,
-    stripEscapes(summary ?? message),
+    wait ? waitText(wait) : stripEscapes(summary ?? message),
     again ? "retried" : original && "retry",
   ].filter(Boolean);
   return [
@@ -235,7 +261,7 @@ export function TaskTable({ project, tasks, label, withCode, empty }) {
     empty,
     columns: [
       { label: "Task", wide: true, cell: (task) => h(TaskTitle, { project, task }) },
-      { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
+      { label: "State", cell: ({ state, again, wait }) => h(StateBadge, { state, again, wait }) },
       withCode && { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
       { label: "Created", cell: (task) => h(Time, { ms: task.created_at_ms }) },
       { label: "Run time", numeric: true, cell: runTime },

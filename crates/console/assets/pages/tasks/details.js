@@ -48,6 +48,15 @@ export function Properties({ project, task }) {
         "Revision",
         h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
       ],
+      task.reference && [
+        "Reference",
+        h(
+          "span",
+          { className: "tasks-trace" },
+          h(Text, { value: task.reference, mono: true }),
+          h(CopyButton, { text: task.reference, label: "Copy reference" }),
+        ),
+      ],
       ["Label", task.label],
       task.key && ["Key", h(KeyLink, { project, code: task.code, value: task.key })],
       ["Unique", task.unique],
@@ -68,18 +77,19 @@ export function Properties({ project, task }) {
       schedule && ["Schedule", h("a", { href: href(project, "schedules", [schedule]) }, schedule)],
       ["Due", time(task.slot_at_ms)],
       ["Created", time(task.created_at_ms)],
-      ["Not before", time(task.delayed_until_ms)],
+      !task.wait && ["Not before", time(task.delayed_until_ms)],
+      ["Must start by", time(task.expires_at_ms)],
       ["Waits for", link(task.after)],
       ["Started", time(task.started_at_ms)],
       ["Ended", time(task.ended_at_ms)],
       ["First try", link(task.original)],
-      task.no_retry && ["Retry", "Declined by the worker"],
+      task.no_retry && !task.again && ["Retry", "Declined by the worker"],
       task.retry_after_ms !== undefined && [
         "Retry",
         `Requested after ${formatDuration(task.retry_after_ms)}`,
       ],
       ["Retried as", link(task.again)],
-      ["Started by", link(task.parent)],
+      ["Started by", link(task.parent ?? task.started_by)],
       ["Next task", link(next?.task)],
       next?.queue && [
         "Posted to",
@@ -104,8 +114,9 @@ export function Properties({ project, task }) {
 export function Attempts({ task }) {
   const attempts = task.attempts ?? [];
   /** @param {Attempt} attempt */
-  const outcome = ({ lost, lost_reason }) =>
-    lost
+  const outcome = ({ lost, lost_reason, suspended }) => {
+    if (suspended) return h(Badge, null, "Suspended");
+    return lost
       ? h(
           "div",
           { className: "row" },
@@ -113,6 +124,7 @@ export function Attempts({ task }) {
           h(Text, { value: lost_reason }),
         )
       : h(StateBadge, { state: task.state });
+  };
   return h(Table, {
     label: "Attempts",
     rows: attempts,
@@ -164,6 +176,8 @@ function StoredResult({ project, task: { id } }) {
 /** @param {Props} props */
 export function Result({ project, task }) {
   if (task.result_bytes !== undefined) return h(StoredResult, { project, task });
+  const text = task.error?.traceback;
+  if (text) return h(Body, { text, label: "Traceback", filename: `task-${task.id}.traceback` });
   return h(
     Empty,
     {

@@ -19,6 +19,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { ScanStatus, useScan } from "../../lib/scan.js";
+import { LastChange } from "../applications/common.js";
 import { openBulk, RETRY } from "./bulk.js";
 import { CodeLink, managesAndStarts, RETENTION, StateBadge, Unfinished } from "./common.js";
 import { stripEscapes } from "./escapes.js";
@@ -123,6 +124,7 @@ export function Failures({ project, query }) {
   const { complete, data } = scan;
   const groups = useMemo(() => merge(data?.rows ?? []), [data]);
   const failed = groups.reduce((sum, { count }) => sum + count, 0);
+  const code = query.code || groups[0]?.code;
   const total = [
     `${plural(failed, "failed task")} with ${plural(groups.length, "cause")}`,
     complete ? "." : ` among the newest ${plural(data?.examined ?? 0, "task")}.`,
@@ -135,6 +137,7 @@ export function Failures({ project, query }) {
     "div",
     { className: "stack" },
     h(ListHeader, { project, query, view: "failures", actions }),
+    code && h(LastChange, { project, code }),
     h(
       Card,
       { flush: true },

@@ -7,7 +7,7 @@ import { isSameLine, restoreLineEnds } from "./line-ends.js";
 
 /** @typedef {import("./common.js").TaskSettings} TaskSettings */
 
-const PAYLOAD_BYTES_MAX = 65_536;
+const PAYLOAD_BYTES_MAX = 1_048_576;
 
 /** What happens to a payload that a textarea cannot hold; empty for any other. @param {TaskSettings} task */
 function opaquePayload({ payload = "", payload_base64 }) {
@@ -19,8 +19,8 @@ function opaquePayload({ payload = "", payload_base64 }) {
   return `The payload is binary (${formatBytes(size)}). It is kept unless you enter text or choose a file.`;
 }
 
-/** @param {{task: TaskSettings, rows?: number}} props */
-export function PayloadFields({ task, rows = 6 }) {
+/** @param {{task: TaskSettings, rows?: number, limit?: string}} props */
+export function PayloadFields({ task, rows = 6, limit = "1 MiB" }) {
   const opaque = opaquePayload(task);
   return h(
     Fragment,
@@ -32,7 +32,7 @@ export function PayloadFields({ task, rows = 6 }) {
       mono: true,
       rows,
       defaultValue: opaque ? "" : task.payload,
-      hint: opaque || "The task reads it from $PAYLOAD_FILE. Up to 64 KiB.",
+      hint: opaque || `The task reads it from $PAYLOAD_FILE. Up to ${limit}.`,
     }),
     h(Field, { name: "payload_file", label: "Or use a file's bytes", type: "file" }),
   );
@@ -76,6 +76,14 @@ export function OptionFields({ task }) {
         placeholder: "0s",
         defaultValue: task.delay_ms || undefined,
       }),
+      h(Field, {
+        name: "expires_ms",
+        label: "Expires after",
+        type: "duration",
+        placeholder: "Never",
+        min: 1,
+        defaultValue: task.expires_ms,
+      }),
     ),
   );
 }
@@ -84,7 +92,7 @@ export function OptionFields({ task }) {
 async function payloadChange(task, { payload, payload_file: file }) {
   if (file) {
     if (file.size > PAYLOAD_BYTES_MAX) {
-      throw new Error(`The file has ${formatBytes(file.size)}; a payload may have up to 64 KiB.`);
+      throw new Error(`The file has ${formatBytes(file.size)}; a payload may have up to 1 MiB.`);
     }
     return { payload_base64: toBase64(new Uint8Array(await file.arrayBuffer())) };
   }
@@ -95,7 +103,7 @@ async function payloadChange(task, { payload, payload_file: file }) {
 
 /**
  * The settings that the user changed. A priority or pool that was reset is the empty string, and
- * such a timeout is present as `undefined`.
+ * such a timeout or expiry is present as `undefined`.
  * @param {TaskSettings} task
  * @param {Record<string, any>} values
  * @returns {Promise<TaskSettings>}
@@ -108,5 +116,6 @@ export async function taskChanges(task, values) {
   if (values.priority !== (task.priority ?? "")) changes.priority = values.priority;
   if (values.timeout_ms !== task.timeout_ms) changes.timeout_ms = values.timeout_ms;
   if ((values.delay_ms ?? 0) !== (task.delay_ms ?? 0)) changes.delay_ms = values.delay_ms ?? 0;
+  if (values.expires_ms !== task.expires_ms) changes.expires_ms = values.expires_ms;
   return changes;
 }

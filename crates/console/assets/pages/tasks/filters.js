@@ -11,14 +11,13 @@ import {
   openDialog,
   PageHeader,
   parseDuration,
-  path,
   SearchBox,
   setQuery,
   Tabs,
   Text,
   timeZone,
-  useGet,
 } from "../../kit.js";
+import { useCodeNames } from "../../lib/listing.js";
 import { FAILED, STATES } from "./common.js";
 
 /** @typedef {Record<string, string>} Query */
@@ -149,10 +148,8 @@ export function Filters({ project, query, failures }) {
     failures ||
     Boolean(query.cause) ||
     (query.state ?? "").split(",").every((state) => FAILED.includes(state));
-  const codes = useGet(path`/v1/projects/${project}/codes`, { per_page: 100 }, { everyMs: 0 });
-  /** @type {{name: string}[]} */
-  const known = codes.data?.codes ?? [];
-  const codeOptions = known.map(({ name }) => ({ value: name, label: name }));
+  const codes = useCodeNames(project);
+  const codeOptions = codes.names.map((name) => ({ value: name, label: name }));
   return h(
     "div",
     { className: "toolbar tasks-filters", role: "search", "aria-label": "Filters" },
@@ -163,7 +160,7 @@ export function Filters({ project, query, failures }) {
         placeholder: "Search payloads and labels",
       }),
     !failures && h(FilterSelect, { label: "State", param: "state", options: STATE_OPTIONS }),
-    codes.data?.next
+    codes.partial
       ? h(SearchBox, { label: "Code package", param: "code" })
       : h(FilterSelect, {
           label: "Code package",

@@ -13,6 +13,7 @@ import {
   href,
   KeyValues,
   Notice,
+  navigate,
   openDialog,
   PageHeader,
   Pager,
@@ -27,14 +28,15 @@ import {
   useGet,
   useSession,
 } from "../../kit.js";
-import { CodeLink, DestinationLink, StateBadge, TaskLink } from "./common.js";
+import { CodeLink, DestinationLink, GroupLink, StateBadge, TaskLink } from "./common.js";
 import { GroupBadge, Progress, stateOptions } from "./groups.js";
+import { callText, isDerived, shortName } from "./names.js";
 
 /**
  * @typedef {{project: string, group: import("./groups.js").Group}} Props
  * @typedef {keyof typeof MEMBER_STATES} MemberState
  * @typedef {{index: number, name?: string, task: string, code: string, state: MemberState,
- *   summary?: string}} Member
+ *   summary?: string, arguments?: string}} Member
  */
 
 const PER_PAGE = 50;
@@ -66,6 +68,25 @@ function CancelDialog({ project, group: { name, pending, then }, onClose }) {
   );
 }
 
+/** @param {Props & {onClose: () => void}} props */
+function RetryDialog({ project, group: { name, complete, total, then }, onClose }) {
+  /** @param {string} key */
+  async function onConfirm(key) {
+    const url = path`/v1/projects/${project}/task-groups/${name}/retry`;
+    const { group, created } = await api.post(url, {}, { key });
+    toast(`${created ? "Retrying" : "Already retried"} as ${shortName(group.name)}`);
+    navigate(href(project, "tasks", ["groups", group.name]));
+  }
+  const confirm = total > complete ? `Retry ${plural(total - complete, "member")}` : "Retry group";
+  return h(
+    Confirm,
+    { title: `Retry ${shortName(name)}?`, confirm, onClose, onConfirm },
+    `A new group keeps ${plural(complete, "successful member")}. `,
+    total > complete && "The others run again, with the newest revision. ",
+    then && "The new group has its own callback, which gets all the results.",
+  );
+}
+
 /** @param {Props} props */
 function Actions({ project, group }) {
   const { can } = useSession();
@@ -73,10 +94,22 @@ function Actions({ project, group }) {
   const onClick = () => openDialog((onClose) => h(CancelDialog, { project, group, onClose }));
   // The members of a group that was never sealed run on after it has failed.
   const isActive = !group.ended_at_ms || (group.state === "failed" && group.pending > 0);
+  if (!names.every((name) => can("member", "manage", name))) return null;
+  if (isActive) return h(Button, { kind: "danger", icon: "stop", onClick }, "Cancel group");
+  const { code, queue } = group.then ?? {};
+  const hasFailures = group.complete < group.total;
+  const retry = () => openDialog((onClose) => h(RetryDialog, { project, group, onClose }));
   return (
-    isActive &&
-    names.every((name) => can("member", "manage", name)) &&
-    h(Button, { kind: "danger", icon: "stop", onClick }, "Cancel group")
+    (hasFailures || group.state !== "complete") &&
+    group.pending === 0 &&
+    !group.retried_as &&
+    [...group.codes, code].every((name) => !name || can("member", "invoke", name)) &&
+    (!queue || can("member", "post", queue)) &&
+    h(
+      Button,
+      { kind: "primary", icon: "retry", onClick: retry },
+      hasFailures ? "Retry failed members" : "Retry group",
+    )
   );
 }
 
@@ -105,7 +138,7 @@ function CallbackTask({ project, id }) {
     "div",
     { className: "row" },
     h(TaskLink, { project, id }),
-    data && !error && h(StateBadge, { state: data.state }),
+    data && !error && h(StateBadge, { state: data.state, wait: data.wait }),
   );
 }
 
@@ -118,18 +151,32 @@ function Details({ project, group }) {
     items: [
       ["Progress", h(Progress, { group })],
       ["Callback", h(DestinationLink, { project, to: group.then })],
+      group.callback_on_success && ["Condition", "Every member succeeds"],
       callback?.task && ["Callback task", h(CallbackTask, { project, id: callback.task })],
       ["Callback message", callback?.message],
+      group.started_by && ["Started by", h(TaskLink, { project, id: group.started_by })],
+      group.retry_of && ["Retry of", h(GroupLink, { project, name: group.retry_of })],
       ["Created", time(group.created_at_ms)],
       ["Ended", time(group.ended_at_ms)],
     ],
   });
 }
 
+/** @param {{member: Member}} props */
+function MemberTitle({ member: { index, name, code, arguments: args } }) {
+  const label = name && !isDerived(name) ? name : `#${index}`;
+  return h(
+    "div",
+    null,
+    h(Text, { value: callText(code, args), max: 100, mono: true }),
+    h("div", { className: "muted small" }, h(Text, { value: label, max: 60 })),
+  );
+}
+
 /** @param {{project: string, name: string, query: Record<string, string>}} props */
 function Members({ project, name, query: { state, previous } }) {
   const url = path`/v1/projects/${project}/task-groups/${name}/members`;
-  const list = useGet(url, { state, previous, per_page: PER_PAGE });
+  const list = useGet(url, { state, previous, per_page: PER_PAGE, arguments: true });
   /** @param {Member} member */
   const badge = ({ state }) =>
     h(Badge, { tone: MEMBER_STATES[state]?.tone }, MEMBER_STATES[state]?.label ?? state);
@@ -144,7 +191,7 @@ function Members({ project, name, query: { state, previous } }) {
       columns: [
         {
           label: "Member",
-          cell: ({ name, index }) => h(Text, { value: name || `#${index}`, max: 60 }),
+          cell: (member) => h(MemberTitle, { member }),
         },
         { label: "State", cell: badge },
         { label: "Task", cell: ({ task }) => h(TaskLink, { project, id: task }) },
@@ -176,6 +223,22 @@ export function GroupPage({ project, name, query }) {
     h(
       "div",
       { className: "stack" },
+      group.retried_as &&
+        h(
+          Notice,
+          null,
+          "This group was retried as ",
+          h(GroupLink, { project, name: group.retried_as }),
+          ".",
+        ),
+      group.preparing &&
+        h(Notice, null, "Its members are still being copied from the earlier group."),
+      group.not_rerun &&
+        h(
+          Notice,
+          { tone: "warn" },
+          `${plural(group.not_rerun, "member")} could not be run again. See the details below.`,
+        ),
       group.state === "failed" &&
         h(
           Notice,

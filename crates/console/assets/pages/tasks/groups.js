@@ -12,6 +12,7 @@ import {
   Panel,
   path,
   Table,
+  Text,
   Time,
   useGet,
 } from "../../kit.js";
@@ -34,7 +35,13 @@ import { ListHeader } from "./filters.js";
  * @property {string[]} codes
  * @property {number} created_at_ms
  * @property {number} [seal_by_ms]
+ * @property {boolean} [callback_on_success]
  * @property {number} [ended_at_ms]
+ * @property {string} [started_by]
+ * @property {string} [retry_of]
+ * @property {string} [retried_as]
+ * @property {number} [not_rerun]
+ * @property {boolean} [preparing]
  */
 
 const PER_PAGE = 50;
@@ -100,7 +107,17 @@ export function GroupList({ project, query: { state, previous } }) {
       empty: empty(next),
       columns: [
         { label: "Group", cell: ({ name }) => h(GroupLink, { project, name }) },
-        { label: "State", cell: (group) => h(GroupBadge, { group }) },
+        { label: "Code", cell: ({ codes }) => h(Text, { value: codes.join(", "), max: 60 }) },
+        {
+          label: "State",
+          cell: (group) =>
+            h(
+              "div",
+              null,
+              h(GroupBadge, { group }),
+              group.retried_as && h("div", { className: "muted small" }, "retried"),
+            ),
+        },
         { label: "Progress", wide: true, cell: (group) => h(Progress, { group }) },
         {
           label: "Failed",

@@ -17,11 +17,12 @@ import {
   useGet,
   useRef,
 } from "../../kit.js";
+import { callText, shortName } from "./names.js";
 
 /**
  * @typedef {{kind: string, id?: string, name: string, state: string, detail?: string, link: string,
  *   parent?: number, depth: number, at_ms?: number, requested?: boolean, failed?: boolean,
- *   omitted?: number}} Step
+ *   omitted?: number, arguments?: string}} Step
  * @typedef {{steps: Step[], last_error?: Step, partial: boolean, restricted: boolean}} Lineage
  * @typedef {{project: string, queue: string, id: string}} MessageProps
  */
@@ -31,7 +32,7 @@ const FAILURES_NAMED_MAX = 3;
 /** Icon, title and what `omitted` counts. @type {Record<string, string[] | undefined>} */
 const KINDS = {
   message: ["queues", "Message in", "Deliveries"],
-  task: ["tasks", "Task", "Retries or batch messages"],
+  task: ["tasks", "Task", "Further steps"],
   group: ["overview", "Group", "Members"],
   push: ["send", "Push to"],
 };
@@ -45,6 +46,7 @@ const LINKS = {
   dead_letter: "Dead letter:",
   moved: "Moved here:",
   batch: "In the batch:",
+  started: "Started:",
 };
 const STATES_BY_TONE = {
   ok: ["complete", "processed", "delivered"],
@@ -60,7 +62,8 @@ function stateLabel(state) {
 }
 
 /** @param {Step} step */
-const title = ({ kind, name }) => `${KINDS[kind]?.[1] ?? kind} ${name}`.trim();
+const title = ({ kind, name, arguments: args }) =>
+  `${KINDS[kind]?.[1] ?? kind} ${kind === "group" ? shortName(name) : callText(name, args)}`.trim();
 
 /** @param {string} project @param {Step} step @param {Step[]} steps @returns {string} */
 function target(project, { kind, id = "", name, state, parent }, steps) {

@@ -2,6 +2,7 @@
 
 import {
   api,
+  Badge,
   Body,
   Button,
   Card,
@@ -14,6 +15,7 @@ import {
   PageHeader,
   Panel,
   path,
+  plural,
   Tabs,
   Text,
   useEffect,
@@ -22,10 +24,12 @@ import {
   useState,
 } from "../../kit.js";
 import { CancelDialog, EditDialog, RetryDialog } from "./actions.js";
-import { ENDED, FAILED, managesAndStarts, StateBadge } from "./common.js";
+import { ENDED, FAILED, managesAndStarts, StateBadge, TaskLink } from "./common.js";
 import { Attempts, Properties, Result } from "./details.js";
 import { TaskLineage } from "./lineage.js";
 import { Log } from "./log.js";
+import { shortName } from "./names.js";
+import { OpenWait, previewSteps, SignalDialog, Steps } from "./steps.js";
 import { Timeline } from "./timeline.js";
 
 const RUNNING_EVERY_MS = 2000;
@@ -34,17 +38,25 @@ const TABS = { log: "Log", payload: "Payload", result: "Result", attempts: "Atte
 
 /** @typedef {{project: string, task: import("./common.js").Task}} Props */
 
-/** @param {Props} props */
-function Actions({ project, task }) {
+/** @param {Props & {hasSteps: boolean}} props */
+function Actions({ project, task, hasSteps }) {
   const session = useSession();
   const { can } = session;
   /** @param {typeof RetryDialog} dialog */
-  const open = (dialog) => () => openDialog((onClose) => h(dialog, { project, task, onClose }));
+  const open = (dialog) => () =>
+    openDialog((onClose) => h(dialog, { project, task, hasSteps, onClose }));
   if (!ENDED.includes(task.state)) {
-    return (
+    return [
+      hasSteps &&
+        can("member", "signal", task.code) &&
+        h(Button, { key: "signal", icon: "send", onClick: open(SignalDialog) }, "Send signal"),
       can("member", "manage", task.code) &&
-      h(Button, { kind: "danger", icon: "stop", onClick: open(CancelDialog) }, "Cancel task")
-    );
+        h(
+          Button,
+          { key: "cancel", kind: "danger", icon: "stop", onClick: open(CancelDialog) },
+          "Cancel task",
+        ),
+    ];
   }
   return (
     can("member", "invoke", task.code) && [
@@ -59,8 +71,9 @@ function Actions({ project, task }) {
   );
 }
 
-/** Why the task ended, or the progress that it reported. @param {Props} props */
-function Status({ task: { state, message, summary, percent } }) {
+/** Why the task waits or ended, or the progress that it reported. @param {Props} props */
+function Status({ task: { state, message, summary, percent, wait } }) {
+  if (wait) return h(OpenWait, { wait });
   const text = h(Text, { value: message, max: 1024 });
   if (state === "running" && percent > 0) {
     return h(
@@ -73,6 +86,46 @@ function Status({ task: { state, message, summary, percent } }) {
   if (!FAILED.includes(state)) return message && h(Notice, null, text);
   const value = summary || message || "Failed";
   return h(Notice, { tone: "bad", title: h(Text, { value, max: 1024 }) });
+}
+
+/** Such as "1 group and 2 tasks"; empty for none. @param {Props["task"]} task */
+function failedChildren({ failed_groups: groups, failed_tasks: tasks }) {
+  const counts = [groups && plural(groups.length, "group"), tasks && plural(tasks.length, "task")];
+  return counts.filter(Boolean).join(" and ");
+}
+
+/** @param {Props} props */
+function FailedChildren({ project, task }) {
+  return h(
+    Notice,
+    { tone: "warn", title: `Failures in ${failedChildren(task)} that this task started` },
+    h(
+      "div",
+      { className: "row" },
+      task.failed_groups?.map((name) =>
+        h(
+          "a",
+          { key: name, href: href(project, "tasks", ["groups", name]) },
+          h(Text, { value: `Group ${shortName(name)}`, max: 80 }),
+        ),
+      ),
+      task.failed_tasks?.map((id) => h(TaskLink, { key: id, project, id })),
+    ),
+  );
+}
+
+/** @param {Props & {hint: string}} props */
+function GroupHint({ project, task, hint }) {
+  const url = href(project, "tasks", ["groups", task.group ?? ""]);
+  const isFailedMember =
+    task.group_index !== undefined && FAILED.includes(task.state) && !task.again;
+  return h(
+    Notice,
+    { actions: h(Button, { small: true, href: url }, "Open group") },
+    h(Text, { value: hint, max: 1024 }),
+    isFailedMember &&
+      h("p", null, "Once the group has ended, only a retry of the group changes its results."),
+  );
 }
 
 /** @param {Props & {tab: string, onLogEnd: () => unknown}} props */
@@ -101,7 +154,13 @@ export function TaskPage({ project, id, tab = "log" }) {
   const url = path`/v1/projects/${project}/tasks/${id}`;
   const [ended, setEnded] = useState(false);
   const poll = usePoll(
-    (signal) => Promise.all([url, `${url}/explain`].map((at) => api.get(at, {}, { signal }))),
+    async (signal) => {
+      const read = await Promise.all(
+        [url, `${url}/explain`].map((at) => api.get(at, {}, { signal })),
+      );
+      // Read last, so that an ended task has its final steps.
+      return [...read, await previewSteps(project, id, signal)];
+    },
     [url],
     { everyMs: ended ? ENDED_EVERY_MS : RUNNING_EVERY_MS },
   );
@@ -109,20 +168,24 @@ export function TaskPage({ project, id, tab = "log" }) {
   const shown = poll.error ? undefined : poll.data?.[0];
   useEffect(() => setEnded(Boolean(shown?.ended_at_ms)), [shown?.ended_at_ms]);
 
-  /** @param {[Props["task"], import("./timeline.js").Explanation]} data */
-  const render = ([task, explanation]) =>
+  /** @param {[Props["task"], import("./timeline.js").Explanation, import("./steps.js").Step[]]} data */
+  const render = ([task, explanation, steps]) =>
     h(
       "div",
       { className: "stack" },
       h(Status, { project, task }),
-      explanation.hint &&
+      failedChildren(task) && h(FailedChildren, { project, task }),
+      !task.wait &&
+        explanation.hint &&
         h(
           Notice,
-          { tone: "warn", title: "Why it has not started" },
+          {
+            tone: "warn",
+            title: `Why it has not ${task.attempts?.at(-1)?.suspended ? "resumed" : "started"}`,
+          },
           h(Text, { value: explanation.hint, max: 1024 }),
         ),
-      explanation.group_hint &&
-        h(Notice, null, h(Text, { value: explanation.group_hint, max: 1024 })),
+      explanation.group_hint && h(GroupHint, { project, task, hint: explanation.group_hint }),
       task.warning && h(Notice, { tone: "warn" }, h(Text, { value: task.warning, max: 1024 })),
       h(
         "div",
@@ -130,6 +193,7 @@ export function TaskPage({ project, id, tab = "log" }) {
         h(
           "div",
           { className: "stack" },
+          steps.length > 0 && h(Steps, { project, task, steps }),
           h(TaskLineage, { project, task }),
           h(
             Card,
@@ -164,8 +228,12 @@ export function TaskPage({ project, id, tab = "log" }) {
           ? [{ label: shown.code, href: href(project, "tasks", [], { code: shown.code }) }]
           : []),
       ],
-      badges: shown && h(StateBadge, { state: shown.state }),
-      actions: shown && h(Actions, { project, task: shown }),
+      badges: shown && [
+        h(StateBadge, { key: "state", state: shown.state, wait: shown.wait }),
+        failedChildren(shown) && h(Badge, { key: "children", tone: "warn" }, "Started work failed"),
+      ],
+      actions:
+        shown && h(Actions, { project, task: shown, hasSteps: Boolean(poll.data?.[2].length) }),
     }),
     h(Panel, { of: poll, render }),
   );

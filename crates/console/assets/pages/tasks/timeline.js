@@ -12,6 +12,7 @@ const PHASES = {
   release: ["Starting the worker", "violet"],
   cold_start: ["Cold start", "violet"],
   run: ["Running", "blue"],
+  suspended: ["Suspended", "gray"],
   report: ["Reporting", "gray"],
   lost: ["Lost attempts", "red"],
 };

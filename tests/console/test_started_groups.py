@@ -1,0 +1,59 @@
+"""From a task that started a failed group to the retry of that group."""
+
+import json
+import shlex
+
+from console_support import expect
+from work_support import WorkTest
+
+POST = """
+import os, sys, urllib.request
+url = "{BESSEMER_URL}/v1/projects/{BESSEMER_PROJECT}/task-groups".format_map(os.environ)
+headers = {"Authorization": "Bearer " + os.environ["BESSEMER_TOKEN"]}
+headers["Content-Type"] = "application/json"
+urllib.request.urlopen(urllib.request.Request(url, sys.stdin.buffer.read(), headers))
+"""
+DIGEST = "0123456789abcdef" * 2
+
+
+class GroupRetry(WorkTest):
+    def test_a_parent_shows_its_failed_group_until_that_is_retried(self) -> None:
+        self.put_code("resize", "if grep -q bad; then echo corrupt; exit 1; fi")
+        self.put_code("publish", "true")
+        self.cli(
+            "code",
+            "upload",
+            "album",
+            "--command",
+            f"python3 -c {shlex.quote(POST)}",
+            "--allow=invoke:*",
+        )
+        tasks = [
+            {"code": "resize", "name": f"{DIGEST}-{at}", "payload": json.dumps({"args": [it, 640]})}
+            for at, it in enumerate(("beach.png", "<b>bad.png"))
+        ]
+        group = {"name": DIGEST, "tasks": tasks, "then": {"code": "publish"}, "seal": True}
+        (parent,) = self.submit("album", payload=json.dumps(group))
+        self.assertEqual(self.ended(parent)["state"], "complete")
+        self.until(lambda: "callback" in self.api("GET", f"task-groups/{DIGEST}"))
+        self.ended(self.api("GET", f"task-groups/{DIGEST}")["callback"]["task"])
+
+        page = self.open(f"tasks/{parent}", role="member")
+        expect(page.get_by_text("Started work failed")).to_be_visible()
+        expect(self.link('Task resize("beach.png", 640)')).to_be_visible()
+        self.check_page()
+        self.link("Group 01234567…").first.click()
+        expect(self.rows("Members").last).to_contain_text('resize("<b>bad.png", 640)')
+        expect(self.rows("Members").last).not_to_contain_text(DIGEST)
+        self.check_page()
+
+        self.put_code("resize", "true")
+        self.button("Retry failed members").click()
+        self.confirm("Retry 1 member")
+        expect(self.link("Complete 2")).to_be_visible()
+        self.link(DIGEST).click()
+        expect(page.get_by_text("This group was retried as")).to_be_visible()
+        expect(self.button("Retry failed members")).to_have_count(0)
+        self.link(parent).click()
+        expect(self.link("Group 01234567…-retry-1")).to_be_visible()
+        expect(page.get_by_text("Started work failed")).to_have_count(0)

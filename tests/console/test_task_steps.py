@@ -1,0 +1,51 @@
+"""The page of a task with durable steps."""
+
+import shlex
+
+from console_support import expect
+from work_support import WorkTest
+
+ORDER = """
+import json, os, sys, urllib.request
+url = "{BESSEMER_URL}/v1/projects/{BESSEMER_PROJECT}/tasks/{TASK_ID}/".format_map(os.environ)
+headers = {"Authorization": "Bearer " + os.environ["BESSEMER_TOKEN"]}
+def post(path, **body):
+    request = urllib.request.Request(url + path, json.dumps(body).encode(), headers)
+    return json.load(urllib.request.urlopen(request))
+post("steps", name="<b>charge", value=json.dumps({"receipt": "r" * 300, "last": "the end"}))
+sys.exit(post("waits", name="approved", kind="signal")["state"] == "open")
+"""
+
+
+class Steps(WorkTest):
+    def test_a_suspended_task_is_signalled_and_retried_fresh(self) -> None:
+        self.put_code("order", f"python3 -c {shlex.quote(ORDER)}")
+        (task,) = self.submit("order")
+        self.until(lambda: "wait" in self.api("GET", f"tasks/{task}"))
+        page = self.open("tasks", role="member")
+        expect(self.rows("Tasks")).to_contain_text("Waiting for a signal: approved")
+        self.link(task).click()
+        page.get_by_role("link", name="Attempts").click()
+        expect(self.rows("Attempts").last).to_contain_text("Suspended")
+        expect(self.rows("Durable steps")).to_contain_text(["<b>charge", "Waiting"])
+        self.check_page()
+        self.button("Show all").click()
+        expect(self.dialog()).to_contain_text("the end")
+        page.keyboard.press("Escape")
+
+        self.button("Send signal").click()
+        self.field("Value").fill("Ada")
+        self.confirm("Send signal")
+        self.expect_error("JSON")
+        self.field("Value").fill('{"by": "Ada"}')
+        self.confirm("Send signal")
+        self.expect_no_dialog()
+        self.assertEqual(self.ended(task)["state"], "complete")
+        expect(self.rows("Durable steps").last).to_contain_text("Ada")
+
+        self.button("Retry").click()
+        self.field("Start fresh").check()
+        self.confirm("Retry 1 task")
+        fresh = self.opened("tasks", task)
+        self.until(lambda: "wait" in self.api("GET", f"tasks/{fresh}"))
+        self.api("POST", f"tasks/{fresh}/cancel", {})
