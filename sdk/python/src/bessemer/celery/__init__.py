@@ -1,0 +1,106 @@
+"""Runs a Celery application on Bessemer, in place of its broker, result backend and worker."""
+
+from __future__ import annotations
+
+import functools
+import os
+from collections.abc import Callable
+from typing import Any, Literal
+from urllib.parse import urlsplit
+
+from celery import Celery, signals
+from celery.exceptions import ImproperlyConfigured
+
+from . import _internals, _names, _options, _state, _transport
+from ._submit import UnknownTask
+
+__all__ = ["UnknownTask", "install"]
+
+DISABLED = "BESSEMER_CELERY_DISABLED"
+
+
+def install(
+    app: Any,
+    *,
+    results: bool | None = None,
+    rerun_lost: bool = False,
+    priorities: Literal["redis", "rabbitmq"] | None = None,
+) -> None:
+    """Sends the application's tasks to the cluster. It reads no setting and opens no connection.
+
+    `results`: True stores results in the cluster, and False keeps `result_backend`. By default a
+    configured backend is kept, unless it is `rpc://` or on the old broker's server.
+    `rerun_lost`: tasks without `acks_late` also run again when their worker is lost.
+    `priorities`: 0 is first with "redis", and last with "rabbitmq". Default: as `broker_url`.
+
+    It does nothing if the variable BESSEMER_CELERY_DISABLED is 1.
+    """
+    if not isinstance(app, Celery):
+        raise TypeError(f"install() takes a Celery application, not {app!r}.")
+    if results not in (None, True, False):
+        raise ValueError(f"results must be True, False or None, not {results!r}")
+    if priorities not in (None, "redis", "rabbitmq"):
+        raise ValueError(f'priorities must be "redis" or "rabbitmq", not {priorities!r}')
+    if _is_disabled():
+        return
+    _internals.check_version()
+    app = _internals.unwrap(app)
+    _internals.patch_canvas()
+    _internals.replace_broker(app, _transport.connector(app))
+    _internals.replace_backend(app, functools.partial(_create_backend, app))
+    app._bessemer_options = _state.Options(results, rerun_lost, priorities)
+    app.send_task = functools.partial(_options.send_task, app)
+    app.control_cls = "bessemer.celery._control:Control"
+    vars(app).pop("control", None)
+    signals.worker_init.connect(_refuse_celery_worker)
+
+
+def _is_disabled() -> bool:
+    value = os.environ.get(DISABLED, "").strip().lower()
+    if value not in ("", "0", "false", "1", "true"):
+        raise ImproperlyConfigured(f"{DISABLED} is {value!r}. Set it to 1 or 0.")
+    return value in ("1", "true")
+
+
+def _server(url: str) -> str:
+    """Without the credentials, the database number and Redis's default port."""
+    parts = urlsplit(url)
+    address = parts.netloc.rpartition("@")[2].removesuffix(":6379")
+    return parts.path if "socket" in parts.scheme else address or "localhost"
+
+
+def _is_on_broker(app: Any, backend: str) -> bool:
+    schemes = (*_names.REDIS_SCHEMES, "socket")
+    brokers = [_server(url) for url in _names.broker_urls(app) if url.startswith(schemes)]
+    return backend.startswith(schemes) and _server(backend.partition(";")[0]) in brokers
+
+
+def _create_backend(app: Any, configured: Callable[[], Any]) -> Any:
+    from . import _backend, _chords
+
+    name = str(app.backend_cls or app.conf.result_backend or "")
+    is_rpc = name.partition(":")[0] == "rpc"
+    results = app._bessemer_options.results
+    if results is None and app.conf.task_always_eager and not is_rpc:
+        return configured()  # Unit tests need no cluster.
+    if results is None:
+        results = not name or is_rpc or _is_on_broker(app, name)
+    if results:
+        return _backend.Backend(app=app)
+    if is_rpc:
+        raise ImproperlyConfigured(
+            "The result backend rpc:// needs the old broker. Remove results=False from install()."
+        )
+    return _chords.adopt(configured())
+
+
+def _refuse_celery_worker(sender: Any, **_: object) -> None:
+    from celery.worker import WorkController
+
+    if isinstance(sender, WorkController) and _state.options(sender.app):
+        # Celery only logs any other exception from a receiver.
+        raise SystemExit(
+            "This application sends its tasks to Bessemer, so `celery worker` would get none. "
+            "Run `bessemer worker --celery MODULE:APP`. "
+            f"To work on the old broker, set {DISABLED}=1."
+        )

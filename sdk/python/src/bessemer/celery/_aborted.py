@@ -1,0 +1,79 @@
+"""The function `celery.aborted`: what Celery's parent process does for a task without an outcome.
+
+The cluster submits it after a hard time limit, a crash, a lost worker, a cancellation or an expiry.
+It stores the state, sends the signals, calls the error callbacks and informs the chord.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from typing import Any
+
+import celery
+from celery import states
+from celery.backends.base import DisabledBackend
+from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
+
+from .. import _operations as operations
+from .._context import ATTEMPT, Attempt
+from .._errors import Rejected
+from .._schemas import Task
+from .._values import bytes_field
+from . import _execute, _internals, _names, _state
+
+Event = dict[str, Any]
+REVOKED = {"cancelled": "revoked", "expired": "expired"}
+
+
+def handler(app: Any) -> Callable[[Any, Any], Any]:
+    def handle(event: Event, context: Any) -> None:
+        with _state.setting(ATTEMPT, Attempt(context.client_context.custom)):
+            with _state.once(f"{event['task']}/failed"):
+                abort(app, event)
+
+    return handle
+
+
+def abort(app: Any, event: Event) -> None:
+    try:
+        task = _state.send(operations.get_task(event["task"]))
+        if "again" in task:
+            return  # It has been retried by hand.
+        names = [name for name in app.tasks if _names.code_name(app, name) == task["code"]]
+        if not names:
+            raise NotRegistered(task["code"])
+    except (Rejected, NotRegistered):
+        # The task has left the history or the application. Callers must still stop waiting.
+        if event["reference"] and event["reason"] in REVOKED:
+            app.backend.mark_as_revoked(event["reference"], REVOKED[event["reason"]])
+        elif event["reference"]:
+            app.backend.mark_as_failure(event["reference"], WorkerLostError(event["message"]))
+        raise
+    payload, original_id = bytes_field(task, "payload"), task.get("original", task["id"])
+    with _execute.receive(app, names[0], payload, task["id"], original_id) as request:
+        report(request, task, event)
+
+
+def report(request: Any, task: Task, event: Event) -> None:
+    backend, context, reason = request.task.backend, request._context, event["reason"]
+    if event["started"] and not isinstance(backend, DisabledBackend):
+        meta = backend.get_task_meta(request.id, cache=False)
+        if meta["status"] == states.SUCCESS:
+            # Its successors were published before that was stored. Only its chord may not know.
+            backend.mark_as_done(request.id, meta["result"], context, False)
+            return
+    if reason == "cancelled" and event["started"]:
+        request._announce_revoked("terminated", True, signal.SIGTERM, False)
+    elif reason in REVOKED:
+        request._announce_revoked(REVOKED[reason], False, None, reason == "expired")
+    elif reason == "timeout":
+        limit = request.time_limits[0] or request.task.time_limit or task["timeout_ms"] / 1000
+        request.on_timeout(False, limit)
+        # Before 5.7, only `on_failure` sends the signal, and it would fail the canvas again.
+        context.errbacks = context.chord = context.chain = None
+        request.on_failure(
+            _internals.info_of(TimeLimitExceeded(limit)), return_ok=celery.VERSION >= (5, 7)
+        )
+    else:
+        request.on_failure(_internals.info_of(WorkerLostError(event["message"])))

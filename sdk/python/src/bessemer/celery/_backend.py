@@ -1,0 +1,328 @@
+"""Celery's result backend, on the reference that has the Celery task's id as its name.
+
+A plain success is the result of the reference's task, and costs no request. Any other state is the
+reference's value. Both are Celery's metadata in the application's `result_serializer`.
+"""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from datetime import datetime, timezone
+from typing import Any
+
+from celery import Task, signals, states
+from celery.backends.base import KeyValueStoreBackend
+from celery.exceptions import TaskRevokedError
+from celery.result import ResultSet
+from kombu.exceptions import EncodeError
+from kombu.utils.compat import detect_environment
+from kombu.utils.encoding import bytes_to_str, ensure_bytes
+
+from .._errors import TaskFailed, Unavailable
+from .._schemas import Reference
+from .._values import bytes_field
+from . import _chords, _references, _state, _waiting
+from ._references import DAY_SECONDS, REVOCABLE_STATES, VALUE_BYTES_MAX
+from ._waiting import Meta
+
+HISTORY_SECONDS = 7 * DAY_SECONDS
+EXPIRY = "expires_at"
+
+
+def own_call(celery_id: str) -> _state.Call | None:
+    """The running call, if the reference `celery_id` names its task."""
+    call = _state.CURRENT.get()
+    if call and call.id == celery_id and call.is_referenced:
+        return None if call.is_superseded or call.has_ended else call
+    return None
+
+
+class Backend(KeyValueStoreBackend):
+    is_async = True
+    supports_autoexpire = True
+    supports_failure_expires = True
+    supports_native_join = True
+    supports_result_compression = True
+
+    apply_chord = _chords.apply_chord
+    set_chord_size = _chords.set_chord_size
+    add_to_chord = _chords.add_to_chord
+    on_chord_part_return = _chords.on_chord_part_return
+
+    def __init__(self, app: Any, **options: Any) -> None:
+        super().__init__(app=app, **options)
+        self.failure_expires = self.prepare_expires(app.conf.get("result_failure_expires"))
+        self.watcher = _waiting.Watcher(self)
+
+    def as_uri(self, include_password: bool = False) -> str:
+        return "bessemer://"
+
+    def exception_safe_to_retry(self, exc: Exception) -> bool:
+        return isinstance(exc, Unavailable)
+
+    # Keys, which Celery uses for saved groups.
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.mget([key])[0]
+
+    def mget(self, keys: Iterable[bytes]) -> list[bytes | None]:
+        found = _references.read(list(map(bytes_to_str, keys)))
+        return [bytes_field(one, "value") or None for one in found]
+
+    def set(self, key: bytes, value: str | bytes) -> None:
+        _references.put(bytes_to_str(key), ensure_bytes(value), self.expires, final=True)
+
+    def delete(self, key: bytes) -> None:
+        _references.delete(bytes_to_str(key))
+
+    # Writing states.
+
+    def lifetime(self, state: str) -> Any:
+        return self.failure_expires if state == states.FAILURE else self.expires
+
+    def pack(self, celery_id: str, result: Any, state: str, traceback: Any, request: Any) -> bytes:
+        meta = {**self._get_result_meta(result, state, traceback, request), "task_id": celery_id}
+        if seconds := self.lifetime(state):
+            # The history keeps a task's result for longer.
+            meta[EXPIRY] = round(time.time() + seconds, 3)
+        data: bytes = ensure_bytes(self.encode(meta))
+        # A task that publishes many others must not fail because of the list of them.
+        if len(data) > VALUE_BYTES_MAX:
+            _chords.LOG.warning("The state of %s is too large to keep its details.", celery_id)
+            meta.update(children=[], args=None, kwargs=None)
+            if state in states.EXCEPTION_STATES:
+                meta["result"] = _chords.shorten(self, result)
+                meta["traceback"] = traceback and traceback[: _chords.TEXT_LENGTH_MAX]
+            data = ensure_bytes(self.encode(meta))
+        if len(data) > VALUE_BYTES_MAX:
+            raise EncodeError(_chords.too_large(celery_id, data))
+        return data
+
+    def mark_as_done(
+        self,
+        task_id: str,
+        result: Any,
+        request: Any = None,
+        store_result: bool = True,
+        state: str = states.SUCCESS,
+    ) -> None:
+        call = own_call(task_id)
+        if call and request and store_result and not request.ignore_result:
+            data = self.pack(task_id, self.encode_result(result, state), state, None, request)
+            if not self.can_wait_for_task_end(request):
+                self.put(task_id, data, state)
+            call.result, store_result = data, False
+        super().mark_as_done(task_id, result, request, store_result, state)
+
+    def can_wait_for_task_end(self, request: Any) -> bool:
+        """Not if a chord's body or a hook may read the result, or if it outlives the history."""
+        task = type(self.app.tasks.get(request.get("task")))
+        return not (
+            request.chord
+            # A rerun of the replaced task would take the reference back.
+            or request.replaced_task_nesting
+            or signals.task_success.receivers
+            or getattr(task, "on_success", None) is not Task.on_success
+            or getattr(task, "after_return", None) is not Task.after_return
+            or not 0 < (self.expires or 0) <= HISTORY_SECONDS
+        )
+
+    def mark_as_failure(
+        self,
+        task_id: str,
+        exc: BaseException,
+        traceback: str | None = None,
+        request: Any = None,
+        store_result: bool = True,
+        call_errbacks: bool = True,
+        state: str = states.FAILURE,
+    ) -> None:
+        if call := own_call(task_id):
+            call.result = None
+            if not store_result:
+                # Tells an ignored failure from one that could not be stored.
+                self.put(task_id, b"", state)
+        super().mark_as_failure(
+            task_id, exc, traceback, request, store_result, call_errbacks, state
+        )
+
+    def _store_result(
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: str | None = None,
+        request: Any = None,
+        **_: Any,
+    ) -> Any:
+        self.get_key_for_task(task_id)  # Refuses an empty id.
+        if request and request.is_eager and task_id == request.id:
+            task = self.app.tasks.get(request.get("task"))
+            if not (task.store_eager_result if task else self.app.conf.task_store_eager_result):
+                return result
+        # Celery never replaces a success. A running task has none yet.
+        is_progress = own_call(task_id) and state not in states.READY_STATES
+        if is_progress or self._get_task_meta_for(task_id)["status"] != states.SUCCESS:
+            self.put(task_id, self.pack(str(task_id), result, state, traceback, request), state)
+        return result
+
+    def put(self, celery_id: str, data: bytes, state: str) -> None:
+        final = state in states.READY_STATES
+        _references.put(celery_id, data, self.lifetime(state), final=final)
+
+    def _forget(self, task_id: str) -> None:
+        found = _references.get(task_id)
+        if _references.is_unfinished(found):
+            # Its result is still to come, and it can still be revoked.
+            self.put(task_id, b"", states.PENDING)
+        elif found["version"]:
+            _references.delete(task_id)
+
+    # Reading states.
+
+    def _get_task_meta_for(self, task_id: str) -> Meta:
+        self.get_key_for_task(task_id)  # Refuses an empty id.
+        if (call := own_call(task_id)) and (meta := self.unpack(call.result)):
+            return meta
+        return self.meta_of(task_id, _references.get(task_id))
+
+    def task_result_exists(self, task_id: str) -> bool:
+        return "date_done" in self._get_task_meta_for(task_id)
+
+    def unpack(self, data: bytes | None) -> Meta | None:
+        meta: Meta = self.decode_result(data) if data else {}
+        expires_at = meta.pop(EXPIRY, None)
+        return None if expires_at and expires_at <= time.time() else meta or None
+
+    def meta_of(self, celery_id: str, found: Reference) -> Meta:
+        pending = {"status": states.PENDING, "result": None, "task_id": celery_id}
+        task: Any = found.get("task", {})
+        result = bytes_field(found, "result")
+        if task.get("state") == "complete" and result not in (b"", b"null"):
+            return self.unpack(result) or pending
+        meta = self.unpack(bytes_field(found, "value")) or pending
+        if found["final"]:
+            return meta
+        if meta["status"] in states.READY_STATES:
+            # The id has a newer task, whose outcome counts if it has one.
+            if task.get("state") == "complete":
+                return meta
+            meta = pending
+        if _references.is_unfinished(found):
+            return meta
+
+        error: Exception
+        if task.get("expired"):
+            state, error = states.REVOKED, TaskRevokedError("expired")
+        elif task.get("state") == "cancelled" and "started_at_ms" in task:
+            state, error = states.REVOKED, TaskRevokedError("terminated")
+        elif task.get("state") == "cancelled" or (
+            found["cancelled"] and meta["status"] in REVOCABLE_STATES
+        ):
+            state, error = states.REVOKED, TaskRevokedError("revoked")
+        elif "error" in task:
+            # The handler failed, and could not store why.
+            state, error = states.FAILURE, TaskFailed(task["message"], task["id"])
+        else:
+            return meta  # It was replaced or ignored, or `celery.aborted` is about to decide.
+        ended = task["ended_at_ms"] / 1000 if task else time.time()
+        if (seconds := self.lifetime(state)) and ended + seconds <= time.time():
+            return pending
+        return {
+            **pending,
+            "status": state,
+            "result": error,
+            "traceback": task.get("error", {}).get("traceback"),
+            "children": [],
+            "date_done": datetime.fromtimestamp(ended, timezone.utc).isoformat(),
+        }
+
+    # Waiting.
+
+    def add_pending_result(self, result: Any, weak: bool = False) -> Any:
+        if detect_environment() != "default":
+            self.watcher.add(result)
+        return result
+
+    def wait_for_pending(
+        self,
+        result: Any,
+        timeout: float | None = None,
+        interval: float = 0.5,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Any = None,
+        callback: Callable[..., object] | None = None,
+        propagate: bool = True,
+        **_: Any,
+    ) -> Any:
+        self._ensure_not_eager()
+        self.watcher.discard(result)
+        # `get` passes a promise. Its function raises the error of a parent, and reads each parent
+        # that is not ready. Its listener is the caller's `on_interval`.
+        parents = _waiting.leaves(result._parents()) if getattr(on_interval, "fun", None) else ()
+        ticks = any(getattr(on_interval, "listeners", [on_interval]))
+        watched, tick = [result, *parents], interval if ticks else None
+        for ready in _waiting.resolve(self, watched, timeout, tick, on_message):
+            has_failure = any(one.state in states.PROPAGATE_STATES for one in ready)
+            if on_interval and (ticks or has_failure):
+                on_interval()
+            if result._cache:
+                break
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def iter_native(
+        self,
+        result: Any,
+        timeout: float | None = None,
+        interval: float = 0.5,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        **_: Any,
+    ) -> Iterator[tuple[str, Any]]:
+        self._ensure_not_eager()
+        groups = [one for one in result.results if isinstance(one, ResultSet)]
+        members = [one for one in result.results if not isinstance(one, ResultSet)]
+        # Celery joins a nested group without a timeout, so that comes after its members are ready.
+        nested = [one for one in _waiting.leaves(groups) if not one.ignored]
+        direct = frozenset(map(id, members))
+        tick = interval if on_interval else None
+        for ready in _waiting.resolve(self, members + nested, timeout, tick, on_message):
+            yield from ((one.id, one._cache) for one in ready if id(one) in direct)
+            if any(id(one) not in direct and one.state in states.PROPAGATE_STATES for one in ready):
+                # The members after a failed one may never become ready.
+                yield from ((one.id, list(one.results)) for one in groups)
+                groups = []
+            if on_interval:
+                on_interval()
+        yield from ((one.id, list(one.results)) for one in groups)
+
+    def get_many(
+        self,
+        task_ids: Iterable[str],
+        timeout: float | None = None,
+        interval: float = 0.5,
+        no_ack: bool = True,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        max_iterations: int | None = None,
+        READY_STATES: Collection[str] = states.READY_STATES,
+    ) -> Iterator[tuple[str, Meta]]:
+        pending = dict.fromkeys(task_ids)
+        tick = interval if on_interval or max_iterations else None
+        batches = _waiting.changes(self, pending, timeout, tick)
+        for changed in itertools.islice(batches, max_iterations or None):
+            for celery_id, meta in changed.items():
+                if celery_id in pending and meta["status"] in READY_STATES:
+                    del pending[celery_id]
+                    if on_message:
+                        on_message(meta)
+                    yield celery_id, meta
+            if not pending:
+                return
+            if on_interval:
+                on_interval()
+
+    def wait_for(self, task_id: str, *args: Any, **options: Any) -> Meta:
+        return next(self.get_many([task_id], *args, **options))[1]

@@ -1,0 +1,175 @@
+"""Names what an application relies on and `bessemer worker` lacks, before any task runs."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+from celery import signals
+from celery.app.defaults import DEFAULTS
+from celery.exceptions import ImproperlyConfigured
+from kombu.common import Broadcast
+
+from . import _state
+
+NO_CONSUMER = "Remove it: Celery's consumer does not run."
+NO_EVENTS = "there are no Celery events, and the console shows tasks and workers"
+NO_PREFETCH = "a task goes only to an idle process or thread"
+REFUSED_SETTINGS = {
+    "task_protocol": "Remove it to use protocol 2.",
+    "worker_agent": NO_CONSUMER,
+    "worker_consumer": NO_CONSUMER,
+    "worker_timer": NO_CONSUMER,
+    "worker_autoscaler": "Remove it, and scale the number of workers by their pool's demand.",
+}
+NEEDLESS_SETTINGS = {
+    "task_send_sent_event": NO_EVENTS,
+    "worker_send_task_events": NO_EVENTS,
+    "worker_prefetch_multiplier": NO_PREFETCH,
+    "worker_eta_task_limit": "delayed tasks wait in the cluster",
+    "worker_state_db": "the cluster remembers revoked ids",
+    "worker_pool_restarts": "restart the worker instead",
+    "worker_proc_alive_timeout": "give --start-timeout-secs instead",
+    "worker_soft_shutdown_timeout": "give --drain-secs instead",
+    "worker_lost_wait": "a lost process is reported at once",
+    "broker_transport_options": "the old broker is not used",
+    "broker_use_ssl": "BESSEMER_URL and BESSEMER_CA_FILE select TLS",
+    "beat_enable_remote_control": "only workers are inspected",
+}
+REGISTERED_SETTINGS = (
+    *("task_acks_late", "task_annotations", "task_default_rate_limit", "task_time_limit"),
+    *("worker_concurrency", "worker_disable_rate_limits"),
+    *("worker_max_memory_per_child", "worker_max_tasks_per_child"),
+)
+UNSENT_SIGNALS = {
+    "heartbeat_sent": "For a health check, use `bessemer worker --check`",
+    "worker_before_create_process": "Use worker_process_init",
+    "task_unknown": "The sender of an unknown task gets an error instead",
+    "user_preload_options": "Use an environment variable",
+}
+BEAT_SIGNALS = dict.fromkeys(("beat_init", "beat_embedded_init"), "Run `celery beat` if it must be")
+
+
+class Report:
+    def __init__(self) -> None:
+        self.errors: list[str] = []
+        self.warnings: list[str] = []
+
+    @contextlib.contextmanager
+    def about(self, subject: str) -> Iterator[None]:
+        """Records an exception as an error. Routers and serializers may raise any kind."""
+        try:
+            yield
+        except Exception as error:
+            self.errors.append(f"{subject}: {error}")
+
+    def finish(self) -> list[str]:
+        """Returns the warnings, or exits with the errors."""
+        if self.errors:
+            sys.exit("\n".join(self.errors))
+        return self.warnings
+
+
+def require_installed(app: Any) -> None:
+    if _state.options(app) is None:
+        raise ImproperlyConfigured(
+            "The application would send its tasks to the old broker. Call "
+            "bessemer.celery.install(app) where it is created, and do not set "
+            "BESSEMER_CELERY_DISABLED."
+        )
+
+
+@contextlib.contextmanager
+def registration_unchanged(app: Any) -> Iterator[None]:
+    """The worker has registered its queues and limits before any startup signal is sent."""
+    queues = set(app.amqp.queues.consume_from)
+    settings = {name: app.conf[name] for name in REGISTERED_SETTINGS}
+    yield
+    changes = [
+        f"A startup signal's receiver changes {name} too late. Set it in the configuration."
+        for name, value in settings.items()
+        if app.conf[name] != value
+    ]
+    if (wanted := set(app.amqp.queues.consume_from)) != queues:
+        names = ",".join(sorted(wanted))
+        changes.append(f"A startup signal's receiver changes the queues too late. Give -Q {names}.")
+    if changes:
+        raise ImproperlyConfigured(" ".join(changes))
+
+
+def pool(app: Any, flags: dict[str, Any]) -> Any:
+    return flags["pool"] or app.conf.worker_pool
+
+
+def is_changed(app: Any, setting: str) -> bool:
+    return setting in DEFAULTS and app.conf.get(setting) not in (DEFAULTS[setting], None)
+
+
+def name_of(thing: Any) -> str:
+    is_named = hasattr(thing, "__qualname__")
+    return f"{thing.__module__}.{thing.__qualname__}" if is_named else str(thing)
+
+
+def check(app: Any, flags: dict[str, Any]) -> Report:
+    report = Report()
+    report.errors += errors(app, flags)
+    report.warnings += warnings(app, flags)
+    return report
+
+
+def errors(app: Any, flags: dict[str, Any]) -> Iterator[str]:
+    for setting, remedy in REFUSED_SETTINGS.items():
+        if is_changed(app, setting):
+            yield f"{setting} = {app.conf[setting]!r} is not supported. {remedy}"
+    if (kind := pool(app, flags)) not in ("prefork", "processes", "solo", "threads"):
+        yield (
+            f"The pool {name_of(kind)} (-P or worker_pool) is not supported. "
+            "Give -P prefork or -P threads, and the number of tasks at once with -c."
+        )
+    elif kind == "solo" and max(flags["concurrency"] or 1, flags["threads"] or 1) > 1:
+        yield "The pool solo runs one task at a time. Remove -c and --threads, or give -P prefork."
+    elif kind == "threads" and flags["threads"]:
+        yield (
+            "In the pool threads, -c is the number of threads. Remove --threads, "
+            "or give -P prefork for -c processes with --threads each."
+        )
+    for blueprint in "worker", "consumer":
+        for step in sorted(map(name_of, app.steps[blueprint])):
+            yield (
+                f"The {blueprint} bootstep {step} is not supported. Move its work to the signal "
+                "worker_process_init, or add it only if BESSEMER_WORKER is not set."
+            )
+    if not app.amqp.queues.consume_from:
+        yield "No queue is left to take tasks from. Change -Q or -X."
+    for queue in app.amqp.queues.consume_from.values():
+        if isinstance(queue, Broadcast):
+            yield (
+                f"The broadcast queue {queue.alias} is not supported: a task runs on one worker. "
+                "Remove it from task_queues, or select other queues with -Q."
+            )
+    for name, task in app.tasks.items():
+        if task.Strategy != "celery.worker.strategy:default":
+            yield f"task {name}: Its own Strategy is not supported. Use a Request class or signals."
+
+
+def warnings(app: Any, flags: dict[str, Any]) -> Iterator[str]:
+    for setting, reason in NEEDLESS_SETTINGS.items():
+        if is_changed(app, setting):
+            yield f"{setting} has no effect: {reason}."
+    for signal, remedy in {**UNSENT_SIGNALS, **(BEAT_SIGNALS if flags["beat"] else {})}.items():
+        for _, receiver in getattr(signals, signal).receivers:
+            name = name_of(receiver() if isinstance(receiver, weakref.ref) else receiver)
+            if not name.startswith("celery."):
+                yield f"The signal {signal} is not sent, so {name} is not called. {remedy}."
+    if app.user_options["worker"] or app.user_options["preload"]:
+        yield "The flags in app.user_options cannot be given. Use environment variables."
+    limited = sorted(name for name, task in app.tasks.items() if task.rate_limit)
+    if limited and not app.conf.worker_disable_rate_limits:
+        others = f" and {len(limited) - 3} more" if limited[3:] else ""
+        yield (
+            f"The rate_limit of {', '.join(limited[:3])}{others} counts all workers together, "
+            "not each one."
+        )

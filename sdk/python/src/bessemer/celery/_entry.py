@@ -1,0 +1,87 @@
+"""Loads the application of `bessemer worker --celery`, for `describe` and in each process."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from celery import Celery
+from celery.app.utils import find_app
+from celery.exceptions import ImproperlyConfigured, NotRegistered
+from celery.utils.nodenames import default_nodename, host_format, worker_direct
+
+from .._config import DESCRIBING
+from . import _aborted, _checks, _describe, _execute, _names
+
+FLAGS: dict[str, Any] = json.loads(os.environ["_BESSEMER_CELERY"])
+HOSTNAME: str = host_format(default_nodename(FLAGS["hostname"]))
+
+
+def load() -> Any:
+    """Follows the order of `celery worker`."""
+    # Settings modules read the command line to tell a worker from a web server.
+    sys.argv = ["celery", "-A", FLAGS["app"], "worker"]
+    try:
+        app = find_app(FLAGS["app"])
+    except AttributeError as error:
+        raise ImproperlyConfigured(f"{error}. Give --celery MODULE:ATTRIBUTE.") from error
+    if not isinstance(app, Celery):
+        raise ImproperlyConfigured(
+            f"{FLAGS['app']} is a {type(app).__name__}, not a Celery application. "
+            "Give --celery MODULE:ATTRIBUTE."
+        )
+    app.set_current()
+    app.set_default()
+    app.loader.init_worker()
+    for module in FLAGS["include"]:
+        app.loader.import_task_module(module)
+    app.finalize()
+    _checks.require_installed(app)
+    select_queues(app)
+    return app
+
+
+def select_queues(app: Any) -> None:
+    queues = app.amqp.queues
+    try:
+        queues.select([name.strip() for name in FLAGS["queues"] if name.strip()])
+        queues.deselect([name.strip() for name in FLAGS["exclude_queues"]])
+    except KeyError as error:
+        raise ImproperlyConfigured(
+            f"The queue {error} is not in task_queues. Add it, or set task_create_missing_queues."
+        ) from None
+    if app.conf.worker_direct:
+        queues.select_add(worker_direct(HOSTNAME))
+
+
+def describe() -> dict[str, Any]:
+    return _describe.describe(APP, FLAGS, HOSTNAME)
+
+
+def start() -> dict[str, Callable[[Any, Any], Any]]:
+    """Returns the handlers by code package."""
+    options = {
+        "directory": FLAGS["directory"],
+        "hostname": HOSTNAME,
+        "loglevel": getattr(logging, (FLAGS["loglevel"] or "warning").upper()),
+        "concurrency": _describe.concurrency(APP, FLAGS),
+        "queues": list(APP.amqp.queues.consume_from),
+    }
+    _execute.start_process(APP, options)
+    handlers = {_names.code_name(APP, name): _execute.handler(APP, name) for name in APP.tasks}
+    return {**handlers, _names.code_name(APP, _describe.ABORTED): _aborted.handler(APP)}
+
+
+def handle(event: Any, context: Any) -> Any:
+    if context.function_name not in HANDLERS:
+        # The files have changed since the worker started.
+        raise NotRegistered(context.function_name)
+    return HANDLERS[context.function_name](event, context)
+
+
+APP = load()
+HANDLERS = {} if os.environ.get(DESCRIBING) else start()

@@ -1,0 +1,131 @@
+"""The uses of Celery's private names for publishing and executing. Review it for each version."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import celery
+from celery import canvas
+from celery.exceptions import ImproperlyConfigured
+from celery.local import Proxy
+
+from .._client import LOG
+from . import _message, _state, _submit
+
+VERSION_MIN, VERSION_MAX = (5, 6), (5, 7)
+TESTED = "celery>=5.6,<5.8"
+
+
+def check_version() -> None:
+    version, text = tuple(celery.VERSION[:2]), celery.__version__
+    if version < VERSION_MIN or version[0] > VERSION_MAX[0]:
+        raise ImproperlyConfigured(f"Bessemer does not support Celery {text}. Install {TESTED}.")
+    if version > VERSION_MAX:
+        LOG.warning("Bessemer is not tested with Celery %s. Upgrade it, or use %s.", text, TESTED)
+
+
+def unwrap(value: Any) -> Any:
+    return value._get_current_object() if issubclass(type(value), Proxy) else value
+
+
+def replace_broker(app: Any, connect: Callable[[], Any]) -> None:
+    """A setting would lose against CELERY_BROKER_URL, and against one with a namespace."""
+
+    def connection(url: Any, *args: Any, **kwargs: Any) -> Any:
+        if url in (app.conf.broker_write_url, app.conf.broker_read_url, app.conf.broker_url):
+            return connect()
+        return type(app)._connection(app, url, *args, **kwargs)
+
+    app._connection, app._pool = connection, None
+    if "amqp" in vars(app):
+        app.amqp._producer_pool = None
+
+
+def replace_backend(app: Any, create: Callable[[Callable[[], Any]], Any]) -> None:
+    """`create` gets a function that creates the configured backend."""
+    app._get_backend = lambda: create(lambda: type(app)._get_backend(app))
+    app._backend_cache = app._local.backend = None
+
+
+def known_task(app: Any, name: str) -> Any:
+    """Unlike `app.tasks`, it does not finalize the application."""
+    return app._tasks.get(name)
+
+
+def repeatable_id(random_id: Callable[[], str]) -> str:
+    key = _state.next_once("")
+    return _message.derived_id(key) if key else random_id()
+
+
+@functools.cache
+def patch_canvas() -> None:
+    """Repeats ids inside `once`, and batches groups. Other applications are not affected."""
+    for name in "celery.canvas", "celery.app.base":
+        module: Any = importlib.import_module(name)
+        module.uuid = functools.partial(repeatable_id, module.uuid)
+    apply_tasks = canvas.group._apply_tasks
+
+    def batched(self: Any, tasks: Iterable[Any], *args: Any, **options: Any) -> Iterator[Any]:
+        with _submit.batch(is_lazy=type(self.tasks) not in (list, tuple)):
+            results = list(apply_tasks(self, _submit.unbatched(tasks), *args, **options))
+        yield from results
+
+    canvas.group._apply_tasks = batched
+
+
+def prepare_worker(app: Any, hostname: str) -> None:
+    from celery.app import trace
+
+    trace.setup_worker_optimizations(app, hostname)
+
+
+def forbid_waiting() -> None:
+    """As in the prefork pool, `result.get()` in a task raises instead of risking a deadlock."""
+    from celery._state import _set_task_join_will_block
+
+    _set_task_join_will_block(True)
+
+
+def build_tracer(app: Any, task: Any, hostname: str) -> None:
+    """Looks the builder up late, because Sentry replaces it."""
+    from celery.app import trace
+
+    task.__trace__ = trace.build_tracer(task.name, task, app.loader, hostname, app=app)
+
+
+def exception_of(info: Any) -> BaseException:
+    """The exception in billiard's ExceptionInfo."""
+    from billiard.einfo import ExceptionWithTraceback
+
+    error = info.exception
+    found: BaseException = error.exc if isinstance(error, ExceptionWithTraceback) else error
+    return found
+
+
+def close_django_connections(app: Any) -> None:
+    """Celery takes those open at `worker_process_init` for a parent's, and closes them twice."""
+    for fixup in app._fixups:
+        if hasattr(fixup, "worker_fixup"):
+            fixup.worker_fixup._close_database()
+
+
+def exception_info() -> Any:
+    from billiard.einfo import ExceptionInfo
+
+    return ExceptionInfo()
+
+
+def info_of(error: Exception) -> Any:
+    try:
+        raise error
+    except Exception:
+        return exception_info()
+
+
+def forget_request(request: Any) -> None:
+    from celery.worker import state
+
+    state.task_ready(request)

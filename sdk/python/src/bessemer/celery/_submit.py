@@ -1,0 +1,193 @@
+"""Turns published messages into tasks, and submits them singly or in batches."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import time
+from collections.abc import Iterable, Iterator
+from contextvars import ContextVar
+from typing import Any
+
+from celery.exceptions import NotRegistered
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.exceptions import EncodeError, OperationalError
+
+from .. import _operations as operations
+from .._batches import ITEMS_MAX, split
+from .._errors import Rejected, Unavailable
+from . import _message, _names, _state
+
+PAYLOAD_BYTES_MAX = 1 << 20
+TIMEOUT_MS_MIN = 1000
+EXPIRY_MS_MAX = 366 * 86_400_000
+# The members of a slow generator start before it is exhausted.
+BATCH_SECONDS_MAX = 0.1
+TRACEPARENT = re.compile("00-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")
+SMALLER = "Store large data elsewhere and pass its id, or set the task's compression."
+
+
+class UnknownTask(NotRegistered):
+    """No worker has registered a task of this name in the project."""
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+    def __repr__(self) -> str:
+        return f"UnknownTask({self.args[0]!r})"
+
+
+class Batch:
+    def __init__(self, is_lazy: bool) -> None:
+        self.tasks: list[Any] = []
+        # A generator may block, so its first member is sent at once.
+        self.started = -math.inf if is_lazy else time.monotonic()
+
+    def add(self, task: dict[str, Any]) -> None:
+        self.tasks.append(task)
+        if len(self.tasks) >= ITEMS_MAX or time.monotonic() - self.started > BATCH_SECONDS_MAX:
+            self.flush()
+
+    def flush(self) -> None:
+        tasks, self.tasks = self.tasks, []
+        for part in filter(None, split(tasks)):
+            send(part)
+        self.started = time.monotonic()
+
+
+BATCH: ContextVar[Batch | None] = ContextVar("bessemer_celery_batch", default=None)
+# Collects the ids of the tasks that were returned in place of new ones.
+EXISTING: ContextVar[list[str] | None] = ContextVar("bessemer_celery_existing", default=None)
+
+
+@contextlib.contextmanager
+def batch(is_lazy: bool) -> Iterator[None]:
+    """As with a broker, what was published before an exception is still sent."""
+    if BATCH.get():
+        yield
+        return
+    pending = Batch(is_lazy)
+    try:
+        with _state.setting(BATCH, pending):
+            yield
+    finally:
+        pending.flush()
+
+
+def unbatched(members: Iterable[Any]) -> Iterator[Any]:
+    """A generator of members may submit other tasks, and wait for them."""
+    iterator = iter(members)
+    while True:
+        with _state.setting(BATCH, None):
+            member = next(iterator, None)
+        if member is None:
+            return
+        yield member
+
+
+def retried_call(celery_id: object, retries: int | None) -> _state.Call | None:
+    """The running call, if a message with this id and count is its retry."""
+    call = _state.CURRENT.get()
+    return call if call and call.id == str(celery_id) and (retries or 0) > call.retries else None
+
+
+def milliseconds_until(app: Any, moment: Any) -> int:
+    """Reads a time without a zone as Celery's worker does."""
+    aware = maybe_make_aware(maybe_iso8601(moment), app.conf.timezone)
+    return math.ceil(float(aware.timestamp() - time.time()) * 1000)
+
+
+def timing(app: Any, headers: dict[str, Any]) -> dict[str, int]:
+    fields = {}
+    delay_ms = max(0, milliseconds_until(app, eta)) if (eta := headers.get("eta")) else 0
+    if expires := headers.get("expires"):
+        # The worker checks the expiry too, which covers those that the cluster does not accept.
+        expires_ms = milliseconds_until(app, expires)
+        if expires_ms <= 0:
+            delay_ms = 0
+        elif delay_ms < expires_ms <= delay_ms + EXPIRY_MS_MAX:
+            fields["expires_ms"] = expires_ms
+    if delay_ms:
+        fields["delay_ms"] = delay_ms
+    if seconds := (headers.get("timelimit") or [None])[0]:
+        fields["timeout_ms"] = max(TIMEOUT_MS_MIN, math.ceil(float(seconds) * 1000))
+    return fields
+
+
+def new_task(app: Any, payload: dict[str, Any], pool: str) -> dict[str, Any]:
+    name, text = payload["task"], _message.dumps(payload)
+    if (size := len(text.encode())) > PAYLOAD_BYTES_MAX:
+        raise EncodeError(
+            f"The message for {name} has {size:,} bytes, and the limit is "
+            f"{PAYLOAD_BYTES_MAX:,}. {SMALLER}"
+        )
+    headers, properties = payload.get("headers", {}), payload.get("properties", {})
+    task = {
+        **properties.get("bessemer", {}),
+        "code": _names.code_name(app, name),
+        "payload": text,
+        "reference": _names.reference(payload["id"]),
+        "pool": pool,
+        "priority": _names.priority(app, properties.get("priority")),
+        **timing(app, headers),
+    }
+    if TRACEPARENT.fullmatch(str(headers.get("traceparent"))):
+        task["traceparent"] = headers["traceparent"]
+    return task
+
+
+def publish(app: Any, payload: dict[str, Any], pools: list[str]) -> None:
+    retried = retried_call(payload["id"], payload["headers"].get("retries"))
+    if retried and retried.name == payload["task"]:
+        # Its exchange may have several queues, but a task has one retry.
+        send_retry(app, retried, payload, pools[0] if len(pools) == 1 else None)
+        return
+    for pool in pools:
+        task = new_task(app, payload, pool)
+        if key := _state.next_once(payload["task"]):
+            task["once"] = _names.fit(key)
+        if pending := BATCH.get():
+            pending.add(task)
+        else:
+            send([task])
+    if (call := _state.CURRENT.get()) and call.id == payload["id"]:
+        call.is_superseded = True
+
+
+def send_retry(app: Any, call: _state.Call, payload: dict[str, Any], pool: str | None) -> None:
+    """Without `pool`, it stays in that of the call."""
+    pool = pool or _state.send(operations.get_task(call.task_id))["pool"]
+    # The cluster cannot link a retry to a task that has ended.
+    task = new_task(app, {**payload, "original": call.original_id}, pool)
+    if call.has_ended:
+        task["once"] = f"{call.task_id}/retry"
+    else:
+        task["retry_of"] = call.task_id
+        # A retry inherits the first, and the worker checks the second.
+        for name in "unique", "expires_ms":
+            task.pop(name, None)
+    send([task])
+    call.is_superseded = True
+
+
+def send(tasks: list[Any]) -> None:
+    """Raises the exceptions that Celery and its applications expect from a broker."""
+    try:
+        response = _state.send(operations.submit_tasks({"tasks": tasks}))
+    except Unavailable as error:
+        raise OperationalError(f"The Bessemer cluster is unavailable. {error}") from error
+    except Rejected as error:
+        if error.code == "CodeMissing":
+            names = sorted({task["code"] for task in tasks})
+            named = [name for name in names if f" {name} " in str(error)] or names
+            raise UnknownTask(
+                f"No worker has registered the task {' or '.join(named)}. Check the name, or first "
+                "start a `bessemer worker --celery` that has this task."
+            ) from None
+        if error.status == 413:
+            raise EncodeError(f"{error}. {SMALLER}") from error
+        raise OperationalError(f"The Bessemer cluster refused the task. {error}") from error
+    if (existing := EXISTING.get()) is not None:
+        found = zip(tasks, response["ids"], response.get("existed", ()))
+        existing.extend(id for task, id, existed in found if existed and "unique" in task)

@@ -1,0 +1,68 @@
+"""Celery's tasks, chords and ETAs while the leader and a worker are killed."""
+
+import datetime
+import importlib
+
+import pytest
+
+import celery
+from celery.exceptions import WorkerLostError
+from testkit import wait_until
+from testkit.celery import CeleryTest
+
+MODULE = "celery_failover_app"
+CHORDS, MEMBERS, DELAYED = 40, 24, 1000
+
+
+@pytest.mark.slow
+class Failover(CeleryTest):
+    @classmethod
+    def launch(cls, owner):
+        return owner.start_cluster(3)
+
+    def completed(self, code):
+        return self.ok(self.call("GET", f"{self.v1}/codes/{code}/stats"))["complete"]
+
+    def test_2000_tasks_have_their_results_and_each_chord_one_body(self):
+        doomed = self.start_worker(self, self.work / "doomed.log", MODULE, "-c", "4", DOOMED="1")
+        tasks = importlib.import_module(MODULE)
+        tasks.app.set_current()
+        held = celery.chord([tasks.late.s("late"), tasks.square.s(3)])(tasks.total.s())
+        unsafe = tasks.early.delay("early")
+        for gate in "late", "early":
+            wait_until(f"{gate} runs", 60, (self.directory / gate).exists)
+        self.start_worker(self, self.work / "survivor.log", MODULE, "-c", "2")
+
+        self.bessemer("code", "pause", "square")
+        ranges = [range(first, first + MEMBERS) for first in range(CHORDS)]
+        bodies = [celery.chord([*map(tasks.square.s, some)])(tasks.total.s()) for some in ranges]
+        now = datetime.datetime.now(datetime.UTC)
+        etas = [now + datetime.timedelta(milliseconds=15 * number) for number in range(DELAYED)]
+        delayed = celery.group([tasks.square.s(n).set(eta=eta) for n, eta in enumerate(etas)])()
+        self.bessemer("code", "resume", "square")
+
+        wait_until("the first results", 120, lambda: self.completed("square") >= 100)
+        doomed.kill()
+        wait_until("more results", 120, lambda: self.completed("square") >= 300)
+        leader = self.leader()
+        leader.kill()
+        self.node = next(node for node in self.nodes if node is not leader)
+
+        sums = [sum(number * number for number in some) for some in ranges]
+        self.assertEqual([body.get(timeout=300) for body in [held, *bodies]], [10, *sums])
+        values, starts = zip(*delayed.get(timeout=300), strict=True)
+        self.assertEqual(values, tuple(number * number for number in range(DELAYED)))
+        for start, eta in zip(starts, etas, strict=True):
+            # The cluster's clock may differ a little from this one after an election.
+            self.assertGreater(start, eta.timestamp() - 1)
+        created = self.ok(self.call("GET", f"{self.v1}/tasks?code=total&per_page=100"))["tasks"]
+        self.assertCountEqual([one["reference"] for one in created], map(str, [held, *bodies]))
+
+        with self.assertRaises(WorkerLostError):
+            unsafe.get(timeout=120)
+        self.wait_ready([self.node])
+        retry = self.ok(
+            self.call("POST", f"{self.v1}/tasks/{self.task_of(unsafe)['id']}/retry", {})
+        )
+        self.assertEqual(self.ended(retry["id"])["state"], "complete")
+        self.assertEqual(tasks.app.AsyncResult(unsafe.id).get(timeout=60), [1, 0])

@@ -1,0 +1,148 @@
+"""What `install` replaces, and the tasks that messages become. Needs no cluster."""
+
+import datetime
+import json
+import os
+import pickle
+import unittest
+from unittest import mock
+
+import celery
+from bessemer.celery import _submit, install
+from bessemer.celery._backend import Backend
+from celery.exceptions import ImproperlyConfigured, QueueNotFound
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+from kombu.exceptions import EncodeError, OperationalError
+
+REDIS, RABBITMQ = "redis://127.0.0.1:1", "amqp://127.0.0.1:1"
+
+
+def application(options=None, **settings):
+    app = celery.Celery("shop", set_as_current=False, fixups=[])
+    install(app, **options or {})
+    assert not app.configured
+    namespaced = {f"CELERY_{name.upper()}": value for name, value in settings.items()}
+    app.config_from_object(namespaced, namespace="CELERY")
+    return app
+
+
+def sent(app, name="shop.mail", *args, **options):
+    tasks = []
+    with mock.patch.object(_submit, "send", tasks.extend):
+        app.send_task(name, args, **options)
+    return tasks
+
+
+class Install(unittest.TestCase):
+    def set_variables(self, **variables):
+        self.enterContext(mock.patch.dict(os.environ, variables))
+
+    def test_it_replaces_only_the_configured_broker(self):
+        self.set_variables(CELERY_BROKER_URL=REDIS)
+        app = application(broker_url=RABBITMQ)
+        for connect in app.connection, app.connection_for_read, app.connection_for_write:
+            self.assertEqual(connect().transport.driver_type, "bessemer")
+        self.assertEqual(app.connection_for_write("memory://").transport.driver_type, "memory")
+        self.assertEqual(app.conf.broker_url, REDIS)
+        self.assertEqual(pickle.loads(pickle.dumps(app)).main, "shop")
+
+    def test_a_variable_turns_it_off(self):
+        self.set_variables(BESSEMER_CELERY_DISABLED="1")
+        app = application(broker_url="memory://")
+        self.assertEqual(app.connection().transport.driver_type, "memory")
+        self.set_variables(BESSEMER_CELERY_DISABLED="maybe")
+        self.assertRaisesRegex(ImproperlyConfigured, "1 or 0", application)
+
+    def test_an_old_celery_is_refused(self):
+        with mock.patch.multiple(celery, VERSION=(5, 2, 7), __version__="5.2.7"):
+            self.assertRaisesRegex(ImproperlyConfigured, "5.2.7. Install celery>=", application)
+
+    def test_a_backend_is_kept_unless_it_is_the_broker(self):
+        for backend, results, is_replaced in [
+            (None, None, True),
+            ("rpc://", None, True),
+            (f"{REDIS}/1", None, True),
+            (f"{REDIS}/1", False, False),
+            ("redis://127.0.0.1:2", None, False),
+            ("cache+memory://", None, False),
+            ("cache+memory://", True, True),
+        ]:
+            app = application({"results": results}, broker_url=REDIS, result_backend=backend)
+            self.assertEqual(isinstance(app.backend, Backend), is_replaced, (backend, results))
+
+    def test_eager_mode_needs_no_cluster(self):
+        app = application(task_always_eager=True)
+
+        @app.task(bind=True, shared=False, bessemer={"unique": True})
+        def double(self, number):
+            self.update_state(state="HALF")
+            return 2 * number
+
+        self.assertEqual(celery.group(double.s(1), double.s(2)).delay().get(), [2, 4])
+
+    def test_the_payload_starts_with_readable_arguments(self):
+        (task,) = sent(application(), "shop.mail", "é", kwargs={"to": 7}, task_id="a")
+        self.assertRegex(task["payload"], r'^\{"args":\["é"\],"kwargs":\{"to":7\}')
+        self.assertEqual((task["code"], task["reference"]), ("shop.mail", "a"))
+        (task,) = sent(application(), serializer="pickle")
+        self.assertIn("body_base64", json.loads(task["payload"]))
+
+    def test_only_a_valid_trace_header_reaches_the_cluster(self):
+        valid = f"00-{'a' * 32}-{'b' * 16}-01"
+        for given, expected in (valid, valid), ("other", None):
+            (task,) = sent(application(), headers={"traceparent": given})
+            self.assertEqual(task.get("traceparent"), expected)
+
+    def test_times(self):
+        app = application(timezone="Asia/Tokyo")
+        now = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
+        self.enterContext(mock.patch.object(_submit, "time")).time = now.timestamp
+        eta, expires = "2100-01-01T09:01:00+09:00", now + datetime.timedelta(minutes=2)
+        (task,) = sent(app, eta=eta, expires=expires, time_limit=0.5)
+        times = [task[f"{name}_ms"] for name in ("delay", "expires", "timeout")]
+        self.assertEqual(times, [60_000, 120_000, 1000])
+
+    def test_priorities_keep_the_order_of_the_old_broker(self):
+        for app, expected in [
+            (application(broker_url=REDIS), "high medium medium low"),
+            (application({"priorities": "redis"}), "high medium medium low"),
+            (application(broker_url=RABBITMQ), "low medium medium high"),
+            (application(task_queue_max_priority=3), "low medium high high"),
+            (application(task_default_priority=5), "low low medium high"),
+        ]:
+            levels = [sent(app, priority=one)[0]["priority"] for one in (0, 1, 5, 9)]
+            self.assertEqual(levels, expected.split())
+
+    def test_routes_and_exchanges_choose_pools(self):
+        topic, fanout = Exchange("media", "topic"), Exchange("all", "fanout")
+        queues = [Queue("video", topic, "video.#"), Queue("a", fanout), Queue("b", fanout)]
+        routes = {"mail.*": {"queue": "mail"}}
+        app = application(task_queues=[*queues, Broadcast("everyone")], task_routes=routes)
+        for options, pools in [
+            ({}, ["default"]),
+            ({"name": "mail.send"}, ["mail"]),
+            ({"queue": "default"}, ["queue-default"]),
+            ({"exchange": "media", "routing_key": "video.cut"}, ["video"]),
+            ({"queue": "a"}, ["a", "b"]),
+        ]:
+            self.assertEqual([task["pool"] for task in sent(app, **options)], pools)
+        with self.assertRaisesRegex(QueueNotFound, "audio.cut"):
+            sent(app, exchange="media", routing_key="audio.cut")
+        self.assertRaisesRegex(ImproperlyConfigured, "broadcast", sent, app, queue="everyone")
+
+    def test_bad_calls_are_refused(self):
+        app = application()
+        with self.assertRaisesRegex(EncodeError, "shop.mail has 1,0.* limit is 1,048,576"):
+            sent(app, "shop.mail", "x" * (1 << 20))
+        self.assertRaisesRegex(TypeError, "'uniq'", sent, app, bessemer={"uniq": 1})
+        with self.assertRaisesRegex(ValueError, "is unique"):
+            sent(app, bessemer={"unique": 1}, link=app.signature("next"))
+        with self.assertRaisesRegex(ImproperlyConfigured, "task_protocol"):
+            sent(application(task_protocol=1))
+
+    def test_an_unreachable_cluster_is_an_operational_error(self):
+        url = "http://127.0.0.1:1"
+        self.set_variables(BESSEMER_URL=url, BESSEMER_PROJECT="p", BESSEMER_TOKEN="t")
+        with self.assertRaisesRegex(OperationalError, f"not applied. {url}"):
+            application().send_task("shop.mail")

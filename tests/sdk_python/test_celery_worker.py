@@ -1,0 +1,279 @@
+"""`bessemer worker --celery`: flags, registration, startup checks, schedules and `app.control`."""
+
+import functools
+import json
+import os
+import random
+import sys
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+
+from bessemer.celery import _beat
+from celery import Celery
+from celery.schedules import crontab
+from testkit import spawn, wait_until
+from worker_command_support import WorkerTest
+
+APP = """
+import os, pathlib, time
+from celery import Celery, bootsteps, schedules, signals
+from celery.schedules import crontab
+import bessemer.celery
+
+app = Celery(__name__)
+bessemer.celery.install(app)
+
+@app.task
+def add(a, b):
+    return a + b
+
+@app.task(bind=True)
+def record(self, word):
+    print(f"recorded {word} {self.request.delivery_info['routing_key']} {self.request.headers}")
+
+@app.task
+def hold():
+    print("holding")
+    time.sleep(600)
+"""
+CONFIGURED = """
+app.conf.update(worker_max_tasks_per_child=2, worker_prefetch_multiplier=1)
+
+@app.task(acks_late=True, time_limit=90, rate_limit="1.5/m", bessemer={"max_concurrency": 3})
+def limited():
+    pass
+
+@app.task
+def pid():
+    return os.getpid()
+
+@signals.heartbeat_sent.connect
+def alive(**_):
+    pass
+
+@signals.worker_process_shutdown.connect
+@signals.worker_shutdown.connect
+def note(signal, **_):
+    pathlib.Path(signal.name).touch()
+
+for number in range(300):
+    app.task(name=f"many.{number}")(add.run)
+"""
+UNSUPPORTED = """
+from celery.beat import BeatLazyFunc
+
+class Probe(bootsteps.Step):
+    pass
+
+class Lunar(crontab):
+    pass
+
+app.steps["worker"].add(Probe)
+app.conf.update(task_protocol=1, worker_pool="gevent", beat_scheduler="redbeat.RedBeatScheduler")
+app.task(name="typo", bessemer={"rates": "1/s"})(add.run)
+app.task(name="daily", rate_limit="1/day")(add.run)
+entries = {
+    "fast": {"schedule": 2},
+    "rounded": {"relative": True},
+    "lunar": {"schedule": Lunar()},
+    "clock": {"schedule": crontab(nowfun=app.now)},
+    "lazy": {"args": [BeatLazyFunc(time.time), 1]},
+    "short": {"args": [1]},
+    "fixed": {"options": {"task_id": "a"}},
+}
+for name, entry in entries.items():
+    app.conf.beat_schedule[name] = {"task": "shop.add", "schedule": 60, "args": [1, 2], **entry}
+"""
+STARTUP = """
+import billiard, sys
+
+@signals.celeryd_after_setup.connect
+def configure(instance, conf, **_):
+    instance.app.amqp.queues.select_add("own")
+    conf.task_time_limit = 60
+
+@signals.worker_process_init.connect
+def identify(**_):
+    pathlib.Path(f"{sys.argv[0]}-{sys.argv[-1]}-{billiard.current_process().index}").touch()
+"""
+YEARLY = """
+app.conf.timezone = "Asia/Tokyo"
+app.conf.task_routes = {"*.record": {"queue": "mail"}}
+app.conf.beat_schedule["leap"] = {
+    "task": f"{__name__}.record",
+    "schedule": crontab(30, 7, "mon", 29, 2),
+    "args": ["leap"],
+    "options": {"expires": 600, "headers": {"tenant": 7}},
+}
+"""
+DAILY = """
+@app.on_after_finalize.connect
+def periodic(sender, **_):
+    sender.add_periodic_task(86400, add.s(1, 2), name="daily")
+"""
+
+
+class CeleryWorker(WorkerTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.environment["PATH"] = f"{os.path.dirname(sys.executable)}:{self.environment['PATH']}"
+
+    def write(self, more: str = "", module: str = "shop") -> None:
+        (self.work / f"{module}.py").write_text(APP + more)
+
+    def evaluate(self, expression: str, module: str = "shop") -> Any:
+        source = f"import json; from {module} import *; print(json.dumps(({expression})))"
+        return json.loads(self.execute(sys.executable, "-Bc", source, status=0).stdout)
+
+    def celery(self, words: str, status: int = 0) -> str:
+        done = self.execute(
+            sys.executable, "-Bm", "celery", "-Ashop", *words.split(), status=status
+        )
+        return done.stdout + done.stderr
+
+    def refusal(self, words: str) -> str:
+        return self.bessemer("worker", *words.split(), token=self.worker_token, status=2).stderr
+
+    def schedules(self) -> dict[str, Any]:
+        listed = self.ok(self.call("GET", f"{self.v1}/schedules"))["schedules"]
+        return {one["name"]: one for one in listed if one["state"] == "active"}
+
+    @pytest.mark.slow
+    def test_300_tasks_are_registered_with_their_settings(self) -> None:
+        (self.work / "shop").mkdir()
+        (self.work / "shop/__init__.py").touch()
+        self.write(CONFIGURED, "shop/celery")
+        worker = self.start("-A", "shop", "-l", "INFO", "-Ofair").ready()
+        for name in "--optimization", "worker_prefetch_multiplier", "celery.alive", "rate_limit":
+            self.assertRegex(worker.output(), f"warning: .*{name}")
+        plain, limited = self.code("many.299"), self.code("shop.celery.limited")
+        self.assertEqual((plain["timeout_ms"], plain["at_most_once"]), (86_400_000, True))
+        self.assertEqual((limited["timeout_ms"], limited["concurrency_max"]), (90_000, 3))
+        self.assertEqual(limited["limits"]["rate"], "3/2m")
+        self.assertFalse(limited.get("at_most_once"))
+        pids = self.evaluate("[pid.delay().get(120) for _ in range(3)]", "shop.celery")
+        self.assertEqual([pids.index(pid) for pid in pids], [0, 0, 2])
+        worker.prints("succeeded in")
+        wait_until("the first process exits", 60, (self.work / "worker_process_shutdown").exists)
+        self.assertFalse((self.work / "worker_shutdown").exists())
+        self.assertEqual(worker.stop(), 0)
+        self.assertTrue((self.work / "worker_shutdown").exists())
+
+    def test_everything_unsupported_is_named_and_nothing_is_registered(self) -> None:
+        self.write(UNSUPPORTED)
+        text = self.refusal("-A shop --beat")
+        for name in "shop.Probe", "task_protocol", "gevent", "beat_scheduler", "'rates'", "1/day":
+            self.assertIn(name, text)
+        for name in "fast", "rounded", "lunar", "clock", "lazy", "short", "fixed":
+            self.assertIn(f"beat_schedule['{name}']: ", text)
+        self.assertIn("Set task_time_limit", self.refusal("-A shop --time-limit 5"))
+        self.assertIn("--celery", self.refusal("tasks -Q mail"))
+        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes"))["codes"], [])
+
+    @pytest.mark.slow
+    def test_a_wrong_application_is_explained(self) -> None:
+        self.write('plain = Celery()\napp.conf.beat_schedule["a"] = dict(task="ad", schedule=60)')
+        self.assertIn("bessemer.celery.install(app)", self.refusal("-A shop:plain"))
+        self.assertIn("not a Celery application", self.refusal("-A shop:os"))
+        self.assertIn("beat_schedule['a']: there is no function", self.refusal("-A shop -B"))
+        (self.work / "shop.py").write_text(f"import celery; celery.VERSION = (5, 2, 7){APP}")
+        self.assertIn("5.6", self.refusal("-A shop"))
+
+    @pytest.mark.slow
+    def test_startup_signals_identify_the_process_and_cannot_change_the_registration(self) -> None:
+        self.write(STARTUP)
+        refused = self.start("-A", "shop")
+        self.assertNotEqual(refused.process.wait(120), 0)
+        self.assertRegex(refused.output(), "changes task_time_limit .* Give -Q celery,own")
+        self.write(f"{STARTUP}app.conf.task_time_limit = 60")
+        self.start("-A", "shop", "-Q", "celery,own", "--processes", "2").ready()
+        names = sorted(path.name for path in self.work.glob("celery-worker-*"))
+        self.assertEqual(names, ["celery-worker-0", "celery-worker-1"])
+
+    @pytest.mark.slow
+    def test_control_inspects_revokes_and_purges(self) -> None:
+        self.write()
+        worker = self.start("-A", "shop:app", "-n", "w1@%h").ready()
+        node = f"w1@{os.uname().nodename}"
+        self.assertIn("pong", self.celery(f"inspect ping -d {node}"))
+        self.assertIn("1 node online", self.celery("status"))
+        self.assertIn("Send SIGTERM", self.celery("control shutdown", status=69))
+        held, queues = self.evaluate("hold.delay().id, app.control.inspect().active_queues()")
+        self.assertEqual(queues, {node: [{"name": "celery"}]})
+        worker.prints("holding")
+        active, names, absent, _, purged = self.evaluate(
+            "app.control.inspect().active(), app.control.inspect().registered(),"
+            "app.control.inspect(['w2@a']).ping(), add.delay(1, 2).id, app.control.purge()"
+        )
+        self.assertEqual([(one["id"], one["name"]) for one in active[node]], [(held, "shop.hold")])
+        self.assertEqual(names, {node: ["shop.add", "shop.hold", "shop.record"]})
+        self.assertEqual((absent, purged), (None, 1))
+        self.celery(f"control terminate TERM {held}")
+        last = self.submit("shop.hold")
+        worker.prints(" cancelled in ").prints("holding", 2).process.terminate()
+        self.assertEqual(worker.prints("waiting for running tasks").stop(), 0)
+        self.assertIn(f"{last} interrupted: it runs at most once", worker.output())
+        self.assertEqual(self.ended(last)["state"], "error")
+        self.celery("status", status=69)
+
+    @pytest.mark.slow
+    def test_beat_follows_the_entries_of_each_application(self) -> None:
+        self.write(YEARLY + DAILY)
+        self.write(YEARLY, "blog")
+        workers = [self.start("-A", name, "--beat") for name in ("shop", "shop", "blog")]
+        for worker in workers:
+            worker.ready()
+            self.assertNotIn("warning", worker.output())
+        first = self.schedules()
+        self.assertEqual(sorted(first), ["beat.blog.leap", "beat.shop.daily", "beat.shop.leap"])
+        leap, daily = first["beat.shop.leap"], first["beat.shop.daily"]
+        self.assertEqual(
+            leap["next_at_ms"], datetime(2044, 2, 28, 22, 30, 0, 0, UTC).timestamp() * 1000
+        )
+        self.assertGreater(daily["next_at_ms"] - daily["created_at_ms"], 80_000_000)
+        self.assertEqual(self.evaluate("add.starmap([(1, 2)]).delay().get(120)", "blog"), [3])
+
+        self.write(YEARLY)
+        mail = self.start("-A", "shop", "-Q", "mail").ready()
+        self.assertEqual(self.schedules(), first)
+        self.start("-A", "shop", "--beat").ready()
+        del first["beat.shop.daily"]
+        self.assertEqual(self.schedules(), first)
+        self.bessemer("schedule", "run", "beat.shop.leap")
+        mail.prints("recorded leap mail").prints("'tenant': 7")
+
+    @pytest.mark.slow
+    def test_celery_beat_runs_unchanged(self) -> None:
+        self.write("app.add_periodic_task(0.2, record.s('tick'))")
+        worker = self.start("-A", "shop").ready()
+        command = ["env", "-C", self.work, sys.executable, "-m", "celery", "-A", "shop", "beat"]
+        beat = spawn(*command, log=self.work / "beat.log", env=self.environment)
+        self.addCleanup(beat.wait)
+        self.addCleanup(beat.kill)
+        worker.prints("recorded tick celery", 2)
+
+    def test_a_crontab_runs_when_celery_would_run_it(self) -> None:
+        choices = [
+            ["0", "*/25", "50-10/7", [5, 6, 7]],
+            ["*/7", "22-0", "9"],
+            ["*", "*", "sun", "fri-mon", "*/2"],
+            ["*", "*", "1-7", "*/10", "31", "1-31"],
+            ["*", "*", "*/3", "11-2"],
+        ]
+        generator = random.Random(1)
+        for zone in ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata"] * 15:
+            app = Celery(set_as_current=False)
+            app.conf.timezone = zone
+            when = crontab(*map(generator.choice, choices), app=app)
+            table = _beat.timetable(app, {"schedule": when})
+            now = datetime(2090, generator.choice([3, 10]), 9, 0, 0, 30, tzinfo=UTC)
+            body = {key: table[key] for key in ("cron", "time_zone")}
+            body |= {"count": 30, "start_at_ms": int(now.timestamp() * 1000)}
+            runs = self.ok(self.call("POST", f"{self.v1}/schedules/preview", body))["runs"]
+            self.assertEqual(len(runs), 30)
+            for run in runs:
+                when.nowfun = functools.partial(now.astimezone, app.timezone)
+                now += when.remaining_estimate(when.now())
+                self.assertEqual(datetime.fromtimestamp(run["at_ms"] / 1000, UTC), now, table)
