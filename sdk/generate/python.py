@@ -25,6 +25,7 @@ from . import _schemas as schemas
 from ._request import Request, segment
 '''
 SCALARS = {"string": "str", "integer": "int", "boolean": "bool"}
+POSTED_READS = {"ReadReferences"}
 
 
 def annotation(schema: Schema, prefix: str = "") -> str:
@@ -69,6 +70,8 @@ def function(operation: Operation) -> str:
     if operation.takes_idempotency_key:
         parameters.append("idempotency_key: str | None = None")
         arguments.append("idempotency_key=idempotency_key")
+    if operation.name in POSTED_READS:
+        arguments.append("is_read=True")
     if not operation.response:
         arguments.append("raw=True")
     response = f"schemas.{operation.response}" if operation.response else "bytes"
@@ -85,7 +88,8 @@ def function(operation: Operation) -> str:
 
 def emit(api: Api) -> dict[str, str]:
     for one in api.operations:
-        assert one.takes_idempotency_key == (one.method != "GET"), "the SDK retries every write"
+        is_read = one.method == "GET" or one.name in POSTED_READS
+        assert one.takes_idempotency_key != is_read, "the SDK retries every write"
     bodies = {f"{one.name}Request": one.body for one in api.operations if one.body}
     types = [typed_dict(*named) for named in {**api.schemas, **bodies}.items()]
     functions = map(function, api.operations)

@@ -94,6 +94,12 @@ class Settings(TypedDict, total=False):
 
     name: str
     """Name of the code package, unique in the project. Default: the function's."""
+    codec: Literal["json", "typed"]
+    """With "typed", datetime, date, UUID, Decimal, bytes and registered types are allowed."""
+    retry_on: type[BaseException] | tuple[type[BaseException], ...]
+    """Only these exceptions, and Retry, use the function's retries. Default: all."""
+    soft_timeout: Duration
+    """Raises SoftTimeout inside the function after this time. It must be below timeout."""
 {members}
 
 # The kind of each value, or the words that it may be.
@@ -118,6 +124,12 @@ def node_types(settings: list[Setting]) -> str:
 
 /** Settings of a function's code package. `bessemer deploy` applies them. */
 export interface TaskSettings {{
+  /** With "typed", a Date, a Buffer, a TypedValue and registered types are allowed. */
+  codec?: "json" | "typed";
+  /** Only errors of these classes, and Retry, use the function's retries. Default: all. */
+  retryOn?: readonly {{ prototype: Error }}[];
+  /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
+  softTimeoutMs?: number;
 {members}}}
 """
 

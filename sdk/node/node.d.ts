@@ -73,6 +73,7 @@ declare module "node:path" {
 }
 
 declare module "node:timers/promises" {
+  function setImmediate(): Promise<void>;
   function setTimeout<T>(ms: number, value: T, options: { signal?: AbortSignal }): Promise<T>;
 }
 
@@ -83,6 +84,15 @@ declare module "node:url" {
 
 declare module "node:util" {
   function inspect(value: unknown): string;
+  const types: {
+    isDate(value: unknown): value is Date;
+    isUint8Array(value: unknown): value is Uint8Array;
+  };
+}
+
+declare module "node:zlib" {
+  function deflateSync(text: string): { toString(encoding: "base64url"): string };
+  function inflateSync(data: Uint8Array): Uint8Array;
 }
 
 declare const __dirname: string;
@@ -90,6 +100,7 @@ declare const Buffer: {
   byteLength(text: string): number;
   concat(parts: Uint8Array[]): Uint8Array;
   from(text: string, encoding: "base64"): Uint8Array;
+  from(data: Uint8Array): { toString(encoding: "base64"): string };
 };
 declare const process: {
   argv: string[];

@@ -23,9 +23,13 @@ async def accepted() -> None:
     group = bessemer.group(notify.call(n) for n in range(3))
     assert_type(group.submit().result(), list[str])
     assert_type(group.then(count).submit().result(), int)
+    assert_type(bessemer.step("notify", notify, 7), str)
+    assert_type(await bessemer.astep("again", accepted), None)
+    assert_type(bessemer.wait_tasks("all", [notify.call(7)]), list[str])
 
 
 def refused() -> None:
+    bessemer.step("notify", notify, "7")  # type: ignore[arg-type]
     notify.submit("7")  # type: ignore[arg-type]
     notify.options(key="acme").call()  # type: ignore[call-arg]
     notify.options(kee="acme")  # type: ignore[call-arg]

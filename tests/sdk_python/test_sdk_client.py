@@ -26,6 +26,8 @@ RESPONSES = {
     "unsized": b"HTTP/1.0 201 Created\r\n\r\n" + BODY,
     "cut": b"HTTP/1.1 201 Created\r\nContent-Length: 13\r\n\r\n{",
     "proxy": b"HTTP/1.0 503 Unavailable\r\n\r\n<html>",
+    "proxy timeout": b"HTTP/1.0 408 Timeout\r\n\r\n<html>",
+    "interim": b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.0 201 Created\r\n\r\n" + BODY,
     "lost": b"",
 }
 
@@ -91,6 +93,9 @@ def two_rounds():
         (["lost", "503 NoLeader"], OutcomeUnknown),
         (["500 OutcomeUnknown", "429 RateLimited"], OutcomeUnknown),
         (["proxy"], OutcomeUnknown),
+        (["proxy timeout"], OutcomeUnknown),
+        (["proxy timeout", "interim"], None),
+        (["408 RequestTooSlow"], NotApplied),
         (["lost", "401 Unauthorized"], OutcomeUnknown),
         (["lost", "404 CodeMissing"], Rejected),
         (["401 Unauthorized"], Rejected),
@@ -117,7 +122,7 @@ def test_a_node_that_hangs_is_left(node):
 def test_a_failed_read_does_not_claim_that_the_task_was_not_applied(node, two_rounds):
     node.script = ["503 NoLeader"]
     with pytest.raises(bessemer.Unavailable) as caught:
-        bessemer.TaskHandle("1", client=node.client).result()
+        bessemer.TaskHandle("1", client=node.client).status()
     assert caught.type is bessemer.Unavailable
 
 
@@ -166,9 +171,10 @@ def client(url, **options):
         (lambda: notify.submit(circular()), "is circular"),
         (lambda: echo.submit(data=b""), "['data'] has the type bytes"),
         (lambda: notify.submit(), "missing a required argument: 'user_id'"),
-        (lambda: notify.submit("x" * 70_000), "the limit is 65,536"),
+        (lambda: notify.submit("x" * 2**20), "the limit is 1,048,576"),
         (lambda: notify.options(kee="a"), "Unknown option 'kee'"),
-        (lambda: notify.options(delay=-1), "delay must be"),
+        (lambda: notify.options(delay="soon"), "delay must be"),
+        (lambda: notify.options(timeout=-1), "timeout must be"),
         (lambda: notify.options(priority=9), 'priority must be "low", "medium" or "high", not 9'),
         (lambda: notify.options(label=9), "label must be a string"),
         (lambda: notify.options(replace="yes"), "replace must be True or False"),

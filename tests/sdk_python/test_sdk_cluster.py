@@ -51,7 +51,7 @@ class SdkTest(ProjectTest):
 
 class Functions(SdkTest):
     def test_arguments_options_and_results(self):
-        with self.assertRaisesRegex(bessemer.Rejected, "bessemer deploy"):
+        with self.assertRaisesRegex(bessemer.Rejected, "bessemer worker.*bessemer deploy"):
             notify.submit(7)
         self.upload(notify, echo)
         self.assertEqual(notify.options(key="acme").submit(7).result(timeout=30), "notified 7")

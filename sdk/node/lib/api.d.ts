@@ -16,22 +16,31 @@ export interface SubmitOptions extends RequestOptions {
   /** What `keyConcurrency` and `keyRate` count by, such as a tenant. */
   key?: string;
   delayMs?: number;
+  /** Cancels the task if it has not started this long after the submit. */
+  expiresMs?: number;
   /** While a task with this value is unfinished, a submit returns that task. */
   unique?: string;
   /** With `unique`: gives that task these arguments, or creates a successor if it is running. */
   replace?: boolean;
   /** How long `replace` can postpone a task in total. */
   delayMaxMs?: number;
+  /** A name by which `TaskHandle.find` finds the task and its retries. */
+  reference?: string;
+  /** If a retained task has this value, a submit returns that task, even if it has ended. */
+  once?: string;
   priority?: Priority;
   pool?: string;
   timeoutMs?: number;
   label?: string;
+  /** The W3C trace context. Inside a task, the default is that task's. */
+  traceparent?: string;
+  tracestate?: string;
   /** The task's name in a group. */
   member?: string;
 }
 
 export interface WaitOptions {
-  /** When to throw `ResultTimeout`. Without it, a lasting outage throws `Unavailable`. */
+  /** When to throw `ResultTimeout`. Without it, the wait continues through outages. */
   timeoutMs?: number;
   /** Ends the wait, not the task. */
   signal?: AbortSignal;
@@ -83,6 +92,7 @@ export function task<Args extends unknown[], R>(
 /** Refers to a deployed function, in any language, without importing it. */
 export function remote<Args extends unknown[] = unknown[], R = unknown>(
   name: string,
+  options?: { codec?: "json" | "typed" },
 ): RemoteTask<Args, R>;
 
 export type ResultOf<C> = C extends Call<infer R> ? R : never;
@@ -96,8 +106,10 @@ export function submitAll<C extends Call>(
 /** A task and its retries. */
 export class TaskHandle<R = unknown> {
   constructor(id: string, options?: { client?: Client });
+  /** The newest task that was submitted with this reference, if one is retained. */
+  static find(reference: string, options?: { client?: Client }): Promise<TaskHandle | undefined>;
   readonly id: string;
-  /** Whether a submit with `unique` found this task instead of creating it. */
+  /** Whether a submit with `unique` or `once` found this task instead of creating it. */
   readonly existed: boolean;
   /** Waits for the last try. Throws `TaskFailed` or `ResultTimeout`. */
   result(options?: WaitOptions): Promise<R>;
@@ -105,6 +117,21 @@ export class TaskHandle<R = unknown> {
   status(): Promise<schemas.Task>;
   /** Cancels the latest try. Resolves to false if the task had already completed or failed. */
   cancel(): Promise<boolean>;
+  /**
+   * Runs the latest try again, and returns the retry. An unfinished try is not duplicated. With
+   * `keepDue`, a task that was cancelled during its delay keeps its due time. With `fresh`, saved
+   * steps run again.
+   */
+  retry(options?: { keepDue?: boolean; fresh?: boolean }): Promise<TaskHandle<R>>;
+  /**
+   * Sends JSON to `waitSignal`, also before the wait. Resolves to the value of the first signal
+   * with this name, or to undefined if that differs and the token may not read it.
+   */
+  signal(name: string, value?: unknown): Promise<unknown>;
+  /** The saved steps and the waits, oldest first. Their values are JSON text. */
+  steps(): Promise<schemas.Step[]>;
+  /** A handle for the newest try, following manual retries of a cancelled or complete task. */
+  latest(): Promise<TaskHandle<R>>;
 }
 
 /** The members' results in order, with a `TaskFailed` for each member that has none. */
@@ -114,6 +141,11 @@ export interface Group<Member, R = Results<Member>> {
   /** Returns a group that submits `next(results, ...args)` once, when all members have ended. */
   callback<Args extends unknown[], Next>(
     next: RemoteTask<[results: Results<Member>, ...args: Args], Next>,
+    ...args: NoInference<Args>
+  ): Group<Member, Next>;
+  /** As `callback`, but only if every member completes. Otherwise the group fails. */
+  onSuccess<Args extends unknown[], Next>(
+    next: RemoteTask<[results: Member[], ...args: Args], Next>,
     ...args: NoInference<Args>
   ): Group<Member, Next>;
   /** Safe to repeat after any error: it creates only what is missing. */
@@ -137,7 +169,48 @@ export class GroupHandle<Member = unknown, R = unknown> {
   results(options?: WaitOptions): Promise<Results<Member>>;
   status(): Promise<schemas.TaskGroup>;
   cancel(): Promise<void>;
+  /**
+   * Returns a new group that reuses the successful results, and runs the other members and the
+   * callback again. This group must have ended. A second call returns the same group.
+   */
+  retry(): Promise<GroupHandle<Member, R>>;
+  /** A handle for the group's newest retry, or for the group itself if it has none. */
+  latest(): Promise<GroupHandle<Member, R>>;
 }
+
+/**
+ * Calls `run(...args)` and saves its result, of up to 64 KiB. Later attempts and retries get that
+ * result without the call. An error is not saved. Outside a task, it only makes the call.
+ */
+export function step<Args extends unknown[], R>(
+  name: string,
+  run: (...args: Args) => R,
+  ...args: Args
+): Promise<Returned<Awaited<R>>>;
+
+/** An idempotency key for the running step: 32 hex digits, the same in each attempt and retry. */
+export function stepKey(): string;
+
+/** Suspends the task for up to 366 days. Its function then starts again, and passes this call. */
+export function sleep(name: string, ms: number): Promise<void>;
+
+/** Suspends the task until it has the signal, and returns its value. Throws `WaitTimeout`. */
+export function waitSignal<T = unknown>(name: string, options?: { timeoutMs?: number }): Promise<T>;
+
+/**
+ * Submits the calls once, suspends the task until all have ended, and returns their results in
+ * order. Throws `WaitTimeout`, `GroupFailed`, or without `returnErrors` the first `TaskFailed`.
+ */
+export function waitTasks<C extends Call>(
+  name: string,
+  calls: Iterable<C>,
+  options?: { timeoutMs?: number; returnErrors?: false },
+): Promise<ResultOf<C>[]>;
+export function waitTasks<C extends Call>(
+  name: string,
+  calls: Iterable<C>,
+  options: { timeoutMs?: number; returnErrors: boolean },
+): Promise<Results<ResultOf<C>>>;
 
 export interface PostOptions {
   delayMs?: number;
@@ -212,18 +285,130 @@ export interface Attempt {
   readonly taskId: string;
   /** The same in every run: the id of the first try, or of a queue worker's message. */
   readonly originalId: string;
-  /** 1, or higher if an earlier attempt of this try was lost with its runner. */
+  /** 1, or higher if an earlier attempt of this try was suspended, or lost with its runner. */
   readonly attempt: number;
   /** Whether this work may have run before. */
   readonly isRetry: boolean;
+  /** The number of earlier tries, or of earlier deliveries of a message. */
+  readonly retry: number;
+  /** 0 in the last try. Undefined for a message, and on a cluster before 0.4.0. */
+  readonly retriesLeft: number | undefined;
+  /** Whether `testing.eager` is running it in its submitter. */
+  readonly isEager: boolean;
+  /** For an `aroundCall` hook, after `next`: whether the attempt ended in a wait. */
+  readonly isSuspended: boolean;
+  /**
+   * Aborted with a `SoftTimeout` after the function's `softTimeoutMs`. In a task that shares its
+   * instance, a timeout or a cancellation aborts it too.
+   */
+  readonly signal: AbortSignal;
   /** The group's name, in a member or a callback. */
   readonly group: string | undefined;
-  /** Reports 0 to 100 percent. Outside a cluster it does nothing. */
+  /** The reference that the task was submitted with. */
+  readonly reference?: string | undefined;
+  /** Clamps to 0 to 100 percent, and only logs a failure. Outside a cluster it does nothing. */
   progress(percent: number, message?: string): Promise<void>;
 }
 
 /** The attempt that started the calling code. In a unit test, its ids are empty. */
 export function current(): Attempt;
+
+export interface Timing {
+  everyMs?: number;
+  cron?: string;
+  /** The IANA time zone of `cron`. Default: UTC. */
+  timeZone?: string;
+  /** Without `everyMs` and `cron`, the time of the only run. */
+  startAt?: Date;
+  endAt?: Date;
+  runsMax?: number;
+  overlap?: "allow" | "skip" | "replace" | "queue";
+  catchUp?: "one" | "never" | "all";
+}
+
+/** The schedule with this name, which need not exist yet. */
+export class Schedule {
+  constructor(name: string, options?: { client?: Client });
+  readonly name: string;
+  /** Creates it, or replaces its definition. It keeps its phase, and stays paused if it is. */
+  set(call: Call, timing: Timing): Promise<void>;
+  /** Null if it is missing or deleted. */
+  status(): Promise<schemas.Schedule | null>;
+  pause(): Promise<void>;
+  resume(): Promise<void>;
+  /** Cancels its future runs, if it exists. Its tasks continue. */
+  delete(): Promise<void>;
+}
+
+/** Python's `date`, `UUID` or `Decimal` as text, unless a class is registered for its type. */
+export class TypedValue {
+  constructor(type: "date" | "uuid" | "decimal", value: string);
+  readonly type: string;
+  readonly value: string;
+}
+
+/** Lets `codec: "typed"` carry a class. Both sides must register it, with the same name. */
+export function registerType<T, Encoded>(
+  type: abstract new (...args: never[]) => T,
+  name: string,
+  conversion: { encode(value: T): Encoded; decode(value: Encoded): T },
+): void;
+
+export interface SubmitInfo {
+  readonly name: string;
+  readonly args: readonly unknown[];
+  /** A hook may change them before it calls `next`. */
+  readonly options: SubmitOptions;
+  /** For `CallInfo.headers`: up to 350 bytes after compression. */
+  readonly headers: Record<string, string>;
+}
+
+export interface CallInfo {
+  readonly name: string;
+  readonly args: readonly unknown[];
+  readonly headers: Record<string, string>;
+  readonly traceparent?: string;
+  readonly tracestate?: string;
+  readonly attempt: Attempt;
+}
+
+/** It must call `next`. It sees an error but cannot suppress it. */
+export type Around<Info> = (info: Info, next: () => Promise<unknown>) => unknown;
+
+/** Each registration returns its hook. The first `around` hook is outermost. */
+export interface Hooks {
+  /** Runs it once in each task process, before the first call. If it throws, it is run again. */
+  onStart(hook: () => unknown): () => unknown;
+  /** Runs it around each submit and invoke, also for each call of a batch or a group. */
+  aroundSubmit(hook: Around<SubmitInfo>): Around<SubmitInfo>;
+  /** Runs it around each call of a function by a task, but not around a direct call. */
+  aroundCall(hook: Around<CallInfo>): Around<CallInfo>;
+  remove(hook: Around<never>): void;
+}
+
+export const hooks: Hooks;
+
+/** A task, or a group's callback, with its arguments after serialization. */
+export interface Submitted extends SubmitInfo {
+  readonly id: string;
+  readonly group?: string;
+}
+
+/** Both apply to the whole process until `test` has ended, and list the submitted tasks. */
+export interface Testing {
+  /**
+   * Runs each task inside its submit, which with `propagate` throws the last try's error. Sleeps
+   * are skipped, and `signals` has the values for `waitSignal` by name.
+   */
+  eager(
+    test: (calls: Submitted[]) => unknown,
+    options?: { propagate?: boolean; signals?: Record<string, unknown> },
+  ): Promise<Submitted[]>;
+  /** Runs no task. */
+  record(test: (calls: Submitted[]) => unknown): Promise<Submitted[]>;
+}
+
+export const testing: Testing;
 
 export interface ClientOptions {
   /** The nodes' URLs, as an array or separated by commas. Default: `BESSEMER_URL`. */
@@ -254,6 +439,15 @@ export class Retry extends Error {
 
 /** Throw it to fail without a retry. */
 export class PermanentError extends Error {}
+
+/** A step or wait is misused, or exceeds a limit. */
+export class StepError extends PermanentError {}
+
+/** The deadline of a durable wait has passed. If it is not caught, the task is not retried. */
+export class WaitTimeout extends BessemerError {}
+
+/** The reason of `current().signal`. */
+export class SoftTimeout extends Error {}
 
 export class BessemerError extends Error {}
 
@@ -294,6 +488,10 @@ export class TaskFailed extends BessemerError {
   constructor(taskId: string, state: string, detail?: string, code?: string);
   /** The id of the last try. */
   readonly taskId: string;
+  /** The class name of the function's error. Empty if it is unknown. */
+  readonly errorType: string;
+  /** That error's stack, with secrets masked. Empty if it is unknown. */
+  readonly traceback: string;
   /** `error`, `timed_out` or `cancelled`. Groups may report only `failed`. */
   readonly state: string;
 }

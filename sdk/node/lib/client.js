@@ -3,8 +3,9 @@
 
 const { randomUUID } = require("node:crypto");
 const timers = require("node:timers/promises");
+const { version } = require("../package.json");
 const { loadConfig } = require("./config.js");
-const { attemptVariables } = require("./context.js");
+const { attemptVariables, isInTask, isWorker } = require("./context.js");
 const {
   ConfigurationError,
   NotApplied,
@@ -14,6 +15,7 @@ const {
 } = require("./errors.js");
 const { exchange } = require("./http.js");
 const { decode } = require("./json.js");
+const { attemptTrace } = require("./metadata.js");
 const { NAME, NAMES, between, check } = require("./options.js");
 
 /** @import * as api from "./api.js" */
@@ -34,8 +36,10 @@ const { NAME, NAMES, between, check } = require("./options.js");
 /**
  * @typedef {object} SendOptions
  * @property {string} [idempotencyKey]
+ * @property {string} [token] Replaces the client's.
  * @property {number} [timeoutMs] Replaces the client's.
  * @property {number} [waitMs] How long the node holds a long poll; added to the timeouts.
+ * @property {{ traceparent?: string, tracestate?: string }} [trace] Replaces the attempt's.
  * @property {AbortSignal} [signal] Abandons the request.
  * @property {AbortSignal} [stop] Ends the retries, but awaits the response that is in flight.
  */
@@ -48,7 +52,9 @@ const BACKOFF_MS_MAX = 1000;
 /** Further requests wait for their turn. Long polls do not count. */
 const IN_FLIGHT_MAX = 64;
 /** Decided before the idempotency key is looked up, so they say nothing of earlier tries. */
-const BEFORE_THE_LOG = ["Unauthorized", "Forbidden", "RequestTooLarge", "RequestTooSlow"];
+const BEFORE_THE_LOG = ["Unauthorized", "Forbidden", "RequestTooLarge"];
+
+const NOT_A_NODE = "The response is not from a node; check the URL and any proxy";
 
 const generateKey = () => `bessemer-auto:${randomUUID()}`;
 
@@ -58,6 +64,24 @@ const generateKey = () => `bessemer-auto:${randomUUID()}`;
  */
 const pause = (ms, signal) =>
   timers.setTimeout(Math.max(0, ms), true, { signal }).catch(() => false);
+
+/**
+ * What the operation returns, or undefined for an error or a proxy's page.
+ * @type {(request: Request<unknown>, response: Response) => any}
+ */
+function resultOf({ raw }, response) {
+  const { status, headers, body } = response;
+  // With that header, an error status is the outcome of an invoked task.
+  if (raw && headers["bessemer-task-id"]) return response;
+  if (status >= 300) return undefined;
+  if (raw) {
+    // A task's result can be HTML too, but a node sends it with this policy.
+    const isResult = headers["content-security-policy"]?.includes("sandbox");
+    return isResult || !/html/i.test(headers["content-type"] ?? "html") ? response : undefined;
+  }
+  const value = decode(body);
+  return Object.prototype.toString.call(value) === "[object Object]" ? value : undefined;
+}
 
 /**
  * What a failed exchange shows. A `rejection` ends the retries.
@@ -72,7 +96,7 @@ function classify(outcome) {
     };
   }
   const { status } = outcome;
-  const { code, detail = "Unexpected response" } = decode(outcome.body) ?? {};
+  const { code, detail = NOT_A_NODE } = decode(outcome.body) ?? {};
   const isUndeployed =
     code === "CodeMissing" ||
     (code === "Forbidden" && attemptVariables() && /permission invoke:/.test(detail));
@@ -81,9 +105,9 @@ function classify(outcome) {
     : "";
   const rejection = new Rejected(status, code ?? `HTTP ${status}`, detail + hint);
   const reason = rejection.message;
-  // Without a code it is from a proxy, which also sends 503 when a node dies during the request.
-  if (status === 429 || (status === 503 && code)) return { reason };
-  if (status >= 500 || status < 300) return { reason, mayBeApplied: true };
+  // Without a code it is from a proxy, which also sends 408 or 503 after forwarding the request.
+  if (status === 429 || ([408, 503].includes(status) && code)) return { reason };
+  if (status >= 500 || status === 408 || status < 300) return { reason, mayBeApplied: true };
   return { reason, rejection, isDecided: Boolean(code) && !BEFORE_THE_LOG.includes(code) };
 }
 
@@ -93,8 +117,13 @@ class Client {
   #config;
   /** The index of the node that gets the next request. */
   #preferred = 0;
-  /** Until then, a wrong address or certificate is reported at once. */
+  /** Until then, a wrong address or certificate is reported at once, except in a task. */
   #hasConnected = false;
+  /**
+   * Whether any response came from a node instead of a proxy; undefined before the first.
+   * @type {boolean | undefined}
+   */
+  #hasNode;
   #inFlight = 0;
   /** @type {((turn: unknown) => void)[]} */
   #waiting = [];
@@ -118,8 +147,11 @@ class Client {
    * @returns {Promise<T>}
    */
   async send(request, options = {}) {
-    const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop = signal } = options;
-    if (process.env.BESSEMER_DESCRIBING) {
+    // A runner can keep its lease through a series of outages, and its tasks must outlast them.
+    const usualMs =
+      attemptVariables() && !this.#options.timeoutMs ? TIMEOUT_MS_MAX : this.timeoutMs;
+    const { timeoutMs = usualMs, waitMs = 0, signal, stop = signal } = options;
+    if (process.env.BESSEMER_DESCRIBING && !isWorker()) {
       throw new ConfigurationError(
         "`bessemer deploy` is importing this module, so it cannot call the cluster. " +
           "Move the call into a function, or into another program.",
@@ -128,7 +160,8 @@ class Client {
     this.#config ??= loadConfig(this.#options);
     const { urls, ca } = this.#config;
     const key = request.method === "GET" ? undefined : (options.idempotencyKey ?? generateKey());
-    const outgoing = this.#encode(request, this.#config, key);
+    const outgoing = this.#encode(request, this.#config, key, options.token);
+    Object.assign(outgoing.headers, options.trace ?? attemptTrace());
     const deadline = performance.now() + timeoutMs + waitMs;
     const remainingMs = () => deadline - performance.now();
     // A node that hangs must leave time for another.
@@ -152,10 +185,10 @@ class Client {
       if (!outcome || signal?.aborted) break;
       const isResponse = "status" in outcome;
       this.#hasConnected ||= isResponse || outcome.isSent;
-      if (isResponse && (outcome.status < 300 || outcome.headers["bessemer-task-id"])) {
-        // With that header, an error status is the outcome of an invoked task.
-        const value = request.raw ? outcome : decode(outcome.body);
-        if (typeof value === "object") return value;
+      if (isResponse) {
+        const value = resultOf(request, outcome);
+        this.#hasNode ||= Boolean(value ?? decode(outcome.body)?.code);
+        if (value) return value;
       }
       const { reason, mayBeApplied, rejection, isDecided } = classify(outcome);
       if (rejection && (isDecided || !isInDoubt)) throw rejection;
@@ -165,7 +198,7 @@ class Client {
       if (this.#preferred === node) this.#preferred = (node + 1) % urls.length;
       const isThrottled = isResponse && outcome.status === 429;
       if (tries % urls.length > 0 && !isThrottled) continue;
-      if (!this.#hasConnected) break;
+      if (!this.#hasConnected && !isInTask()) break;
       const backoffMs = Math.min(BACKOFF_MS_MAX, 50 * 2 ** (tries / urls.length));
       const retryAfter = (isThrottled && Number(outcome.headers["retry-after"])) || 0;
       const delayMs = retryAfter * 1000 + (backoffMs * (1 + Math.random())) / 2;
@@ -180,10 +213,17 @@ class Client {
     throw new NotApplied(`The request was not applied: ${reason}`);
   }
 
-  /** @type {(request: Request<unknown>, config: Config, key?: string) => Outgoing} */
-  #encode({ method, path, query = {}, body }, config, key) {
-    const attempt = attemptVariables();
-    const token = config.token ?? (this.#options.url ? undefined : attempt?.BESSEMER_TOKEN);
+  /** Whether a failure is an outage, rather than a wrong address. @param {api.Client} [given] */
+  static knowsCluster(given) {
+    const client = given instanceof Client ? given : defaultClient;
+    return isInTask() || (client.#hasConnected && client.#hasNode !== false);
+  }
+
+  /** @type {(request: Request<unknown>, config: Config, key?: string, token?: string) => Outgoing} */
+  #encode({ method, path, query = {}, body }, config, key, token) {
+    const own = this.#options.url ? undefined : attemptVariables()?.BESSEMER_TOKEN;
+    // The environment of `bessemer worker` has the worker's token, for use outside tasks.
+    token ??= isWorker() && !this.#options.token ? (own ?? config.token) : (config.token ?? own);
     if (!token) {
       throw new ConfigurationError(
         "No token is set. Set BESSEMER_TOKEN, or call this inside a task function.",
@@ -196,10 +236,9 @@ class Client {
       path: `/v1/projects/${encodeURIComponent(config.project)}${path}${search}`,
       headers: {
         authorization: `Bearer ${token}`,
+        "user-agent": `bessemer-node/${version}`,
         ...(body && { "content-type": "application/json" }),
         ...(key && { "idempotency-key": key }),
-        ...(attempt?.TRACEPARENT && { traceparent: attempt.TRACEPARENT }),
-        ...(attempt?.TRACESTATE && { tracestate: attempt.TRACESTATE }),
       },
       body: body instanceof Uint8Array ? body : JSON.stringify(body),
     };
@@ -223,6 +262,11 @@ class Client {
 const CLIENT = ["a Client", (value) => value instanceof Client];
 
 let defaultClient = new Client();
+/**
+ * The last one gets the requests of all clients, in `testing.eager` and `testing.record`.
+ * @type {Pick<Client, "send">[]}
+ */
+const substitutes = [];
 
 /** @param {api.ClientOptions} [options] */
 function configure(options) {
@@ -236,7 +280,8 @@ function configure(options) {
  * @param {SendOptions} [options]
  */
 function send(client, request, options) {
-  return (client instanceof Client ? client : defaultClient).send(request, options);
+  const target = substitutes.at(-1) ?? (client instanceof Client ? client : defaultClient);
+  return target.send(request, options);
 }
 
-module.exports = { CLIENT, Client, configure, generateKey, pause, send };
+module.exports = { CLIENT, Client, configure, generateKey, pause, send, substitutes };

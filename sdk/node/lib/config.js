@@ -47,9 +47,15 @@ function parseUrl(text) {
   );
 }
 
+/** A task that has changed BESSEMER_URL may mean another cluster than that of its runner. */
+function environmentUrls() {
+  const [url, nodes] = ["BESSEMER_URL", "BESSEMER_NODE_URLS"].map(variable);
+  return nodes?.split(",")[0] === url ? nodes : url;
+}
+
 /** @type {(options: ClientOptions) => Config} */
 function loadConfig(options) {
-  const given = options.url ?? variable("BESSEMER_URL");
+  const given = options.url ?? environmentUrls();
   const saved = given ? {} : developmentCluster();
   const urls = `${given ?? saved.url ?? ""}`.match(/[^,\s]+/g)?.map(parseUrl);
   if (!urls) {

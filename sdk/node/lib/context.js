@@ -7,14 +7,27 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 
 /** @type {AsyncLocalStorage<Variables>} */
 const storage = new AsyncLocalStorage();
+/** For `current().signal`. @type {WeakMap<Variables, AbortSignal | undefined>} */
+const signals = new WeakMap();
+
+const isWorker = () => process.env.BESSEMER_WORKER === "1";
 
 /** A warm instance's environment changes with each task, so only other workers may use theirs. */
 function attemptVariables() {
   const { env } = process;
-  return storage.getStore() ?? (env.TASK_ATTEMPT && !env.AWS_LAMBDA_RUNTIME_API ? env : undefined);
+  return (
+    storage.getStore() ??
+    (env.TASK_ATTEMPT && !env.AWS_LAMBDA_RUNTIME_API && !isWorker() ? env : undefined)
+  );
 }
+
+/** The second variable marks a warm instance, also between its tasks. */
+const isInTask = () =>
+  Boolean(process.env.TASK_ATTEMPT) ||
+  process.env.AWS_LAMBDA_LOG_GROUP_NAME === "bessemer" ||
+  isWorker();
 
 /** @type {<T>(variables: Variables, run: () => T) => T} */
 const withAttempt = (variables, run) => storage.run(variables, run);
 
-module.exports = { attemptVariables, withAttempt };
+module.exports = { attemptVariables, isInTask, isWorker, signals, withAttempt };

@@ -7,7 +7,7 @@ const { join, relative } = require("node:path");
 const timers = require("node:timers/promises");
 const { fileURLToPath, pathToFileURL } = require("node:url");
 const { codeFields, limitFields } = require("./settings.js");
-const { DEFINITION } = require("./task.js");
+const { DEFINITION, definitions } = require("./task.js");
 
 /** @typedef {{ file: string, line: number }} Location */
 
@@ -95,7 +95,8 @@ async function describe(modules) {
     const tasks = (await exportsOf(file)).filter(
       ([, value]) => typeof value === "function" && Object.hasOwn(value, DEFINITION),
     );
-    if (tasks.length === 0) {
+    // An earlier module may only set up what the later ones need.
+    if (tasks.length === 0 && file === findModule(modules[modules.length - 1]).file) {
       throw failure({ file, line: 1 }, "The module exports no task. Export what task() returns.");
     }
     for (const [key, value] of tasks) {
@@ -122,7 +123,13 @@ async function describe(modules) {
   }
   const path = join(__dirname, "..");
   const { version } = JSON.parse(readFileSync(join(path, "package.json"), "utf8"));
-  return { version: 1, runtime: "node", sdk: { version, path }, functions };
+  const omitted = definitions.flatMap(({ name, origin }) => {
+    const at = locate(origin.stack);
+    const isDeployed = functions.some((one) => one.name === name);
+    return at && !isDeployed ? [{ name, module: at.file, ...at }] : [];
+  });
+  const described = { version: 1, runtime: "node", sdk: { version, path }, functions };
+  return omitted.length > 0 ? { ...described, omitted } : described;
 }
 
 process.env.BESSEMER_DESCRIBING = "1";

@@ -1,6 +1,6 @@
 // The errors that the SDK throws, and the two that handlers throw to control retries.
 
-const { DURATION, TEXT, check, expect } = require("./options.js");
+const { DELAY, TEXT, check, expect } = require("./options.js");
 
 class BessemerError extends Error {
   name = this.constructor.name;
@@ -38,6 +38,9 @@ class PartlyApplied extends BessemerError {
 }
 
 class TaskFailed extends BessemerError {
+  errorType = "";
+  traceback = "";
+
   /** @param {string} taskId @param {string} state @param {string} [detail] @param {string} [code] */
   constructor(taskId, state, detail, code) {
     super(
@@ -57,6 +60,10 @@ class GroupFailed extends BessemerError {
   }
 }
 
+class SoftTimeout extends Error {
+  name = this.constructor.name;
+}
+
 class Retry extends Error {
   name = this.constructor.name;
 
@@ -64,7 +71,7 @@ class Retry extends Error {
   constructor(message = "Retry requested", options = {}) {
     super(expect("The message of Retry", message, TEXT), options);
     const { cause: _, ...rest } = options;
-    const { afterMs } = check("Retry", rest, { afterMs: DURATION });
+    const { afterMs } = check("Retry", rest, { afterMs: DELAY });
     /** The runner's retry hint, in seconds. */
     this.bessemerRetry = afterMs === undefined ? undefined : afterMs / 1000;
   }
@@ -72,6 +79,13 @@ class Retry extends Error {
 
 class PermanentError extends Error {
   name = this.constructor.name;
+  bessemerRetry = false;
+}
+
+class StepError extends PermanentError {}
+
+class WaitTimeout extends BessemerError {
+  /** A retry would read the same outcome. */
   bessemerRetry = false;
 }
 
@@ -89,7 +103,10 @@ module.exports = {
   Rejected,
   ResultTimeout,
   Retry,
+  SoftTimeout,
+  StepError,
   TaskFailed,
   Unavailable,
+  WaitTimeout,
   isRejected,
 };

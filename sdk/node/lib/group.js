@@ -6,12 +6,14 @@ const { split } = require("./batches.js");
 const { CLIENT, send } = require("./client.js");
 const { attemptVariables } = require("./context.js");
 const { GroupHandle, submission } = require("./handles.js");
+const { attemptTrace, placeholderParent } = require("./metadata.js");
 const operations = require("./operations.js");
 const { NAME, check, expect } = require("./options.js");
-const { collect } = require("./task.js");
+const { Call, collect } = require("./task.js");
 
 /** @import * as api from "./api.js" */
 /** @typedef {api.schemas.NewTaskGroupMember} Member */
+/** @typedef {{ call: api.Call, needsSuccess: boolean }} Callback */
 
 /** How often each attempt has submitted each group. @type {WeakMap<object, Map<string, number>>} */
 const submitted = new WeakMap();
@@ -30,33 +32,47 @@ function contentName(content, seen) {
 const identity = ({ name, code, payload, pool, label, key }) =>
   JSON.stringify(name ?? [code, payload, pool, label, key]);
 
-/** @param {Member[]} members @param {Member} [callback] */
+/** @param {Member[]} members @param {Callback} [callback] */
 function defaultName(members, callback) {
   const attempt = attemptVariables();
   if (!attempt) return randomUUID();
   const seen = submitted.get(attempt) ?? new Map();
   submitted.set(attempt, seen);
-  const content = [callback && identity(callback), members.map(identity).sort()];
+  const content = [callback && identity(callback.call.task), members.map(identity).sort()];
+  if (callback?.needsSuccess) content.push("on_success");
   return `${attempt.TASK_ORIGINAL_ID ?? attempt.TASK_ID}-${contentName(content, seen)}`;
 }
 
 /**
  * @param {string} name
- * @param {Member[]} members
- * @param {Member} [callback]
- * @param {api.Client} [client]
+ * @param {Member[]} members As they were prepared, which decides their names.
+ * @param {api.Call[]} calls The members after the hooks, and then the callback.
+ * @param {{ client?: api.Client, needsSuccess?: boolean }} options
  */
-async function create(name, members, callback, client) {
-  const then = callback && { code: callback.code, pool: callback.pool };
-  const head = { name, then, then_payload: callback?.payload };
+async function create(name, members, calls, { client, needsSuccess }) {
+  const callback = calls.at(members.length);
+  const then = callback && { code: callback.task.code, pool: callback.task.pool };
+  const head = {
+    name,
+    then,
+    then_payload: callback?.task.payload,
+    callback_on_success: needsSuccess || undefined,
+  };
+  const { traceparent, tracestate } = callback?.options ?? {};
+  const trace = traceparent ? { traceparent, ...(tracestate && { tracestate }) } : undefined;
+  // The callback gets the request's trace context, and so would a member without its own.
+  const parent = trace && (attemptTrace().traceparent ?? placeholderParent());
   // After the first request, the cluster recognizes a client's members only by their names.
   const seen = new Map();
-  const named = members.map((member) => ({
-    ...member,
+  const named = members.map((member, index) => ({
+    ...calls[index].task,
+    traceparent: calls[index].task.traceparent ?? parent,
     name: member.name ?? contentName(identity(member), seen),
   }));
   const [first, ...rest] = split(named, Buffer.byteLength(JSON.stringify(head)));
-  await send(client, operations.createTaskGroup({ ...head, tasks: first, seal: !rest.length }));
+  await send(client, operations.createTaskGroup({ ...head, tasks: first, seal: !rest.length }), {
+    trace,
+  });
   for (const tasks of rest) {
     await send(
       client,
@@ -66,37 +82,43 @@ async function create(name, members, callback, client) {
   return new GroupHandle(name, { client });
 }
 
-/** @type {(next: api.RemoteTask<any>, args: unknown[], client?: api.Client) => Member} */
+/** @type {(next: api.RemoteTask<any>, args: unknown[], client?: api.Client) => api.Call} */
 function prepareCallback(next, args, client) {
   expect("A group's callback", next, ["a task function", (value) => Boolean(value?.prepare)]);
   // With a placeholder for the results, an error names the right parameter.
   next.prepare([], ...args);
-  const { task, options } = next.prepare(...args);
-  for (const [option, value] of Object.entries(options)) {
+  const call = next.prepare(...args);
+  for (const [option, value] of Object.entries(call.options)) {
     if (option !== "pool" && value !== client) {
       throw new TypeError(`A group's callback cannot have the option ${option}, only pool.`);
     }
   }
-  return task;
+  return call;
 }
 
 /**
- * @param {Member[]} members
+ * @param {api.Call[]} calls
  * @param {{ name?: string, client?: api.Client }} options
- * @param {Member} [callback]
+ * @param {Callback} [callback]
  * @returns {api.Group<any, any>}
  */
-function build(members, options, callback) {
+function build(calls, options, callback) {
   let { name, client } = options;
+  /** @type {(needsSuccess: boolean, next: api.RemoteTask<any>, args: unknown[]) => api.Group<any, any>} */
+  const followedBy = (needsSuccess, next, args) => {
+    if (callback) throw new TypeError("A group has one callback. Submit the next step from it.");
+    return build(calls, options, { call: prepareCallback(next, args, client), needsSuccess });
+  };
   return {
-    callback(next, ...args) {
-      if (callback) throw new TypeError("A group has one callback. Submit the next step from it.");
-      return build(members, options, prepareCallback(next, args, client));
-    },
+    callback: (next, ...args) => followedBy(false, next, args),
+    onSuccess: (next, ...args) => followedBy(true, next, args),
     submit: () =>
       submission(() => {
+        const members = calls.map((call) => ({ ...call.task, name: call.options.member }));
         name ??= defaultName(members, callback);
-        return create(name, members, callback, client);
+        return Call.submitting(callback ? [...calls, callback.call] : calls, (outgoing) =>
+          create(`${name}`, members, outgoing, { client, needsSuccess: callback?.needsSuccess }),
+        );
       }),
   };
 }
@@ -105,8 +127,7 @@ function build(members, options, callback) {
 function group(given, options = {}) {
   check("group", options, { name: NAME, client: CLIENT });
   const { calls, client } = collect("group", given, options.client);
-  const members = calls.map((call) => ({ ...call.task, name: call.options.member }));
-  return build(members, { ...options, client });
+  return build(calls, { ...options, client });
 }
 
-module.exports = { group };
+module.exports = { create, group };

@@ -1,10 +1,19 @@
 // Submitted tasks and groups: their status and results.
 
-const { CLIENT, pause, send } = require("./client.js");
-const { GroupFailed, ResultTimeout, TaskFailed, Unavailable, isRejected } = require("./errors.js");
-const { decode, decodeField } = require("./json.js");
+const { CLIENT, Client, pause, send } = require("./client.js");
+const { unpack } = require("./codec.js");
+const {
+  BessemerError,
+  GroupFailed,
+  ResultTimeout,
+  TaskFailed,
+  Unavailable,
+  isRejected,
+} = require("./errors.js");
+const { decode, decodeField, expectJson } = require("./json.js");
+const { isMarked } = require("./metadata.js");
 const operations = require("./operations.js");
-const { DURATION, NAME, SIGNAL, check, expect } = require("./options.js");
+const { DURATION, FLAG, NAME, SIGNAL, check, expect } = require("./options.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Request } from "./client.js" */
@@ -13,6 +22,7 @@ const POLL_MS_MAX = 20_000;
 /** For the last response, so that a timeout of 0 still gets a result that is ready. */
 const GRACE_MS = 2000;
 const REPEAT_MS = 200;
+const ERRORS_READ_MAX = 100;
 
 /** Reads under one deadline, across long polls and outages. */
 class Wait {
@@ -44,6 +54,7 @@ class Wait {
    */
   async read(request, isDone) {
     const { client, signal } = this;
+    let hasWarned = false;
     for (;;) {
       const waitMs = isDone ? this.pollMs() : 0;
       let outage;
@@ -51,7 +62,12 @@ class Wait {
         const value = await send(client, request(waitMs), this.sendOptions(waitMs));
         if (!isDone || isDone(value)) return value;
       } catch (cause) {
-        if (!(cause instanceof Unavailable) || this.deadline === Infinity) throw cause;
+        if (!(cause instanceof Unavailable)) throw cause;
+        if (this.deadline === Infinity) {
+          if (!Client.knowsCluster(client)) throw cause;
+          if (!hasWarned) console.warn(`Still waiting for ${this.subject}: ${cause.message}`);
+          hasWarned = true;
+        }
         outage = { cause };
       }
       if (performance.now() >= this.deadline) {
@@ -77,15 +93,36 @@ async function latestTry(id, get) {
   return task;
 }
 
+/** @type {(failure: TaskFailed, task: api.schemas.Task) => TaskFailed} */
+const withError = (failure, { error }) =>
+  Object.assign(failure, { errorType: error?.type ?? "", traceback: error?.traceback ?? "" });
+
+/**
+ * Adds the tracebacks to the failures among `results`, if the token may read their tasks.
+ * @param {Wait} wait @param {unknown[]} results
+ */
+async function readErrors({ client, signal }, results) {
+  const failures = results.filter((result) => result instanceof TaskFailed);
+  try {
+    for (const failure of failures.slice(0, ERRORS_READ_MAX)) {
+      const request = operations.getTask(failure.taskId);
+      withError(failure, await send(client, request, { signal, timeoutMs: GRACE_MS }));
+    }
+  } catch (error) {
+    if (!(error instanceof BessemerError)) throw error;
+  }
+}
+
 /** @param {Wait} wait @param {string} first */
 async function taskResult(wait, first) {
   const task = await latestTry(first, (id) =>
     wait.read((wait_ms) => operations.getTask(id, { wait_ms }), hasEnded),
   );
   if (task.state !== "complete")
-    throw new TaskFailed(task.id, `${task.state}`, task.message, task.code);
+    throw withError(new TaskFailed(task.id, `${task.state}`, task.message, task.code), task);
   if (!task.result_bytes) return null;
-  return decode((await wait.read(() => operations.getTaskResult(task.id))).body);
+  const value = decode((await wait.read(() => operations.getTaskResult(task.id))).body);
+  return task.group || isMarked(task.tracestate) ? unpack(value) : value;
 }
 
 /** Submits and waits in one request. @param {api.Call} call @param {api.WaitOptions} [options] */
@@ -106,16 +143,19 @@ async function invoke({ task, options: { client, idempotencyKey } }, options) {
     );
   }
   const value = response.body.length > 0 ? decode(response.body) : null;
-  if (response.status === 200) return value;
+  if (response.status === 200) return isMarked(task.tracestate ?? "") ? unpack(value) : value;
   const [, state = "failed", detail = value.detail] =
     /^Task \w+ ended in state (\w+)[:;] (.*)/s.exec(value.detail) ?? [];
-  throw new TaskFailed(`${response.headers["bessemer-task-id"]}`, state, detail, code);
+  const failure = new TaskFailed(`${response.headers["bessemer-task-id"]}`, state, detail, code);
+  await readErrors(wait, [failure]);
+  throw failure;
 }
 
 /** @param {Wait} wait @param {api.schemas.TaskGroupMember} member */
 async function memberResult(wait, { task, state, message, ...member }) {
   if (state !== "complete") return new TaskFailed(task, `${state}`, message);
-  if (!member.result_dropped) return decodeField(member.result || undefined, member.result_base64);
+  if (!member.result_dropped)
+    return unpack(decodeField(member.result || undefined, member.result_base64));
   return taskResult(wait, task).catch((error) => {
     if (!isRejected(error, "TaskMissing") && !isRejected(error, "Forbidden")) throw error;
     return new TaskFailed(task, "result_dropped", "the group's results exceed their size limit");
@@ -132,7 +172,22 @@ async function memberResults(name, wait = new Wait(`group ${name}`)) {
     for (const member of page.members) results.push(await memberResult(wait, member));
     query.previous = page.next;
   } while (query.previous);
+  await readErrors(wait, results);
   return results;
+}
+
+/**
+ * @param {string} id
+ * @param {<T>(request: Request<T>) => Promise<T>} read
+ */
+async function readJournal(id, read) {
+  let page = await read(operations.listSteps(id));
+  const steps = [...page.steps];
+  while (page.next) {
+    page = await read(operations.listSteps(id, { previous: page.next }));
+    steps.push(...page.steps);
+  }
+  return { run: page.run, steps };
 }
 
 class TaskHandle {
@@ -145,6 +200,14 @@ class TaskHandle {
     this.#client = check("TaskHandle", options, { client: CLIENT }).client;
   }
 
+  /** @param {string} reference @param {{ client?: api.Client }} options */
+  static async find(reference, options = {}) {
+    const { client } = check("TaskHandle.find", options, { client: CLIENT });
+    const request = operations.getReference(expect("A reference", reference, NAME));
+    const { task } = await send(client, request);
+    return task && new TaskHandle(task.id, { client });
+  }
+
   /** @param {api.WaitOptions} [options] */
   async result(options) {
     return taskResult(new Wait(`task ${this.id}`, this.#client, options), this.id);
@@ -152,6 +215,41 @@ class TaskHandle {
 
   status() {
     return latestTry(this.id, (id) => send(this.#client, operations.getTask(id)));
+  }
+
+  /** @param {string} name @param {unknown} value */
+  async signal(name, value = null) {
+    expect("A signal's name", name, NAME);
+    const text = JSON.stringify(expectJson(`Signal ${name}`, "value", value));
+    const stored = await send(this.#client, operations.signalTask(this.id, { name, value: text }));
+    return stored.value && decode(stored.value);
+  }
+
+  async steps() {
+    return (await readJournal(this.id, (request) => send(this.#client, request))).steps;
+  }
+
+  /** @param {{ keepDue?: boolean, fresh?: boolean }} options */
+  async retry(options = {}) {
+    const { keepDue, fresh } = check("retry", options, { keepDue: FLAG, fresh: FLAG });
+    const body = { keep_due: keepDue || undefined, fresh: fresh || undefined };
+    const task = await this.#newest();
+    // The cluster decides whether an unfinished try can start fresh.
+    const { id, existed = false } =
+      hasEnded(task) || fresh
+        ? await send(this.#client, operations.retryTask(task.id, body))
+        : { id: task.id, existed: true };
+    return Object.assign(new TaskHandle(id, { client: this.#client }), { existed });
+  }
+
+  async latest() {
+    return new TaskHandle((await this.#newest()).id, { client: this.#client });
+  }
+
+  async #newest() {
+    let task = await send(this.#client, operations.getTask(this.id));
+    while (task.again) task = await send(this.#client, operations.getTask(task.again));
+    return task;
   }
 
   async cancel() {
@@ -186,7 +284,7 @@ class GroupHandle {
 
   /** @param {api.WaitOptions} [options] */
   async results(options) {
-    return memberResults(this.name, (await this.#complete(options)).wait);
+    return memberResults(this.name, (await this.#complete(options, true)).wait);
   }
 
   status() {
@@ -197,14 +295,30 @@ class GroupHandle {
     await send(this.#client, operations.cancelTaskGroup(this.name));
   }
 
+  async retry() {
+    const { group } = await send(this.#client, operations.retryTaskGroup(this.name));
+    return new GroupHandle(group?.name ?? "", { client: this.#client });
+  }
+
+  async latest() {
+    let group = await this.status();
+    while (group.retried_as) {
+      group = await send(this.#client, operations.getTaskGroup(group.retried_as));
+    }
+    return new GroupHandle(group.name, { client: this.#client });
+  }
+
   /** @param {api.WaitOptions} [options] */
-  async #complete(options) {
+  async #complete(options, membersOnly = false) {
     const { name } = this;
     const wait = new Wait(`group ${name}`, this.#client, options);
     const group = await wait.read(
       (wait_ms) => operations.getTaskGroup(name, { wait_ms }),
       hasEnded,
     );
+    const isSkipped =
+      group.state === "failed" && group.callback_on_success && group.complete < group.total;
+    if (membersOnly && isSkipped && !group.pending) return { wait };
     if (group.state !== "complete") throw new GroupFailed(name, `${group.state}`, group.message);
     return { wait, callback: group.callback?.task };
   }
@@ -221,4 +335,4 @@ function submission(submit) {
   return Object.assign(handle, { result });
 }
 
-module.exports = { GroupHandle, TaskHandle, invoke, memberResults, submission };
+module.exports = { GroupHandle, TaskHandle, invoke, memberResults, readJournal, submission };

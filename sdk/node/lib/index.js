@@ -2,6 +2,7 @@
 // api.d.ts documents it. Node finds the named exports only in a plain object literal.
 
 const { Client, configure } = require("./client.js");
+const { TypedValue, registerType } = require("./codec.js");
 const { current } = require("./worker.js");
 const {
   BessemerError,
@@ -14,13 +15,20 @@ const {
   Rejected,
   ResultTimeout,
   Retry,
+  SoftTimeout,
+  StepError,
   TaskFailed,
   Unavailable,
+  WaitTimeout,
 } = require("./errors.js");
 const { group } = require("./group.js");
 const { GroupHandle, TaskHandle } = require("./handles.js");
+const { hooks } = require("./hooks.js");
 const { Queue } = require("./queue.js");
+const { Schedule } = require("./schedule.js");
+const { sleep, step, stepKey, waitSignal, waitTasks } = require("./steps.js");
 const { remote, submitAll, task } = require("./task.js");
+const { testing } = require("./testing.js");
 
 module.exports = {
   BessemerError,
@@ -36,13 +44,26 @@ module.exports = {
   Rejected,
   ResultTimeout,
   Retry,
+  Schedule,
+  SoftTimeout,
+  StepError,
   TaskFailed,
   TaskHandle,
+  TypedValue,
   Unavailable,
+  WaitTimeout,
   configure,
   current,
   group,
+  hooks,
+  registerType,
   remote,
+  sleep,
+  step,
+  stepKey,
   submitAll,
   task,
+  testing,
+  waitSignal,
+  waitTasks,
 };

@@ -1,5 +1,7 @@
 // Arguments, results and messages as JSON. A value that would not arrive unchanged is refused.
 
+const { isPacked, pack, unpack } = require("./codec.js");
+const { attemptVariables } = require("./context.js");
 const { PermanentError } = require("./errors.js");
 
 /**
@@ -26,14 +28,20 @@ function findProblem(value, parents) {
   parents.pop();
 }
 
-/** @type {<T>(what: string, name: string, value: T) => T} */
-function expectJson(what, name, value) {
+/** @type {<T>(what: string, name: string, value: T, remedy?: string) => T} */
+function expectJson(what, name, value, remedy = "") {
   const problem = findProblem(value, []);
   if (!problem) return value;
   throw new TypeError(
-    `${what} is not JSON: ${name}${problem}. Use a string, number, array or plain object.`,
+    `${what} is not JSON: ${name}${problem}. Use a string, number, array or plain object.${problem.includes(" is an instance of ") ? remedy : ""}`,
   );
 }
+
+/** @param {boolean} isTyped */
+const codecRemedy = (isTyped) =>
+  isTyped
+    ? " For another class, call registerType."
+    : ' For a Date, a Buffer and registered types, set codec: "typed".';
 
 /** The leading parameters that are plain names, for error messages. @param {Function} run */
 function parameterNames(run) {
@@ -42,21 +50,33 @@ function parameterNames(run) {
   return (single ?? list ?? "").split(",").map((text) => /^\s*([\w$]+)/.exec(text)?.[1]);
 }
 
-/** @type {(code: string, names: (string | undefined)[], given: unknown[]) => string} */
-function encodeArguments(code, names, given) {
+/** @type {(code: string, names: (string | undefined)[], given: unknown[], isTyped: boolean) => string} */
+function encodeArguments(code, names, given, isTyped) {
   const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1);
-  for (const [index, value] of args.entries()) {
-    expectJson(`Argument ${index + 1} of ${code}`, names[index] ?? `arguments[${index}]`, value);
+  const packed = pack([args, {}], isTyped);
+  for (const [index, value] of packed.value[0].entries()) {
+    expectJson(
+      `Argument ${index + 1} of ${code}`,
+      names[index] ?? `arguments[${index}]`,
+      value,
+      codecRemedy(isTyped),
+    );
   }
-  return JSON.stringify({ args });
+  // An SDK without the codec refuses `args` that are not an array, instead of misreading them.
+  return JSON.stringify({ args: packed.types.length > 0 ? packed : args });
 }
 
 /**
  * The arguments in an SDK's payload, with Python's keyword arguments as a last object. Any other
  * payload is the only argument.
- * @type {(payload: any) => unknown[]}
+ * @type {(payload: any, mayBeTyped: boolean) => unknown[]}
  */
-function decodeArguments(payload) {
+function decodeArguments(payload, mayBeTyped) {
+  if (isPacked(payload?.args)) {
+    if (!mayBeTyped) return [payload];
+    const [args, kwargs] = unpack(payload.args);
+    return decodeArguments({ args, kwargs }, false);
+  }
   if (payload?.args === undefined && payload?.kwargs === undefined) return [payload];
   const { args = [], kwargs = {}, ...rest } = payload;
   const isObject = kwargs !== null && typeof kwargs === "object" && !Array.isArray(kwargs);
@@ -67,12 +87,32 @@ function decodeArguments(payload) {
   return Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
 }
 
+// The runner's loader does the same for events, and cannot import the SDK.
+/** Logs the first number of a JSON text that a double cannot hold. @param {string} json */
+function noteRounding(json) {
+  if (!/\d[\d.]{15}|\d[eE][+-]?\d{3}/.test(json)) return;
+  const digits = (/** @type {string} */ text) =>
+    text.replace(/e.*|\D/gi, "").match(/[1-9](\d*[1-9])?/)?.[0] ?? "";
+  for (const [token] of json.replace(/\\./g, "").matchAll(/"[^"]*"|-?\d[\d.e+-]*/gi)) {
+    if (token[0] === '"') continue;
+    const [given, kept] = [token, String(Number(token))].map(digits);
+    // Other languages print a double with up to 17 digits.
+    if (given === kept || (kept && /[.e]/i.test(token) && given.length <= 17)) continue;
+    console.error(
+      `[bessemer] The number ${token.slice(0, 64)} was rounded to ${Number(token)}. Send it as a string.`,
+    );
+    return;
+  }
+}
+
 /** Parsed JSON, or else text, or else bytes. @type {(data: string | Uint8Array) => any} */
 function decode(data) {
   let text = data;
   try {
     if (typeof text !== "string") text = new TextDecoder("utf-8", { fatal: true }).decode(text);
-    return JSON.parse(text.replace(/^\uFEFF/, ""));
+    const value = JSON.parse(text.replace(/^\uFEFF/, ""));
+    if (attemptVariables()) noteRounding(text);
+    return value;
   } catch {
     return text;
   }
@@ -83,6 +123,7 @@ const decodeField = (text, base64) =>
   base64 ? Buffer.from(base64, "base64") : decode(text ?? "null");
 
 module.exports = {
+  codecRemedy,
   decode,
   decodeArguments,
   decodeField,

@@ -3,7 +3,7 @@
 const { send } = require("./client.js");
 const { decodeField } = require("./json.js");
 const operations = require("./operations.js");
-const { DURATION, check } = require("./options.js");
+const { DELAY, DURATION, check } = require("./options.js");
 
 /** @import * as api from "./api.js" */
 
@@ -30,7 +30,7 @@ class Message {
 
   /** @param {{ delayMs?: number }} options */
   async release(options = {}) {
-    const { delayMs } = check("release", options, { delayMs: DURATION });
+    const { delayMs } = check("release", options, { delayMs: DELAY });
     const body = { ...this.#reservation, delay_ms: delayMs };
     await send(this.#client, operations.releaseMessage(this.#queue, this.id, body));
   }

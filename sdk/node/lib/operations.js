@@ -75,12 +75,67 @@ exports.cancelTask = (task) => ({
 
 /**
  * @param {string} task
+ * @param {schemas.RetryTaskRequest} body
+ * @returns {Request<schemas.RetryTaskResponse>}
+ */
+exports.retryTask = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/retry`,
+  body,
+});
+
+/**
+ * @param {string} task
  * @param {schemas.SetProgressRequest} body
  * @returns {Request<schemas.SetProgressResponse>}
  */
 exports.setProgress = (task, body) => ({
   method: "POST",
   path: `/tasks/${encodeURIComponent(task)}/progress`,
+  body,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.ListStepsQuery} query
+ * @returns {Request<schemas.ListStepsResponse>}
+ */
+exports.listSteps = (task, query = {}) => ({
+  method: "GET",
+  path: `/tasks/${encodeURIComponent(task)}/steps`,
+  query,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.SaveStepRequest} body
+ * @returns {Request<schemas.Step>}
+ */
+exports.saveStep = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/steps`,
+  body,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.BeginWaitRequest} body
+ * @returns {Request<schemas.Step>}
+ */
+exports.beginWait = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/waits`,
+  body,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.SignalTaskRequest} body
+ * @returns {Request<schemas.Step>}
+ */
+exports.signalTask = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/signals`,
   body,
 });
 
@@ -134,6 +189,148 @@ exports.listTaskGroupMembers = (group, query = {}) => ({
 exports.cancelTaskGroup = (group) => ({
   method: "POST",
   path: `/task-groups/${encodeURIComponent(group)}/cancel`,
+});
+
+/**
+ * @param {string} group
+ * @returns {Request<schemas.RetryTaskGroupResponse>}
+ */
+exports.retryTaskGroup = (group) => ({
+  method: "POST",
+  path: `/task-groups/${encodeURIComponent(group)}/retry`,
+});
+
+/**
+ * @param {string} reference
+ * @param {schemas.GetReferenceQuery} query
+ * @returns {Request<schemas.Reference>}
+ */
+exports.getReference = (reference, query = {}) => ({
+  method: "GET",
+  path: `/references/${encodeURIComponent(reference)}`,
+  query,
+});
+
+/**
+ * @param {schemas.ReadReferencesRequest} body
+ * @returns {Request<schemas.ReadReferencesResponse>}
+ */
+exports.readReferences = (body) => ({
+  method: "POST",
+  path: `/reference-reads`,
+  body,
+});
+
+/**
+ * @param {string} reference
+ * @param {schemas.PutReferenceRequest} body
+ * @returns {Request<schemas.PutReferenceResponse>}
+ */
+exports.putReference = (reference, body) => ({
+  method: "PUT",
+  path: `/references/${encodeURIComponent(reference)}`,
+  body,
+});
+
+/**
+ * @param {string} reference
+ * @param {schemas.AddReferencePartRequest} body
+ * @returns {Request<schemas.AddReferencePartResponse>}
+ */
+exports.addReferencePart = (reference, body) => ({
+  method: "POST",
+  path: `/references/${encodeURIComponent(reference)}/parts`,
+  body,
+});
+
+/**
+ * @param {string} reference
+ * @param {schemas.ListReferencePartsQuery} query
+ * @returns {Request<schemas.ListReferencePartsResponse>}
+ */
+exports.listReferenceParts = (reference, query = {}) => ({
+  method: "GET",
+  path: `/references/${encodeURIComponent(reference)}/parts`,
+  query,
+});
+
+/**
+ * @param {string} reference
+ * @param {schemas.CancelReferenceRequest} body
+ * @returns {Request<schemas.CancelReferenceResponse>}
+ */
+exports.cancelReference = (reference, body) => ({
+  method: "POST",
+  path: `/references/${encodeURIComponent(reference)}/cancel`,
+  body,
+});
+
+/**
+ * @param {string} reference
+ * @returns {Request<schemas.DeleteReferenceResponse>}
+ */
+exports.deleteReference = (reference) => ({
+  method: "DELETE",
+  path: `/references/${encodeURIComponent(reference)}`,
+});
+
+/**
+ * @param {schemas.CreateSchedulesRequest} body
+ * @returns {Request<schemas.CreateSchedulesResponse>}
+ */
+exports.createSchedules = (body) => ({
+  method: "POST",
+  path: `/schedules`,
+  body,
+});
+
+/**
+ * @param {string} schedule
+ * @param {schemas.GetScheduleQuery} query
+ * @returns {Request<schemas.Schedule>}
+ */
+exports.getSchedule = (schedule, query = {}) => ({
+  method: "GET",
+  path: `/schedules/${encodeURIComponent(schedule)}`,
+  query,
+});
+
+/**
+ * @param {string} schedule
+ * @param {schemas.UpdateScheduleRequest} body
+ * @returns {Request<schemas.UpdateScheduleResponse>}
+ */
+exports.updateSchedule = (schedule, body) => ({
+  method: "PUT",
+  path: `/schedules/${encodeURIComponent(schedule)}`,
+  body,
+});
+
+/**
+ * @param {string} schedule
+ * @returns {Request<schemas.PauseScheduleResponse>}
+ */
+exports.pauseSchedule = (schedule) => ({
+  method: "POST",
+  path: `/schedules/${encodeURIComponent(schedule)}/pause`,
+});
+
+/**
+ * @param {string} schedule
+ * @returns {Request<schemas.ResumeScheduleResponse>}
+ */
+exports.resumeSchedule = (schedule) => ({
+  method: "POST",
+  path: `/schedules/${encodeURIComponent(schedule)}/resume`,
+});
+
+/**
+ * @param {string} schedule
+ * @returns {Request<schemas.CancelScheduleResponse>}
+ */
+exports.cancelSchedule = (schedule) => ({
+  method: "POST",
+  path: `/schedules/${encodeURIComponent(schedule)}/cancel`,
 });
 
 /**

@@ -19,6 +19,8 @@ const oneOf = (words) => [
 const COUNT = between(0, 2 ** 32 - 1);
 /** @type {Kind} */
 const DURATION = ["a number of milliseconds, 0 or more", (ms) => Number.isFinite(ms) && ms >= 0];
+/** A time that has passed means now. @type {Kind} */
+const DELAY = ["a number of milliseconds", Number.isFinite];
 /** @type {Kind} */
 const TEXT = ["a string", (value) => typeof value === "string"];
 /** @type {Kind} */
@@ -61,13 +63,14 @@ function check(owner, options, kinds) {
     }
     if (value === undefined) continue;
     expect(`Option ${name} of ${owner}`, value, kinds[name]);
-    checked[name] = kinds[name] === DURATION ? Math.ceil(value) : value;
+    checked[name] = [DURATION, DELAY].includes(kinds[name]) ? Math.max(0, Math.ceil(value)) : value;
   }
   return /** @type {T} */ (checked);
 }
 
 module.exports = {
   COUNT,
+  DELAY,
   DURATION,
   FLAG,
   FUNCTION,
@@ -75,6 +78,7 @@ module.exports = {
   ITERABLE,
   NAME,
   NAMES,
+  OBJECT,
   PRIORITY,
   SIGNAL,
   TEXT,

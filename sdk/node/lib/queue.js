@@ -6,13 +6,23 @@ const { consume } = require("./consumer.js");
 const { expectJson } = require("./json.js");
 const { Message } = require("./message.js");
 const operations = require("./operations.js");
-const { COUNT, DURATION, HEADER, ITERABLE, NAME, between, check, expect } = require("./options.js");
+const {
+  COUNT,
+  DELAY,
+  DURATION,
+  HEADER,
+  ITERABLE,
+  NAME,
+  between,
+  check,
+  expect,
+} = require("./options.js");
 
 /** @import * as api from "./api.js" */
 /** @typedef {api.PostOptions & { deduplicationId?: string }} PostOptions */
 
 const POST_OPTIONS = {
-  delayMs: DURATION,
+  delayMs: DELAY,
   expirationMs: DURATION,
   orderingKey: NAME,
   priority: COUNT,

@@ -19,6 +19,10 @@ export interface NewTask {
   unique?: string | null;
   replace?: boolean | null;
   delay_max_ms?: number | null;
+  expires_ms?: number | null;
+  reference?: string | null;
+  once?: string | null;
+  retry_of?: string | null;
   key?: string | null;
 }
 
@@ -38,6 +42,7 @@ export interface Attempt {
   log_from: number;
   egress_address?: string;
   cold_start?: boolean;
+  suspended?: boolean;
 }
 
 export interface HandedTo {
@@ -56,6 +61,18 @@ export interface Excerpt {
   before: string;
   text: string;
   after: string;
+}
+
+export interface TaskError {
+  type: string;
+  message: string;
+  traceback: string;
+}
+
+export interface TaskWait {
+  name: string;
+  kind?: "step" | "sleep" | "signal" | "tasks";
+  deadline_ms: number;
 }
 
 export interface Task {
@@ -99,12 +116,45 @@ export interface Task {
   key?: string;
   group?: string;
   group_index?: number;
+  expires_at_ms?: number;
+  expired?: boolean;
+  error?: TaskError;
+  reference?: string;
+  due_at_ms?: number;
+  started_by?: string;
+  failed_groups?: Array<string>;
+  failed_tasks?: Array<string>;
+  run_ms?: number;
+  wait?: TaskWait;
+  has_steps?: boolean;
 }
 
 export interface CancelTaskResponse {
 }
 
+export interface RetryTaskResponse {
+  id: string;
+  existed?: boolean;
+}
+
 export interface SetProgressResponse {
+}
+
+export interface Step {
+  name: string;
+  kind?: "step" | "sleep" | "signal" | "tasks";
+  state?: "open" | "done" | "timed_out";
+  value?: string;
+  group?: string;
+  created_at_ms: number;
+  deadline_ms?: number;
+  ended_at_ms?: number;
+}
+
+export interface ListStepsResponse {
+  run: string;
+  steps: Array<Step>;
+  next?: string;
 }
 
 export interface TaskDestinationOutput {
@@ -129,6 +179,12 @@ export interface TaskGroup {
   created_at_ms: number;
   seal_by_ms?: number;
   ended_at_ms?: number;
+  callback_on_success?: boolean;
+  retry_of?: string;
+  retried_as?: string;
+  not_rerun?: number;
+  preparing?: boolean;
+  started_by?: string;
 }
 
 export interface CreateTaskGroupResponse {
@@ -157,6 +213,10 @@ export interface NewTaskGroupMember {
   unique?: string | null;
   replace?: boolean | null;
   delay_max_ms?: number | null;
+  expires_ms?: number | null;
+  reference?: string | null;
+  once?: string | null;
+  retry_of?: string | null;
   key?: string | null;
   name?: string | null;
 }
@@ -176,11 +236,142 @@ export interface TaskGroupMember {
   result_base64?: string;
   result_dropped?: boolean;
   summary?: string;
+  arguments?: string;
 }
 
 export interface ListTaskGroupMembersResponse {
   members: Array<TaskGroupMember>;
   next?: string;
+}
+
+export interface RetryTaskGroupResponse {
+  group?: TaskGroup;
+  created: boolean;
+}
+
+export interface Reference {
+  name: string;
+  version: number;
+  settled: boolean;
+  value?: string;
+  value_base64?: string;
+  final: boolean;
+  value_task?: string;
+  cancelled: boolean;
+  parts: number;
+  task?: Task;
+  result?: string;
+  result_base64?: string;
+}
+
+export interface ReadReferencesResponse {
+  references: Array<Reference>;
+}
+
+export interface PutReferenceResponse {
+}
+
+export interface AddReferencePartResponse {
+  parts: number;
+  position: number;
+  existed: boolean;
+  value?: string;
+  value_base64?: string;
+}
+
+export interface ReferencePart {
+  part: string;
+  value?: string;
+  value_base64?: string;
+}
+
+export interface ListReferencePartsResponse {
+  parts: Array<ReferencePart>;
+  next?: string;
+}
+
+export interface CancelReferenceResponse {
+}
+
+export interface DeleteReferenceResponse {
+}
+
+export interface CreateSchedulesResponse {
+  ids: Array<string>;
+}
+
+export interface NewSchedule {
+  task: NewTask;
+  start_at_ms?: number | null;
+  every_ms?: number | null;
+  cron?: string | null;
+  time_zone?: string | null;
+  end_at_ms?: number | null;
+  runs_max?: number | null;
+  overlap?: "allow" | "skip" | "replace" | "queue" | null;
+  catch_up?: "one" | "never" | "all" | null;
+  name?: string | null;
+}
+
+export interface NewTaskOutput {
+  code: string;
+  payload?: string;
+  payload_base64?: string;
+  priority?: "low" | "medium" | "high";
+  timeout_ms?: number;
+  delay_ms: number;
+  pool: string;
+  label: string;
+  traceparent: string;
+  tracestate: string;
+  unique?: string;
+  replace?: boolean;
+  delay_max_ms?: number;
+  expires_ms?: number;
+  reference?: string;
+  once?: string;
+  retry_of?: string;
+  key?: string;
+}
+
+export interface Schedule {
+  id: string;
+  task?: NewTaskOutput;
+  start_at_ms?: number;
+  every_ms?: number;
+  cron?: string;
+  time_zone?: string;
+  end_at_ms?: number;
+  runs_max?: number;
+  overlap?: "allow" | "skip" | "replace" | "queue";
+  catch_up?: "one" | "never" | "all";
+  name?: string;
+  state?: "active" | "ended" | "cancelled" | "paused";
+  created_at_ms: number;
+  next_at_ms?: number;
+  last_at_ms?: number;
+  runs: number;
+  errors: number;
+  skipped: number;
+  queued: number;
+  message: string;
+  requested_start_at_ms?: number;
+  last_success_at_ms?: number;
+  last_success_task?: string;
+  running_task?: string;
+  skipped_in_a_row?: number;
+}
+
+export interface UpdateScheduleResponse {
+}
+
+export interface PauseScheduleResponse {
+}
+
+export interface ResumeScheduleResponse {
+}
+
+export interface CancelScheduleResponse {
 }
 
 export interface DeadLetter {
@@ -424,9 +615,39 @@ export interface GetInvocationQuery {
   wait_ms?: number;
 }
 
+export interface RetryTaskRequest {
+  delay_ms?: number | null;
+  pool?: string | null;
+  keep_due?: boolean | null;
+  fresh?: boolean | null;
+}
+
 export interface SetProgressRequest {
   percent?: number | null;
   message?: string | null;
+}
+
+export interface ListStepsQuery {
+  previous?: string;
+  preview?: boolean;
+  stale?: boolean;
+}
+
+export interface SaveStepRequest {
+  name: string;
+  value?: string | null;
+}
+
+export interface BeginWaitRequest {
+  name: string;
+  kind: "step" | "sleep" | "signal" | "tasks";
+  timeout_ms?: number | null;
+  group?: string | null;
+}
+
+export interface SignalTaskRequest {
+  name: string;
+  value?: string | null;
 }
 
 export interface CreateTaskGroupRequest {
@@ -436,6 +657,7 @@ export interface CreateTaskGroupRequest {
   tasks?: Array<NewTaskGroupMember> | null;
   seal?: boolean | null;
   seal_within_ms?: number | null;
+  callback_on_success?: boolean | null;
 }
 
 export interface AddTaskGroupMembersRequest {
@@ -454,6 +676,63 @@ export interface ListTaskGroupMembersQuery {
   state?: "pending" | "complete" | "failed" | "cancelled";
   results?: boolean;
   stale?: boolean;
+  arguments?: boolean;
+}
+
+export interface GetReferenceQuery {
+  wait_ms?: number;
+  stale?: boolean;
+}
+
+export interface ReadReferencesRequest {
+  references: Array<string>;
+  wait_ms?: number | null;
+  versions?: Array<number> | null;
+}
+
+export interface PutReferenceRequest {
+  value?: string | null;
+  value_base64?: string | null;
+  final?: boolean | null;
+  ttl_ms?: number | null;
+}
+
+export interface AddReferencePartRequest {
+  part: string;
+  value?: string | null;
+  value_base64?: string | null;
+  ttl_ms?: number | null;
+}
+
+export interface ListReferencePartsQuery {
+  previous?: string;
+  stale?: boolean;
+}
+
+export interface CancelReferenceRequest {
+  keep_running?: boolean | null;
+  ttl_ms?: number | null;
+}
+
+export interface CreateSchedulesRequest {
+  schedules: Array<NewSchedule>;
+}
+
+export interface GetScheduleQuery {
+  stale?: boolean;
+}
+
+export interface UpdateScheduleRequest {
+  task: NewTask;
+  start_at_ms?: number | null;
+  every_ms?: number | null;
+  cron?: string | null;
+  time_zone?: string | null;
+  end_at_ms?: number | null;
+  runs_max?: number | null;
+  overlap?: "allow" | "skip" | "replace" | "queue" | null;
+  catch_up?: "one" | "never" | "all" | null;
+  name?: string | null;
 }
 
 export interface PutQueueRequest {

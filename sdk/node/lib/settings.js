@@ -19,8 +19,12 @@ exports.SETTINGS = {
   burst: options.COUNT,
   keyRate: options.NAME,
   keyBurst: options.COUNT,
+  instanceConcurrency: options.COUNT,
   secrets: options.NAMES,
   allow: options.NAMES,
+  onAbort: options.NAME,
+  atMostOnce: options.FLAG,
+  revision: options.oneOf(["pinned", "latest"]),
 };
 
 /** The fields of PutCode, without `limits`. @param {TaskSettings} given */
@@ -34,8 +38,12 @@ exports.codeFields = (given) => ({
   memory_mib: given.memoryMib,
   warm_min: given.warmMin,
   concurrency_max: given.maxConcurrency,
+  instance_concurrency: given.instanceConcurrency,
   secrets: given.secrets,
   allow: given.allow,
+  on_abort: given.onAbort,
+  at_most_once: given.atMostOnce,
+  revision_policy: given.revision,
 });
 
 /** The fields of `limits`. @param {TaskSettings} given */

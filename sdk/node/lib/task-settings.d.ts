@@ -2,6 +2,12 @@
 
 /** Settings of a function's code package. `bessemer deploy` applies them. */
 export interface TaskSettings {
+  /** With "typed", a Date, a Buffer, a TypedValue and registered types are allowed. */
+  codec?: "json" | "typed";
+  /** Only errors of these classes, and Retry, use the function's retries. Default: all. */
+  retryOn?: readonly { prototype: Error }[];
+  /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
+  softTimeoutMs?: number;
   /** Retries of a failed task. From 0 to 100. Default: 0. Without retryDelayMs, they back off
    * from 1 second to 10 minutes. */
   retries?: number;
@@ -34,10 +40,21 @@ export interface TaskSettings {
   keyRate?: string;
   /** As burst, with keyRate. At least 1. Default: the starts of a tenth of a second. */
   keyBurst?: number;
+  /** Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
+   * Default: 1, or a worker's --threads. */
+  instanceConcurrency?: number;
   /** Secrets that tasks get as environment variables. Give their names. They add to the
    * manifest's. */
   secrets?: readonly string[];
   /** Permissions of the tasks' tokens, such as "post:results". They add to those that the
    * application has. */
   allow?: readonly string[];
+  /** Code package that is told of tasks that end without an answer. Give its name. It gets
+   * timeouts, crashes, losses, cancellations and expiries. */
+  onAbort?: string;
+  /** A task that is lost after its start fails, and does not run again. Default: it runs again. */
+  atMostOnce?: boolean;
+  /** With latest, a task runs the revision that is the newest when it starts. Default: pinned,
+   * the newest when it is submitted. */
+  revision?: "pinned" | "latest";
 }

@@ -1,14 +1,17 @@
 // Runs a task function inside a worker: turns the loader's event into arguments.
 
-const { send } = require("./client.js");
-const { attemptVariables, withAttempt } = require("./context.js");
-const { PermanentError } = require("./errors.js");
+const { isPacked, pack, unpack } = require("./codec.js");
+const { attemptVariables, signals, withAttempt } = require("./context.js");
+const { PermanentError, SoftTimeout } = require("./errors.js");
 const { memberResults } = require("./handles.js");
-const { decode, decodeArguments, expectJson } = require("./json.js");
-const operations = require("./operations.js");
+const { around, registry, start } = require("./hooks.js");
+const { Journal, SUSPENDED, journals } = require("./journal.js");
+const { codecRemedy, decode, decodeArguments, expectJson } = require("./json.js");
+const { attemptTrace, isMarked, readHeaders } = require("./metadata.js");
+const { reportProgress } = require("./progress.js");
 
 /** @import { Variables } from "./context.js" */
-/** @typedef {{ clientContext: { custom: Variables } }} LambdaContext */
+/** @import { Definition } from "./task.js" */
 /**
  * @typedef {object} SqsRecord
  * @property {string} messageId
@@ -22,10 +25,10 @@ const operations = require("./operations.js");
 const isLambdaContext = (value) =>
   typeof value?.getRemainingTimeInMillis === "function" && Boolean(value.clientContext?.custom);
 
-/** @type {(run: Function, event: any, group?: string) => Promise<unknown[]>} */
-async function argumentsOf(run, event, group) {
+/** @type {(run: Function, event: any, variables: Variables) => Promise<unknown[]>} */
+async function argumentsOf(run, event, { TASK_GROUP: group, TRACESTATE, SCHEDULE_ID }) {
   if (group && event?.group === group && "total" in event && "results_dropped" in event) {
-    const extra = event.payload ? decodeArguments(decode(event.payload)) : [];
+    const extra = event.payload ? decodeArguments(decode(event.payload), true) : [];
     return [await memberResults(group), ...extra];
   }
   // An empty payload arrives as `{}`, or as the scheduled event. It must not replace a default.
@@ -36,27 +39,88 @@ async function argumentsOf(run, event, group) {
       "The function takes an argument. Give the schedule a payload, or the parameter a default.",
     );
   }
-  return run.length === 0 && (isEmpty || isScheduled) ? [] : decodeArguments(event);
+  if (run.length === 0 && (isEmpty || isScheduled)) return [];
+  // In a chain, the event is a result, and the marker is inherited.
+  if (isMarked(TRACESTATE) && isPacked(event)) return [unpack(event)];
+  // A schedule cannot carry the marker, but its payload is never a stranger's.
+  return decodeArguments(event, isMarked(TRACESTATE) || Boolean(SCHEDULE_ID));
 }
 
-/** @type {(name: string, run: Function, args: unknown[]) => Promise<unknown>} */
-async function call(name, run, args) {
-  const result = (await run(...args)) ?? null;
+/**
+ * @param {Definition} definition
+ * @param {unknown[]} args
+ * @param {Journal} journal
+ * @param {AbortController} [soft]
+ * @param {AbortSignal} [hard] The loader's, for a timeout or a cancellation.
+ */
+async function apply({ run, settings: { retryOn, softTimeoutMs } }, args, journal, soft, hard) {
+  hard?.throwIfAborted();
+  const forward = () => soft?.abort(hard?.reason);
+  if (soft) hard?.addEventListener("abort", forward);
+  const message = `The function ran longer than its softTimeoutMs of ${softTimeoutMs}.`;
+  const timer = soft && setTimeout(() => soft.abort(new SoftTimeout(message)), softTimeoutMs);
   try {
-    return expectJson(`The result of ${name}`, "result", result);
+    return (await journal.during(() => run(...args))) ?? null;
+  } catch (thrown) {
+    // Node's own functions wrap the reason of an abort.
+    const { name, cause } = Object(thrown);
+    const error = name === "AbortError" && cause instanceof SoftTimeout ? cause : thrown;
+    const isListed = retryOn?.some((type) => error instanceof Object(type)) ?? true;
+    if (isListed || "bessemerRetry" in Object(error)) throw error;
+    if (Object.isExtensible(error)) throw Object.assign(Object(error), { bessemerRetry: false });
+    throw new PermanentError(String(error), { cause: error });
+  } finally {
+    clearTimeout(timer);
+    if (soft) hard?.removeEventListener("abort", forward);
+  }
+}
+
+/**
+ * A caller without the codec gets the JSON forms alone.
+ * @type {(definition: Definition, result: unknown, variables: Variables) => unknown}
+ */
+function encodeResult({ name, settings }, result, { TRACESTATE, TASK_GROUP }) {
+  try {
+    const isTyped = settings.codec === "typed";
+    const packed = pack(result, isTyped);
+    expectJson(`The result of ${name}`, "result", packed.value, codecRemedy(isTyped));
+    // A result that only looks packed is packed too, wherever its reader would unpack it.
+    const isAmbiguous = isPacked(packed.value) && (isMarked(TRACESTATE) || TASK_GROUP);
+    return isAmbiguous || (isMarked(TRACESTATE) && packed.types.length > 0) ? packed : packed.value;
   } catch (error) {
     // A retry would repeat the function's effects, and fail in the same way.
     throw new PermanentError(/** @type {Error} */ (error).message);
   }
 }
 
+/** @type {(definition: Definition, args: unknown[], variables: Variables) => Promise<unknown>} */
+async function call(definition, args, variables) {
+  const soft = definition.settings.softTimeoutMs ? new AbortController() : undefined;
+  const hard = signals.get(variables);
+  if (soft) signals.set(variables, soft.signal);
+  /** For the output of `bessemer worker`. The cluster ignores it. @type {object | undefined} */
+  let suspension;
+  const work = async () => {
+    const journal = new Journal(variables, definition.settings.codec === "typed");
+    const result = await apply(definition, args, journal, soft, hard);
+    if (result !== SUSPENDED) return encodeResult(definition, result, variables);
+    suspension = { $bessemer: "suspended", name: journal.openWait };
+    return undefined;
+  };
+  /** @param {unknown} result */
+  const report = (result) => suspension ?? result;
+  if (registry.calls.size === 0) return report(await work());
+  const headers = readHeaders(variables.TRACESTATE);
+  const info = { name: definition.name, args, headers, ...attemptTrace(), attempt: current() };
+  return report(await around(registry.calls, info, work));
+}
+
 /**
- * @param {string} name
- * @param {Function} run
+ * @param {Definition} definition
  * @param {SqsRecord[]} records
  * @param {Variables} variables
  */
-async function handleMessages(name, run, records, variables) {
+async function handleMessages(definition, records, variables) {
   /** @param {SqsRecord} record */
   const handle = ({ body, receiptHandle, attributes, messageAttributes }) => {
     // A redelivered message is in another batch, so each has an identity of its own.
@@ -65,11 +129,12 @@ async function handleMessages(name, run, records, variables) {
       TASK_ORIGINAL_ID: receiptHandle.split("-")[0],
       RESERVED_COUNT: attributes.ApproximateReceiveCount,
     };
-    const value =
+    signals.set(own, signals.get(variables));
+    const value = () =>
       messageAttributes?.["bessemer.encoding"]?.stringValue === "base64"
         ? Buffer.from(body, "base64")
         : decode(body);
-    return withAttempt(own, () => call(name, run, [value]));
+    return withAttempt(own, () => call(definition, [value()], own));
   };
   if (records.length === 1) return handle(records[0]);
   const batchItemFailures = [];
@@ -77,6 +142,7 @@ async function handleMessages(name, run, records, variables) {
     try {
       await handle(record);
     } catch (error) {
+      signals.get(variables)?.throwIfAborted();
       console.error(`Message ${record.messageId} failed:`, error);
       const hint = Object(error).bessemerRetry ?? undefined;
       const bessemerRetry =
@@ -87,14 +153,21 @@ async function handleMessages(name, run, records, variables) {
   return { batchItemFailures };
 }
 
-/** @type {(name: string, run: Function, event: any, context: LambdaContext) => Promise<unknown>} */
-function handleEvent(name, run, event, context) {
-  const variables = context.clientContext.custom;
+/**
+ * @param {Definition} definition
+ * @param {any} event
+ * @param {Variables} variables
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<unknown>}
+ */
+async function handleEvent(definition, event, variables, signal) {
+  signals.set(variables, signal);
+  await start();
   if (event?.Records?.[0]?.eventSource === "aws:sqs") {
-    return handleMessages(name, run, event.Records, variables);
+    return handleMessages(definition, event.Records, variables);
   }
   return withAttempt(variables, async () =>
-    call(name, run, await argumentsOf(run, event, variables.TASK_GROUP)),
+    call(definition, await argumentsOf(definition.run, event, variables), variables),
   );
 }
 
@@ -103,18 +176,33 @@ function current() {
   const variables = attemptVariables() ?? {};
   const { TASK_ID: taskId = "", TASK_ORIGINAL_ID: originalId = taskId, RESERVED_COUNT } = variables;
   const attempt = Number(variables.TASK_ATTEMPT ?? 1);
-  return {
+  const { TASK_RETRY = originalId !== taskId, TASK_RETRIES_LEFT = taskId ? "" : "0" } = variables;
+  const isEager = Boolean(variables.BESSEMER_EAGER);
+  const fields = {
     taskId,
     originalId,
     attempt,
     isRetry: attempt > 1 || (RESERVED_COUNT ? Number(RESERVED_COUNT) > 1 : originalId !== taskId),
+    retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),
+    retriesLeft: TASK_RETRIES_LEFT && !RESERVED_COUNT ? Number(TASK_RETRIES_LEFT) : undefined,
+    isEager,
     group: variables.TASK_GROUP,
+    reference: variables.TASK_REFERENCE,
+    /** @type {(percent: number, message?: string) => Promise<void>} */
     async progress(percent, message) {
-      if (!taskId || !process.env.BESSEMER_URL) return;
-      const request = operations.setProgress(taskId, { percent: Math.floor(percent), message });
-      await withAttempt(variables, () => send(undefined, request));
+      if (!taskId || !(isEager || process.env.BESSEMER_URL)) return;
+      await withAttempt(variables, () => reportProgress(taskId, percent, message));
     },
   };
+  const signal = signals.get(variables) ?? new AbortController().signal;
+  // Not enumerable, so that the other fields can be spread into JSON.
+  return Object.defineProperties(
+    { ...fields, signal, isSuspended: false },
+    {
+      signal: { enumerable: false },
+      isSuspended: { enumerable: false, get: () => journals.get(variables)?.isSuspended ?? false },
+    },
+  );
 }
 
 module.exports = { current, handleEvent, isLambdaContext };

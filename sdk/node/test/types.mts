@@ -1,7 +1,17 @@
 // Checked by tsc, and never run.
 
 import type * as api from "bessemer";
-import { group, Queue, remote, submitAll, TaskFailed, task } from "bessemer";
+import {
+  group,
+  Queue,
+  remote,
+  step,
+  submitAll,
+  TaskFailed,
+  task,
+  waitSignal,
+  waitTasks,
+} from "bessemer";
 import implementation from "../lib/index.js";
 
 implementation satisfies Omit<typeof api, "default">;
@@ -14,6 +24,9 @@ declare function typeOf<Actual>(value: Actual): {
 
 const notify = task("notify", { retries: 5 }, async (id: number, text?: string) => `${id} ${text}`);
 const count = task("count", () => 7);
+task("strict", { codec: "typed", retryOn: [RangeError, TaskFailed] }, (at: Date) => at);
+const sum = task("sum", (counts: number[]) => counts.length);
+group([count.prepare()]).onSuccess(sum);
 const nothing = task("nothing", async () => {});
 const publish = task("publish", (results: api.Results<string>, album: number) => ({
   album,
@@ -38,7 +51,16 @@ typeOf(
     .result(),
 ).is<api.Results<string | number>>(true);
 new Queue<{ to: string }>("emails").consume((body) => typeOf(body.to).is<string>(true));
+typeOf(await step("a", notify, 1)).is<string>(true);
+typeOf(await step("a", () => {})).is<null>(true);
+typeOf(await waitSignal<boolean>("a")).is<boolean>(true);
+typeOf(await waitTasks("a", [count.prepare()])).is<number[]>(true);
+typeOf(await waitTasks("a", [count.prepare()], { returnErrors: true })).is<api.Results<number>>(
+  true,
+);
 
+// @ts-expect-error: wrong argument of the step
+step("a", notify, "7");
 // @ts-expect-error: wrong argument
 notify.submit("7");
 // @ts-expect-error: missing argument

@@ -1,6 +1,10 @@
 """Tasks, groups and queues on a Bessemer cluster."""
 
+__version__ = "0.4.0"
+
+from . import hooks
 from ._client import Client
+from ._codec import register_type
 from ._context import Attempt, configure, current
 from ._errors import (
     ConfigurationError,
@@ -13,16 +17,31 @@ from ._errors import (
     Rejected,
     ResultTimeout,
     Retry,
+    SoftTimeout,
+    StepError,
     TaskFailed,
     Unavailable,
+    WaitTimeout,
 )
 from ._functions import Function, function, task
 from ._groups import Group, GroupHandle, group
 from ._messages import Message
 from ._queues import Queue
+from ._schedules import Schedule
+from ._steps import (
+    asleep,
+    astep,
+    astep_key,
+    await_signal,
+    await_tasks,
+    sleep,
+    step,
+    step_key,
+    wait_signal,
+    wait_tasks,
+)
 from ._tasks import Call, TaskHandle, asubmit_all, submit_all
 
-__version__ = "0.4.0"
 __all__ = [
     "Attempt",
     "Call",
@@ -42,14 +61,30 @@ __all__ = [
     "Rejected",
     "ResultTimeout",
     "Retry",
+    "Schedule",
+    "SoftTimeout",
+    "StepError",
     "TaskFailed",
     "TaskHandle",
     "Unavailable",
+    "WaitTimeout",
+    "asleep",
+    "astep",
+    "astep_key",
     "asubmit_all",
+    "await_signal",
+    "await_tasks",
     "configure",
     "current",
     "function",
     "group",
+    "hooks",
+    "register_type",
+    "sleep",
+    "step",
+    "step_key",
     "submit_all",
     "task",
+    "wait_signal",
+    "wait_tasks",
 ]

@@ -7,17 +7,18 @@ decision of the replicated log ends that doubt.
 from __future__ import annotations
 
 import functools
-import json
+import logging
 import math
 import os
 import random
 import string
 import time
 from collections.abc import Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, ClassVar, TypeVar, cast
 from urllib.parse import quote
 
-from ._config import Config, refuse_while_describing
+from . import __version__
+from ._config import Config, is_in_task, refuse_while_describing
 from ._errors import NotApplied, OutcomeUnknown, Rejected, TaskFailed, Unavailable
 from ._http import Node, Response
 from ._io import Io
@@ -26,6 +27,8 @@ from ._values import Duration, decode, encode, milliseconds
 
 T = TypeVar("T")
 
+LOG = logging.getLogger("bessemer")
+USER_AGENT = f"bessemer-python/{__version__}"
 # The cluster keeps a generated idempotency key for 5 minutes.
 TIMEOUT_SECONDS_MAX = 240
 RESPONSE_SECONDS_MAX = 10
@@ -43,6 +46,12 @@ class Cluster:
         self.nodes = [Node(url, ca_file) for url in urls]
         self.preferred = 0
         self.was_reached = False
+        self.has_node: bool | None = None
+        """Whether any response came from a node instead of a proxy. None before the first."""
+
+    def is_known(self) -> bool:
+        """Whether a failure is an outage, rather than a wrong address."""
+        return is_in_task() or (self.was_reached and self.has_node is not False)
 
 
 shared_cluster = functools.lru_cache(maxsize=32)(Cluster)
@@ -54,6 +63,29 @@ def generate_key() -> str:
 
 def header(name: str, value: str) -> str:
     return f"{name}: {quote(value, safe=string.punctuation + ' ')}\r\n"
+
+
+def value_of(request: Request[Any], response: Response) -> Any:
+    """What the operation returns, or None for an error or a proxy's page."""
+    if not 200 <= response.status < 300:
+        return None
+    if not request.raw:
+        value = decode(response.body)
+        return value if isinstance(value, dict) else None
+    # A task's result can be HTML too, but a node sends it with one of these headers.
+    headers = response.headers
+    if "bessemer-task-id" in headers or "sandbox" in headers.get("content-security-policy", ""):
+        return response.body
+    is_page = "html" in headers.get("content-type", "html").lower()
+    return None if is_page else response.body
+
+
+def problem_of(response: Response) -> tuple[str, str]:
+    """The error's code and detail. The code is empty unless a node sent it."""
+    problem = decode(response.body)
+    if isinstance(problem, dict) and {"code", "detail"} <= problem.keys():
+        return str(problem["code"]), str(problem["detail"])
+    return "", f"HTTP status {response.status} is not from a node; check the URL and any proxy"
 
 
 class Tries:
@@ -70,24 +102,21 @@ class Tries:
         self.failures[node.url] = str(reason)
         self.is_in_doubt |= may_have_applied and bool(self.key)
 
-    def record_response(self, node: Node, response: Response) -> None:
+    def record_response(self, node: Node, response: Response, code: str, detail: str) -> None:
         """Raises if the error is final."""
-        problem, status = decode(response.body), response.status
-        if isinstance(problem, dict) and {"code", "detail"} <= problem.keys():
-            code, detail = str(problem["code"]), str(problem["detail"])
-        else:
-            code, detail = "", f"HTTP status {status}"
+        status = response.status
         if code == "TaskFailed":
             raise TaskFailed(detail, response.headers.get("bessemer-task-id", ""))
         if code == "CodeMissing":
-            detail += ". Run `bessemer deploy` if the function is new."
-        # A proxy also responds with 503 when a node dies during the request.
-        self.record(node, detail, may_have_applied=status >= 500 and not (status == 503 and code))
+            detail += ". For a new function, restart `bessemer worker` or run `bessemer deploy`."
+        # A proxy also responds with 408 or 503 after it has forwarded the request.
+        is_unknown = not code if status in (408, 503) else not 300 <= status < 500
+        self.record(node, detail, may_have_applied=is_unknown)
         self.is_disk_full = code == "DiskFull"
         if status == 429:
             seconds = response.headers.get("retry-after", "")
             self.retry_after = int(seconds) if seconds.isdecimal() else 0
-        elif status < 500 and status != 408:
+        elif 300 <= status < 500 and status != 408:
             if self.is_in_doubt and code in BEFORE_THE_LOG:
                 raise self.error()
             raise Rejected(detail, code, status)
@@ -109,6 +138,9 @@ class Client:
     request, and is at most 240 seconds. Clients share their connections, and need no closing.
     """
 
+    _substitute: ClassVar[Client | None] = None
+    """Gets the requests of all clients, in `testing.eager` and `testing.record`."""
+
     def __init__(
         self,
         url: str | Sequence[str] | None = None,
@@ -125,18 +157,19 @@ class Client:
         config = Config(url, project, token, ca_file)
         self._cluster = shared_cluster(config.urls, config.ca_file)
         self._prefix = f"/v1/projects/{segment(config.project)}"
-        self._headers = f"Authorization: Bearer {config.token}\r\n"
-        if traceparent:
-            self._headers += header("traceparent", traceparent)
+        self._headers = f"Authorization: Bearer {config.token}\r\nUser-Agent: {USER_AGENT}\r\n"
+        self._traceparent = traceparent
 
     async def _call(self, io: Io, request: Request[T], until: float = math.inf) -> T:
-        body = (await self._send(io, request, until)).body
-        return cast("T", body if request.raw else json.loads(body.decode()))
+        return cast("T", (await self._send(io, request, until)).value)
 
     async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
         """Returns a successful response. `until` shortens the client's timeout."""
+        if Client._substitute:
+            return await Client._substitute._send(io, request, until)
         refuse_while_describing()
-        tries = Tries("" if request.method == "GET" else request.idempotency_key or generate_key())
+        is_read = request.is_read or request.method == "GET"
+        tries = Tries("" if is_read else request.idempotency_key or generate_key())
         wait = request.wait_seconds()
         try:
             admit_by = until if wait else min(until, time.monotonic() + self._timeout)
@@ -149,7 +182,7 @@ class Client:
             while not (response := await self._try_nodes(io, request, tries, deadline)):
                 pause = max(tries.retry_after, RANDOM.uniform(backoff / 2, backoff))
                 # A wrong address or a full disk is not worth waiting for.
-                is_lasting = tries.is_disk_full or not self._cluster.was_reached
+                is_lasting = tries.is_disk_full or not (self._cluster.was_reached or is_in_task())
                 if (is_lasting and not tries.is_in_doubt) or time.monotonic() + pause >= deadline:
                     raise tries.error()
                 await io.sleep(pause)
@@ -166,10 +199,13 @@ class Client:
         for index in range(first, first + count):
             node = cluster.nodes[index % count]
             response = await self._try_node(io, node, request, tries, deadline)
-            if response and 200 <= response.status < 300:
-                return response
+            if response and (value := value_of(request, response)) is not None:
+                cluster.has_node = True
+                return response._replace(value=value)
             if response:
-                tries.record_response(node, response)
+                code, detail = problem_of(response)
+                cluster.has_node = cluster.has_node or bool(code)
+                tries.record_response(node, response, code, detail)
             if cluster.preferred == index % count:
                 cluster.preferred = (index + 1) % count
             if tries.retry_after or time.monotonic() >= deadline:
@@ -203,7 +239,10 @@ class Client:
             f"{request.method} {self._prefix}{request.target()} HTTP/1.1\r\n"
             f"Host: {node.authority}\r\n{self._headers}"
         )
+        for name, value in (request.trace or {"traceparent": self._traceparent or ""}).items():
+            head += header(name, value) if value else ""
         if key:
             head += header("Idempotency-Key", key)
+        if request.method != "GET":
             head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
         return f"{head}\r\n".encode() + body

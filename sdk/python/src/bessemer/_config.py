@@ -9,7 +9,9 @@ from typing import Any
 
 from ._errors import ConfigurationError
 
-VARIABLES = [f"BESSEMER_{name}" for name in ("URL", "PROJECT", "TOKEN", "CA_FILE", "DIR")]
+VARIABLES = [
+    f"BESSEMER_{name}" for name in ("URL", "NODE_URLS", "PROJECT", "TOKEN", "CA_FILE", "DIR")
+]
 NO_TASK_TOKEN = (
     "A task's token is available only while its function runs, not at import or in other threads. "
     "Start a thread with contextvars.copy_context().run, or pass it bessemer.current().client."
@@ -18,7 +20,7 @@ DESCRIBING = "BESSEMER_DESCRIBING"
 
 
 def refuse_while_describing() -> None:
-    if DESCRIBING in os.environ:
+    if DESCRIBING in os.environ and os.environ.get("BESSEMER_WORKER") != "1":
         raise ConfigurationError(
             "`bessemer deploy` is importing this module, so it cannot call the cluster. "
             'Move the call into a function, or under `if __name__ == "__main__":`.'
@@ -28,6 +30,15 @@ def refuse_while_describing() -> None:
 def setting(name: str, given: str | None = None) -> str:
     """Without what a file from Windows leaves around a value."""
     return (given or os.environ.get(f"BESSEMER_{name}", "")).lstrip("\ufeff").strip()
+
+
+def is_in_task() -> bool:
+    """The last two variables mark a warm instance, also between its tasks."""
+    return (
+        "TASK_ATTEMPT" in os.environ
+        or os.environ.get("AWS_LAMBDA_LOG_GROUP_NAME") == "bessemer"
+        or os.environ.get("BESSEMER_WORKER") == "1"
+    )
 
 
 def development_cluster() -> dict[str, Any]:
@@ -58,6 +69,10 @@ class Config:
     ) -> None:
         joined = setting("URL", url if isinstance(url, str) else ",".join(url or ()))
         urls = joined.replace(",", " ").split()
+        nodes = setting("NODE_URLS").replace(",", " ").split()
+        # A task that has changed BESSEMER_URL may mean another cluster.
+        if not url and urls == nodes[:1]:
+            urls = nodes
         # Its token is never sent to a URL from elsewhere.
         local = {} if urls else development_cluster()
         self.urls = tuple(urls or (node["http"] for node in local["nodes"]))

@@ -9,19 +9,17 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import inspect
-import logging
 import signal
 import threading
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from ._client import RANDOM, Client
+from ._client import LOG, RANDOM, Client
 from ._errors import Error, Rejected, Unavailable
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._messages import Message, reserve
 from ._values import Duration, milliseconds
 
-LOG = logging.getLogger("bessemer")
 # A poll is never abandoned, as it may have reserved a message. So this bounds the time to stop.
 POLL_SECONDS = 2
 PAUSE_SECONDS = 0.5

@@ -7,49 +7,93 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Mapping
+import time
+from collections.abc import Awaitable, Mapping
 from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
 
 from . import _operations as operations
-from ._client import Client
+from ._client import LOG, TIMEOUT_SECONDS_MAX, Client
 from ._config import VARIABLES, refuse_while_describing
+from ._errors import Error
 from ._io import ASYNCIO, BLOCKING, Io, run
+from ._metadata import real_parent
+
+if TYPE_CHECKING:
+    from ._journal import Journal
+
+PROGRESS_BYTES_MAX = 1024
+PROGRESS_SECONDS_MAX = 10
 
 
 class Attempt:
     """One run of a task. Outside a task, as in a unit test, its ids are empty."""
 
-    def __init__(self, variables: Mapping[str, str]) -> None:
+    def __init__(self, variables: Mapping[str, str], context: object = None) -> None:
         self._variables = variables
+        # The loader's task, if it shares its process with others.
+        self._shared: Any = getattr(context, "_shared_task", None)
+        # What a hook must not wait for on a shared event loop. The call awaits it afterwards.
+        self._cleanups: list[Awaitable[object]] = []
+        # Set while a function that may use steps is running.
+        self._journal: Journal | None = None
+        self.is_suspended = False
+        """Whether it has reached an open wait, so that the task continues in a later attempt."""
         self.task_id = variables.get("TASK_ID", "")
         self.original_id = variables.get("TASK_ORIGINAL_ID", self.task_id)
         """The same in every retry of a task, and in every delivery of a message."""
         self.attempt = int(variables.get("TASK_ATTEMPT", 1))
-        """1, or higher if a runner was lost. A retry is a new task, and starts at 1."""
+        """1, or higher after a lost runner or a wait. A retry is a new task, and starts at 1."""
         self.is_retry = self.original_id != self.task_id
+        self.retry = int(variables.get("TASK_RETRY", self.is_retry))
+        """The number of earlier tries, or of earlier deliveries of a message."""
+        left = variables.get("TASK_RETRIES_LEFT", None if self.task_id else 0)
+        self.retries_left = None if left is None else int(left)
+        """0 in the last try. None for a message, and on a cluster before 0.4.0."""
+        self.is_eager = "BESSEMER_EAGER" in variables
+        """Whether `testing.eager` is running it in its submitter."""
         self.group = variables.get("TASK_GROUP")
+        self.reference = variables.get("TASK_REFERENCE")
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_shared": None, "_cleanups": [], "_journal": None}
 
     @property
     def client(self) -> Client:
         """A client with this attempt's token, which stops working when the attempt ends."""
+        if Client._substitute or not self.task_id:
+            return default_client()
         token, traceparent = map(self._variables.get, ("BESSEMER_TOKEN", "TRACEPARENT"))
-        return Client(token=token, traceparent=traceparent) if self.task_id else default_client()
+        # A runner can keep its lease through a series of outages, and its tasks must outlast them.
+        parent = real_parent(traceparent)
+        return Client(token=token, timeout=TIMEOUT_SECONDS_MAX, traceparent=parent)
 
-    def progress(self, percent: int, message: str = "") -> None:
-        """Reports progress from 0 to 100. Outside a cluster it does nothing."""
+    def progress(self, percent: int | float, message: str = "") -> None:
+        """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
+
+        Outside a cluster it does nothing.
+        """
         run(self._progress(BLOCKING, percent, message))
 
-    async def aprogress(self, percent: int, message: str = "") -> None:
+    async def aprogress(self, percent: int | float, message: str = "") -> None:
+        """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
+
+        Outside a cluster it does nothing.
+        """
         await self._progress(ASYNCIO, percent, message)
 
-    async def _progress(self, io: Io, percent: int, message: str) -> None:
-        if self.task_id and "BESSEMER_URL" in os.environ:
-            await self.client._call(
-                io,
-                operations.set_progress(
-                    self.task_id, {"percent": int(percent), "message": message}
-                ),
-            )
+    async def _progress(self, io: Io, percent: float, message: str) -> None:
+        if not (self.task_id and (self.is_eager or "BESSEMER_URL" in os.environ)):
+            return
+        try:
+            text = ("" if message is None else str(message)).encode(errors="replace")
+            message = text[:PROGRESS_BYTES_MAX].decode(errors="ignore")
+            # In this order, NaN becomes 0.
+            whole = int(min(100, max(0, float(percent))))
+            request = operations.set_progress(self.task_id, {"percent": whole, "message": message})
+            await self.client._call(io, request, time.monotonic() + PROGRESS_SECONDS_MAX)
+        except (Error, TypeError, ValueError, OverflowError) as error:
+            LOG.warning("Cannot report progress: %s", error)
 
 
 ATTEMPT: ContextVar[Attempt | None] = ContextVar("bessemer_attempt", default=None)
@@ -58,9 +102,11 @@ configured: Client | None = None
 
 def current() -> Attempt:
     """The attempt that is running this code."""
+    if attempt := ATTEMPT.get():
+        return attempt
     # A worker that is not a handler has a process of its own, with the attempt in its environment.
     is_process = "TASK_ATTEMPT" in os.environ and "PAYLOAD_FILE" in os.environ
-    return ATTEMPT.get() or Attempt(os.environ if is_process else {})
+    return Attempt(os.environ if is_process else {})
 
 
 def configure(client: Client | None) -> None:
@@ -71,11 +117,13 @@ def configure(client: Client | None) -> None:
 
 @functools.lru_cache(maxsize=1)
 def environment_client(*_variables: str | None) -> Client:
-    return Client()
+    return Client(timeout=TIMEOUT_SECONDS_MAX) if "TASK_ATTEMPT" in os.environ else Client()
 
 
 def default_client() -> Client:
+    if Client._substitute:
+        return Client._substitute
     if attempt := ATTEMPT.get():
         return attempt.client
     refuse_while_describing()
-    return configured or environment_client(*map(os.environ.get, VARIABLES))
+    return configured or environment_client(*map(os.environ.get, [*VARIABLES, "TASK_ATTEMPT"]))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ._values import Duration, milliseconds
+from ._values import Duration, delay_milliseconds
 
 
 class Error(Exception):
@@ -53,6 +53,10 @@ class TaskFailed(Error):
     def __init__(self, message: str, task_id: str = "") -> None:
         super().__init__(message)
         self.task_id = task_id
+        self.error_type = ""
+        """The class name of the function's exception. Empty if it is unknown."""
+        self.traceback = ""
+        """That exception's traceback, with secrets masked. Empty if it is unknown."""
 
 
 class GroupFailed(Error):
@@ -63,15 +67,27 @@ class ResultTimeout(Error, TimeoutError):
     """The wait for a result is over. The task or group continues."""
 
 
+class SoftTimeout(Exception):
+    """Raised inside a function that has run for its `soft_timeout`."""
+
+
 class Retry(Exception):
     """Raise it to choose the delay before the next try. That uses one of the task's `retries`."""
 
     def __init__(self, message: str = "retry requested", *, after: Duration | None = None) -> None:
         super().__init__(message)
-        self.bessemer_retry = None if after is None else milliseconds(after, "after") / 1000
+        self.bessemer_retry = None if after is None else delay_milliseconds(after, "after") / 1000
 
 
 class PermanentError(Exception):
     """Raise it, or a subclass, to fail without a retry."""
 
     bessemer_retry = False
+
+
+class StepError(Error, PermanentError):
+    """A step or a wait is misused, or exceeds a limit. The task fails without a retry."""
+
+
+class WaitTimeout(Error, PermanentError):
+    """A durable wait reached its timeout. That outcome is saved, so a retry cannot change it."""

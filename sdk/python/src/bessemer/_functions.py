@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import functools
 import inspect
+import sys
 import typing
-from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
+from collections.abc import Callable, Coroutine, Sequence
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    Literal,
+    Protocol,
+    SupportsIndex,
+    TypeVar,
+    cast,
+    overload,
+)
 
+from ._codec import check_flat, pack
 from ._options import CallOptions, api_fields, code_settings
 from ._settings import Settings
 from ._tasks import Call, TaskHandle
-from ._values import check_json, encode
+from ._values import encode
 from ._worker import Handler, is_lambda_context
 
 if TYPE_CHECKING:
@@ -25,8 +37,12 @@ else:
 R = TypeVar("R")
 V = TypeVar("V")
 
-PAYLOAD_BYTES_MAX = 65_536
+PAYLOAD_BYTES_MAX = 1 << 20
+# Pools that calls may choose although no function names them. A worker serves them too.
+EXTRA_POOLS: set[str] = set()
 CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)"}
+# For eager mode. Of two functions with one name, it has the one that was last defined or used.
+DEFINED: dict[str, Function[..., Any, Any]] = {}
 
 
 class Function(Generic[P, R, V]):
@@ -43,11 +59,24 @@ class Function(Generic[P, R, V]):
         self.name = settings.get("name") or function.__name__
         """The name of its code package."""
         self._settings = code_settings(settings)
-        self._handler = Handler(self.name, function)
+        self._handler = Handler(self.name, function, settings)
         self._options: dict[str, Any] = {}
+        self._define()
 
     def __repr__(self) -> str:
         return f"<bessemer.Function {self.name}>"
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
+        """Pickles by name, because the decorator has taken the name of the plain function."""
+        name: str = vars(self).get("__qualname__", "")
+        found: Any = sys.modules.get(self.__module__)
+        for part in name.split("."):
+            found = getattr(found, part, None)
+        if found is self:
+            return name
+        if isinstance(found, Function) and found._handler is self._handler:
+            return Function.options, (found,), {"_options": self._options}
+        return super().__reduce_ex__(protocol)
 
     if not TYPE_CHECKING:  # A type checker would accept every attribute.
 
@@ -69,7 +98,6 @@ class Function(Generic[P, R, V]):
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[V]:
         """Checks and copies the arguments, for a group, a batch or a later submit."""
-        self._check(args, kwargs)
         return self._encode(args, kwargs)
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
@@ -77,6 +105,7 @@ class Function(Generic[P, R, V]):
         return self.call(*args, **kwargs).submit()
 
     async def asubmit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
+        """Creates a task, and returns when it is committed."""
         return await self.call(*args, **kwargs).asubmit()
 
     def invoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
@@ -84,26 +113,37 @@ class Function(Generic[P, R, V]):
         return self.call(*args, **kwargs).invoke()
 
     async def ainvoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
+        """Runs a task and waits for its result. `call(...).ainvoke(timeout)` bounds the wait."""
         return await self.call(*args, **kwargs).ainvoke()
 
     def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
         if self._options.keys() - {"pool", "client"}:
             raise ValueError("A group's callback can have only the options pool and client.")
-        self._check(([], *args) if self._handler.takes_event else args, kwargs)
-        return self._encode(args, kwargs)
+        return self._encode(args, kwargs, [[]] if self._handler.takes_event else [])
 
-    def _check(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        for name, value in self._handler.bind(args, kwargs).arguments.items():
-            check_json(value, f"{self.name}()", f"argument {name}")
+    def _define(self) -> None:
+        if self.__wrapped__ is not deployed_elsewhere:
+            DEFINED[self.name] = self
 
-    def _encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
-        payload = encode({"args": args, "kwargs": kwargs} if kwargs else {"args": args})
+    def _encode(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], supplied: Sequence[Any] = ()
+    ) -> Call[V]:
+        """`supplied` stands for the first arguments, which the task gets from elsewhere."""
+        self._define()
+        is_typed = self._handler.is_typed
+        packed = pack([args, kwargs], is_typed)
+        args, kwargs = packed["value"]
+        for name, value in self._handler.bind([*supplied, *args], kwargs).arguments.items():
+            check_flat(value, f"{self.name}()", f"argument {name}", is_typed)
+        plain = {"args": args, "kwargs": kwargs} if kwargs else {"args": args}
+        # An SDK without the codec refuses `args` that are not a list, instead of misreading them.
+        payload = encode({"args": packed} if packed["types"] else plain)
         if (size := len(payload.encode())) > PAYLOAD_BYTES_MAX:
             raise ValueError(
                 f"{self.name}(): the arguments have {size:,} bytes of JSON, and the limit is "
                 f"{PAYLOAD_BYTES_MAX:,}. Store large data elsewhere, and pass its key."
             )
-        return Call(self.name, payload, self._options)
+        return Call(self.name, payload, {**self._options, "is_typed": is_typed})
 
 
 class Decorator(Protocol):
@@ -135,6 +175,6 @@ def deployed_elsewhere(*args: Any, **kwargs: Any) -> Any:
     raise TypeError("A function from bessemer.function() cannot run here. Use submit or invoke.")
 
 
-def function(name: str) -> Function[..., Any, Any]:
+def function(name: str, *, codec: Literal["json", "typed"] = "json") -> Function[..., Any, Any]:
     """A deployed function whose code this program does not import."""
-    return Function(deployed_elsewhere, {"name": name})
+    return Function(deployed_elsewhere, {"name": name, "codec": codec})

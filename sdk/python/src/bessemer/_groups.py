@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import json
 from collections import Counter
@@ -11,12 +12,21 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from . import _operations as operations
 from . import _schemas as schemas
 from ._batches import send_batches, split
-from ._client import Client, generate_key
+from ._client import LOG, Client, generate_key
 from ._context import current, default_client
 from ._errors import GroupFailed, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._request import Request
-from ._tasks import Call, TaskHandle, collect, common_client, decode_result
+from ._tasks import (
+    Call,
+    TaskHandle,
+    collect,
+    common_client,
+    decode_result,
+    default_parent,
+    read_errors,
+    submitting,
+)
 from ._values import Duration, bytes_field, encode
 from ._wait import Wait
 
@@ -52,14 +62,34 @@ def named_members(calls: list[Call[M]]) -> list[schemas.NewTaskGroupMember]:
     return members
 
 
+@functools.lru_cache(maxsize=1)
+def submitted_groups(_task_id: str, _attempt: int) -> dict[str, str]:
+    """The derived names that this attempt has used, each with a digest of all its options."""
+    return {}
+
+
+def warn_if_merged(name: str, calls: list[Call[M]]) -> None:
+    """A derived name omits options such as `delay`, which a second run may compute anew."""
+    attempt = current()
+    if not attempt.task_id:
+        return
+    options = digest(sorted(digest([content(call), call._fields]) for call in calls))
+    if submitted_groups(attempt.task_id, attempt.attempt).setdefault(name, options) != options:
+        LOG.warning(
+            "This task has already submitted group %s with other options, so no second group was "
+            "created. Give each its own name: bessemer.group(calls, name=...).",
+            name,
+        )
+
+
 async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
     task = member["task"]
     if member["state"] != "complete":
         message = f"Task {task} of {member['code']} {member['state']}: {member.get('message', '')}"
         return TaskFailed(message.removesuffix(": "), task)
     if member.get("result_dropped"):
-        return decode_result(await wait.read(operations.get_task_result(task)))
-    return decode_result(bytes_field(member, "result"))
+        return decode_result(await wait.read(operations.get_task_result(task)), True)
+    return decode_result(bytes_field(member, "result"), True)
 
 
 async def read_results(wait: Wait, name: str) -> list[Any]:
@@ -71,6 +101,7 @@ async def read_results(wait: Wait, name: str) -> list[Any]:
         )
         results += [await member_result(wait, member) for member in page["members"]]
         if not (previous := page.get("next")):
+            await read_errors(wait, results)
             return results
 
 
@@ -92,6 +123,10 @@ class GroupHandle(Generic[M, V]):
         return run(self._result(Wait(BLOCKING, self._client, timeout)))
 
     async def aresult(self, timeout: Duration | None = None) -> V:
+        """Waits for the callback's return value.
+
+        Without a callback, it returns the members' results, or raises the first one's TaskFailed.
+        """
         return await self._result(Wait(ASYNCIO, self._client, timeout))
 
     def results(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
@@ -99,6 +134,7 @@ class GroupHandle(Generic[M, V]):
         return run(self._results(Wait(BLOCKING, self._client, timeout)))
 
     async def aresults(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
+        """Waits for the members, and returns each one's result or failure, in order."""
         return await self._results(Wait(ASYNCIO, self._client, timeout))
 
     def status(self) -> schemas.TaskGroup:
@@ -106,6 +142,7 @@ class GroupHandle(Generic[M, V]):
         return run(self._client._call(BLOCKING, operations.get_task_group(self.name)))
 
     async def astatus(self) -> schemas.TaskGroup:
+        """Its `state`, and the counts `total`, `pending`, `complete`, `failed` and `cancelled`."""
         return await self._client._call(ASYNCIO, operations.get_task_group(self.name))
 
     def cancel(self) -> None:
@@ -113,12 +150,51 @@ class GroupHandle(Generic[M, V]):
         run(self._client._call(BLOCKING, operations.cancel_task_group(self.name)))
 
     async def acancel(self) -> None:
+        """Cancels the pending members. The callback is not created."""
         await self._client._call(ASYNCIO, operations.cancel_task_group(self.name))
 
-    async def _completed(self, wait: Wait) -> schemas.TaskGroup:
+    def retry(self) -> GroupHandle[M, V]:
+        """Returns a new group that reuses the successful results, and runs the other members and
+        the callback again. This group must have ended. A second call returns the same group.
+        """
+        return run(self._retry(BLOCKING))
+
+    async def aretry(self) -> GroupHandle[M, V]:
+        """Returns a new group that reuses the successful results, and runs the other members and
+        the callback again. This group must have ended. A second call returns the same group.
+        """
+        return await self._retry(ASYNCIO)
+
+    def latest(self) -> GroupHandle[M, V]:
+        """A handle for the group's newest retry, or for the group itself if it has none."""
+        return run(self._newest(BLOCKING))
+
+    async def alatest(self) -> GroupHandle[M, V]:
+        """A handle for the group's newest retry, or for the group itself if it has none."""
+        return await self._newest(ASYNCIO)
+
+    async def _retry(self, io: Io) -> GroupHandle[M, V]:
+        response = await self._client._call(io, operations.retry_task_group(self.name))
+        return GroupHandle(response["group"]["name"], client=self._client)
+
+    async def _newest(self, io: Io) -> GroupHandle[M, V]:
+        found = await self._client._call(io, operations.get_task_group(self.name))
+        while retry := found.get("retried_as"):
+            found = await self._client._call(io, operations.get_task_group(retry))
+        return GroupHandle(found["name"], client=self._client)
+
+    async def _completed(self, wait: Wait, *, members_only: bool = False) -> schemas.TaskGroup:
         while True:
             found = await wait.read(operations.get_task_group(self.name, wait_ms=wait.poll_ms()))
             if found["state"] == "complete":
+                return found
+            is_skipped = found["state"] == "failed" and found.get("callback_on_success")
+            if (
+                members_only
+                and is_skipped
+                and not found["pending"]
+                and found["complete"] < found["total"]
+            ):
                 return found
             if found["state"] == "cancelled":
                 raise GroupFailed(f"Group {self.name} was cancelled.")
@@ -127,7 +203,7 @@ class GroupHandle(Generic[M, V]):
             await wait.pause(f"Group {self.name} has {found['pending']} pending members.")
 
     async def _results(self, wait: Wait) -> list[M | TaskFailed]:
-        await self._completed(wait)
+        await self._completed(wait, members_only=True)
         return await read_results(wait, self.name)
 
     async def _result(self, wait: Wait) -> V:
@@ -146,6 +222,7 @@ class Group(Generic[M, V]):
 
     def __init__(self, calls: list[Call[M]], name: str | None, callback: Call[V] | None) -> None:
         self._calls, self._name, self._callback = calls, name, callback
+        self._needs_success = False
 
     def then(self, callback: Function[..., Any, C], /, *args: Any, **kwargs: Any) -> Group[M, C]:
         """Runs `callback(results, *args, **kwargs)` when every member has ended.
@@ -158,33 +235,63 @@ class Group(Generic[M, V]):
             raise TypeError("then() takes a @bessemer.task function, followed by its arguments.")
         return Group(self._calls, self._name, callback._callback(args, kwargs))
 
+    def on_success(
+        self, callback: Function[..., Any, C], /, *args: Any, **kwargs: Any
+    ) -> Group[M, C]:
+        """As `then`, but only if every member completes. Otherwise the group fails."""
+        group = self.then(callback, *args, **kwargs)
+        group._needs_success = True
+        return group
+
     def submit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
         """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
         return run(self._submit(BLOCKING, idempotency_key))
 
     async def asubmit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
+        """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
         return await self._submit(ASYNCIO, idempotency_key)
 
     def _default_name(self, members: list[schemas.NewTaskGroupMember], key: str) -> str:
         if not (parent := current().original_id):
             return digest(key)
         identities = sorted((member["code"], member["name"]) for member in members)
-        return f"{parent}-{digest([identities, self._callback and content(self._callback)])}"
+        parts = [identities, self._callback and content(self._callback)]
+        return f"{parent}-{digest([*parts, 'on_success'] if self._needs_success else parts)}"
 
-    async def _submit(self, io: Io, key: str | None) -> GroupHandle[M, V]:
-        callback, members = self._callback, named_members(self._calls)
-        client = common_client([*self._calls, callback] if callback else self._calls)
-        key = key or generate_key()
-        name = self._name or self._default_name(members, key)
+    def _requests(
+        self, name: str, names: list[str | None], calls: list[Call[Any]], client: Client
+    ) -> list[Request[Any]]:
+        """`calls` has one call for each of the members' `names`, and then the callback."""
+        members: list[Any] = [{**call._task(), "name": one} for call, one in zip(calls, names)]
         head: schemas.CreateTaskGroupRequest = {"name": name}
-        if callback:
-            head["then"] = {"code": callback._code, "pool": callback._fields.get("pool")}
-            head["then_payload"] = callback._payload
+        trace: dict[str, str] = {}
+        if self._callback:
+            fields = calls[-1]._fields
+            head["then"] = {"code": self._callback._code, "pool": fields.get("pool")}
+            head["then_payload"] = self._callback._payload
+            trace = {key: fields[key] for key in ("traceparent", "tracestate") if key in fields}
+        if self._needs_success:
+            head["callback_on_success"] = True
+        # The callback gets the request's trace context, and so would a member without its own.
+        for member in members if trace else ():
+            member.setdefault("traceparent", default_parent(client))
         head["tasks"], *others = split(members, len(encode(head).encode()))
         requests: list[Request[Any]] = [operations.create_task_group(head)]
         requests += [operations.add_task_group_members(name, {"tasks": one}) for one in others]
-        requests[-1].body["seal"] = True
-        await send_batches(io, client, requests, key)
+        requests[0].trace, requests[-1].body["seal"] = trace, True
+        return requests
+
+    async def _submit(self, io: Io, key: str | None) -> GroupHandle[M, V]:
+        callback, members = self._callback, named_members(self._calls)
+        calls: list[Call[Any]] = [*self._calls, callback] if callback else [*self._calls]
+        client = common_client(calls)
+        key = key or generate_key()
+        name = self._name or self._default_name(members, key)
+        with submitting(calls, client) as outgoing:
+            requests = self._requests(name, [one["name"] for one in members], outgoing, client)
+            await send_batches(io, client, requests, key)
+        if not self._name:
+            warn_if_merged(name, self._calls)
         return GroupHandle(name, client=client)
 
 

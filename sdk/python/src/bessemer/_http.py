@@ -32,6 +32,8 @@ class Response(NamedTuple):
     status: int
     headers: dict[str, str]
     body: bytes
+    value: Any = None
+    """What the operation returns, once the client has accepted the response."""
 
 
 class Connection:
@@ -106,6 +108,15 @@ class Connection:
             await self.receive()
         return (await self.read(index + len(end)))[:index].decode("latin-1")
 
+    async def read_head(self) -> list[str]:
+        """The lines of the final response, after any with status 1xx."""
+        while True:
+            head = await self.read_until(b"\r\n\r\n")
+            if not head.startswith("HTTP/1."):
+                raise ValueError("the response is not HTTP")
+            if head[9:10] != "1":
+                return head.split("\r\n")
+
     async def read_body(self, headers: dict[str, str]) -> bytes:
         if "transfer-encoding" in headers:
             chunks = []
@@ -127,20 +138,21 @@ class Connection:
         unsent = memoryview(request)
         try:
             while unsent:
-                unsent = unsent[await self.when_ready(self.socket.send, unsent, write=True) :]
+                if count := await self.when_ready(self.socket.send, unsent, write=True):
+                    unsent = unsent[count:]
+                else:  # gevent's TLS socket returns 0 where others raise SSLWantWriteError.
+                    await io.ready(self.socket, True, deadline)
         except (ConnectionError, ssl.SSLEOFError):
             pass  # A node may respond and close before it has read an oversized body.
         await io.ready(self.socket, False, deadline)
-        first, *lines = (await self.read_until(b"\r\n\r\n")).split("\r\n")
-        if not first.startswith("HTTP/1."):
-            raise ValueError("the response is not HTTP")
+        first, *lines = await self.read_head()
         headers = {}
         for line in lines:
             name, _, value = line.partition(":")
             headers[name.lower()] = value.strip()
         response = Response(int(first[9:12]), headers, await self.read_body(headers))
         closes = first[7] == "0" or headers.get("connection", "").lower() == "close"
-        if not (closes or unsent or self.buffer or response.status == 413):
+        if not (closes or unsent or self.buffer or response.status in (408, 413)):
             self.reusable_until = time.monotonic() + IDLE_SECONDS_MAX
         return response
 

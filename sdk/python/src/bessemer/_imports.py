@@ -37,7 +37,8 @@ def missing_imports(source: str) -> Iterator[str]:
     """Warnings for the loaded modules that come from the directory `source`."""
     known = {*sys.modules, *getattr(sys, "stdlib_module_names", ())}
     for module in [one for one in list(sys.modules.values()) if type(one) is ModuleType]:
-        file = str(vars(module).get("__file__")).removeprefix(os.getcwd() + os.sep)
+        file = os.path.realpath(str(vars(module).get("__file__")))
+        file = file.removeprefix(os.getcwd() + os.sep)
         if os.path.isabs(file) or not file.endswith(".py") or not Path(source, file).is_file():
             continue
         for dotted, line in required_imports(ast.parse(Path(file).read_bytes())):

@@ -20,6 +20,8 @@ T = TypeVar("T")
 # In flight per event loop, so that a large `gather` does not exhaust the file descriptors.
 REQUESTS_MAX = 32
 LONG_POLLS_MAX = 128
+# A task's thread can be interrupted only between system calls.
+POLL_SECONDS_MAX = 0.5
 
 
 class Io(Protocol):
@@ -34,6 +36,16 @@ class Io(Protocol):
         """Waits until another request may start. Call the result when it has ended."""
 
 
+def poll(sock: socket.socket, write: bool, seconds: float) -> bool:
+    if hasattr(select, "poll"):
+        poller = select.poll()
+        poller.register(sock, select.POLLOUT if write else select.POLLIN)
+        return bool(poller.poll(seconds * 1000))
+    # eventlet removes `poll`. Its `select` also takes descriptors above 1023.
+    readers, writers = ([], [sock]) if write else ([sock], [])
+    return any(select.select(readers, writers, [], seconds))
+
+
 class Blocking:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -42,10 +54,9 @@ class Blocking:
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
 
     async def ready(self, sock: socket.socket, write: bool, deadline: float) -> None:
-        poll = select.poll()
-        poll.register(sock, select.POLLOUT if write else select.POLLIN)
-        if not poll.poll(max(0, deadline - time.monotonic()) * 1000):
-            raise TimeoutError("timed out")
+        while not poll(sock, write, min(POLL_SECONDS_MAX, max(0, deadline - time.monotonic()))):
+            if time.monotonic() >= deadline:
+                raise TimeoutError("timed out")
 
     async def admit(self, is_long_poll: bool, deadline: float) -> Callable[[], None]:
         return lambda: None

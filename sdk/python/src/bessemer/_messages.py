@@ -9,7 +9,7 @@ from . import _schemas as schemas
 from ._client import Client
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._request import Request
-from ._values import Duration, bytes_field, decode, milliseconds
+from ._values import Duration, bytes_field, decode, delay_milliseconds, milliseconds
 
 
 class Message:
@@ -38,6 +38,7 @@ class Message:
         run(self._ack(BLOCKING))
 
     async def aack(self) -> None:
+        """Deletes the message."""
         await self._ack(ASYNCIO)
 
     def release(self, delay: Duration = 0) -> None:
@@ -45,6 +46,7 @@ class Message:
         run(self._release(BLOCKING, delay))
 
     async def arelease(self, delay: Duration = 0) -> None:
+        """Returns the message to its queue."""
         await self._release(ASYNCIO, delay)
 
     def bury(self) -> None:
@@ -52,6 +54,7 @@ class Message:
         run(self._bury(BLOCKING))
 
     async def abury(self) -> None:
+        """Sets the message aside until it is kicked."""
         await self._bury(ASYNCIO)
 
     def extend(self, reservation: Duration) -> None:
@@ -59,6 +62,7 @@ class Message:
         run(self._extend(BLOCKING, reservation))
 
     async def aextend(self, reservation: Duration) -> None:
+        """Keeps the message reserved for this long from now."""
         await self._extend(ASYNCIO, reservation)
 
     async def _settle(self, io: Io, request: Request[Any]) -> None:
@@ -71,7 +75,7 @@ class Message:
 
     async def _release(self, io: Io, delay: Duration) -> None:
         body: schemas.ReleaseMessageRequest = {"reservation_id": self._reservation}
-        body["delay_ms"] = milliseconds(delay, "delay")
+        body["delay_ms"] = delay_milliseconds(delay, "delay")
         await self._settle(io, operations.release_message(self._queue, self.id, body))
 
     async def _bury(self, io: Io) -> None:

@@ -111,6 +111,19 @@ def cancel_task(
     )
 
 
+def retry_task(
+    task: str,
+    body: schemas.RetryTaskRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.RetryTaskResponse]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/retry",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
 def set_progress(
     task: str,
     body: schemas.SetProgressRequest,
@@ -119,6 +132,63 @@ def set_progress(
     return Request(
         "POST",
         f"/tasks/{segment(task)}/progress",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def list_steps(
+    task: str,
+    *,
+    previous: str | None = None,
+    preview: bool | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.ListStepsResponse]:
+    return Request(
+        "GET",
+        f"/tasks/{segment(task)}/steps",
+        query={
+            "previous": previous,
+            "preview": preview,
+            "stale": stale,
+        },
+    )
+
+
+def save_step(
+    task: str,
+    body: schemas.SaveStepRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.Step]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/steps",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def begin_wait(
+    task: str,
+    body: schemas.BeginWaitRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.Step]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/waits",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def signal_task(
+    task: str,
+    body: schemas.SignalTaskRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.Step]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/signals",
         body=body,
         idempotency_key=idempotency_key,
     )
@@ -173,6 +243,7 @@ def list_task_group_members(
     state: str | None = None,
     results: bool | None = None,
     stale: bool | None = None,
+    arguments: bool | None = None,
 ) -> Request[schemas.ListTaskGroupMembersResponse]:
     return Request(
         "GET",
@@ -183,6 +254,7 @@ def list_task_group_members(
             "state": state,
             "results": results,
             "stale": stale,
+            "arguments": arguments,
         },
     )
 
@@ -194,6 +266,182 @@ def cancel_task_group(
     return Request(
         "POST",
         f"/task-groups/{segment(group)}/cancel",
+        idempotency_key=idempotency_key,
+    )
+
+
+def retry_task_group(
+    group: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.RetryTaskGroupResponse]:
+    return Request(
+        "POST",
+        f"/task-groups/{segment(group)}/retry",
+        idempotency_key=idempotency_key,
+    )
+
+
+def get_reference(
+    reference: str,
+    *,
+    wait_ms: int | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.Reference]:
+    return Request(
+        "GET",
+        f"/references/{segment(reference)}",
+        query={
+            "wait_ms": wait_ms,
+            "stale": stale,
+        },
+    )
+
+
+def read_references(
+    body: schemas.ReadReferencesRequest,
+) -> Request[schemas.ReadReferencesResponse]:
+    return Request(
+        "POST",
+        "/reference-reads",
+        body=body,
+        is_read=True,
+    )
+
+
+def put_reference(
+    reference: str,
+    body: schemas.PutReferenceRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.PutReferenceResponse]:
+    return Request(
+        "PUT",
+        f"/references/{segment(reference)}",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def add_reference_part(
+    reference: str,
+    body: schemas.AddReferencePartRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.AddReferencePartResponse]:
+    return Request(
+        "POST",
+        f"/references/{segment(reference)}/parts",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def list_reference_parts(
+    reference: str,
+    *,
+    previous: str | None = None,
+    stale: bool | None = None,
+) -> Request[schemas.ListReferencePartsResponse]:
+    return Request(
+        "GET",
+        f"/references/{segment(reference)}/parts",
+        query={
+            "previous": previous,
+            "stale": stale,
+        },
+    )
+
+
+def cancel_reference(
+    reference: str,
+    body: schemas.CancelReferenceRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.CancelReferenceResponse]:
+    return Request(
+        "POST",
+        f"/references/{segment(reference)}/cancel",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def delete_reference(
+    reference: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.DeleteReferenceResponse]:
+    return Request(
+        "DELETE",
+        f"/references/{segment(reference)}",
+        idempotency_key=idempotency_key,
+    )
+
+
+def create_schedules(
+    body: schemas.CreateSchedulesRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.CreateSchedulesResponse]:
+    return Request(
+        "POST",
+        "/schedules",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def get_schedule(
+    schedule: str,
+    *,
+    stale: bool | None = None,
+) -> Request[schemas.Schedule]:
+    return Request(
+        "GET",
+        f"/schedules/{segment(schedule)}",
+        query={
+            "stale": stale,
+        },
+    )
+
+
+def update_schedule(
+    schedule: str,
+    body: schemas.UpdateScheduleRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.UpdateScheduleResponse]:
+    return Request(
+        "PUT",
+        f"/schedules/{segment(schedule)}",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def pause_schedule(
+    schedule: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.PauseScheduleResponse]:
+    return Request(
+        "POST",
+        f"/schedules/{segment(schedule)}/pause",
+        idempotency_key=idempotency_key,
+    )
+
+
+def resume_schedule(
+    schedule: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.ResumeScheduleResponse]:
+    return Request(
+        "POST",
+        f"/schedules/{segment(schedule)}/resume",
+        idempotency_key=idempotency_key,
+    )
+
+
+def cancel_schedule(
+    schedule: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.CancelScheduleResponse]:
+    return Request(
+        "POST",
+        f"/schedules/{segment(schedule)}/cancel",
         idempotency_key=idempotency_key,
     )
 

@@ -4,54 +4,106 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, Literal, TypedDict
 
 from ._client import Client
 from ._settings import LIMITS, RENAMED, SETTING_KINDS, Settings
-from ._values import Duration, milliseconds
+from ._values import Duration, delay_milliseconds, milliseconds
 
 Priority = Literal["low", "medium", "high"]
 
 
 class CallOptions(TypedDict, total=False):
     key: str | int | None
+    """Key for per-key limits and fair turns, up to 255 bytes. Default: none, so no per-key
+    limit."""
     delay: Duration | None
+    """Time until the task may start, up to 366 days. Seconds, a timedelta, or text such as "30s".
+    An HTTP date also works. Default: 0."""
+    expires: Duration | None
+    """Cancels the task if it has not started this long after the submit. Seconds, a timedelta, or
+    text such as "30s". Default: never."""
     unique: str | int | None
+    """Returns the function's unfinished task with this value, if any, instead of creating one. Up
+    to 255 bytes. Default: none."""
     replace: bool
+    """With `unique`, updates the waiting task, or creates a successor of the running one. Default:
+    False."""
     delay_max: Duration | None
+    """How long after its creation `replace` can postpone a task. Seconds, a timedelta, or text such
+    as "30s". Default: 10 times the delay, from 5 minutes to 7 days."""
+    reference: str | int | None
+    """Name for `TaskHandle.find`, up to 255 bytes. A later submit takes it over. Default: none."""
+    once: str | int | None
+    """Returns the function's retained task with this value, even if it has ended, instead of
+    creating one. Default: none."""
     priority: Priority | None
+    """Priority among the project's waiting tasks. Default: the function's."""
     pool: str | None
+    """Runner pool of the task. Default: the function's."""
     timeout: Duration | None
+    """Maximum run time of an attempt. Seconds, a timedelta, or text such as "30s". Default: the
+    function's."""
     label: str | None
+    """Text to filter task lists by, up to 255 bytes. Default: none."""
     traceparent: str | None
+    """W3C trace context to continue. Default: inside a task, that task's."""
+    tracestate: str | None
+    """W3C vendor data of `traceparent`. Default: none."""
     member: str | int | None
+    """Name in a group, up to 255 bytes. A group adds each name once. Default: none."""
     idempotency_key: str | None
+    """For 24 hours, the same submit with this key returns the first task. Default: a generated key,
+    which lasts 5 minutes."""
     client: Client | None
+    """The client that submits. Default: the running task's, or the configured one."""
 
 
 class MessageOptions(TypedDict, total=False):
     delay: Duration | None
+    """Time until the message can be reserved, up to 7 days. Seconds, a timedelta, or text such as
+    "30s". Default: the queue's."""
     expiration: Duration | None
+    """Lifetime of the message, from 1 second to 30 days. Seconds, a timedelta, or text such as
+    "30s". Default: the queue's."""
     ordering_key: str | int | None
+    """Messages with one key are delivered in order, one at a time. Up to 128 bytes. Default:
+    none."""
     deduplication_id: str | int | None
+    """For 5 minutes, the queue drops further messages with this id. Default: none, unless the queue
+    deduplicates by content."""
     priority: int | None
+    """From 0 to 4,294,967,295. Lower numbers are delivered first. Default: 1,024."""
     attributes: Mapping[str, str] | None
+    """Up to 32 named strings, with 64 KiB in total. Default: none."""
     traceparent: str | None
+    """W3C trace context to continue. Default: inside a task, that task's."""
     idempotency_key: str | None
+    """For 24 hours, the same post with this key returns the first ids. Default: a generated key,
+    which lasts 5 minutes."""
 
 
 IDENTIFIERS = ("key", "unique", "member", "ordering_key", "deduplication_id", "idempotency_key")
 OPTION_KINDS: dict[str, str | list[str]] = {
-    **dict.fromkeys(IDENTIFIERS, "identifier"),
-    **dict.fromkeys(("delay", "delay_max", "expiration"), "duration"),
+    **dict.fromkeys((*IDENTIFIERS, "reference", "once"), "identifier"),
+    **dict.fromkeys(("delay_max", "expiration", "expires"), "duration"),
+    "delay": "delay",
     "label": "string",
     "traceparent": "string",
+    "tracestate": "string",
     "replace": "flag",
     "client": "client",
     "attributes": "dict",
 }
+# The settings that the SDK applies itself.
+LOCAL_KINDS: dict[str, str | list[str]] = {
+    "codec": ["json", "typed"],
+    "retry_on": "exceptions",
+    "soft_timeout": "duration",
+}
 KINDS: dict[type, dict[str, str | list[str]]] = {
-    Settings: SETTING_KINDS,
+    Settings: {**SETTING_KINDS, **LOCAL_KINDS},
     CallOptions: {**SETTING_KINDS, **OPTION_KINDS},
     MessageOptions: {**OPTION_KINDS, "priority": "count"},
 }
@@ -80,12 +132,27 @@ def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
         kind = KINDS[declared][name]
         if kind == "duration":
             fields[f"{name}_ms"] = milliseconds(value, name)
+        elif kind == "delay":
+            fields[f"{name}_ms"] = delay_milliseconds(value, name)
+        elif kind == "time":
+            if not isinstance(value, datetime) or value.utcoffset() is None:
+                raise ValueError(f"{name} must be a datetime with a time zone, not {value!r}")
+            fields[f"{name}_ms"] = round(value.timestamp() * 1000)
         elif kind == "identifier":
             fields[name] = str(value)
         else:
             check_option(name, value, kind)
             fields[name] = value
     return fields
+
+
+def given_options(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The inverse of `api_fields`, with durations in seconds."""
+    return {
+        name.removesuffix("_ms"): value / 1000 if name.endswith("_ms") else value
+        for name, value in fields.items()
+        if value is not None
+    }
 
 
 def check_option(name: str, value: object, kind: str | list[str]) -> None:
@@ -99,6 +166,10 @@ def check_option(name: str, value: object, kind: str | list[str]) -> None:
     elif kind in PATTERNS:
         pattern, expected = PATTERNS[kind]
         is_valid = isinstance(value, str) and bool(re.fullmatch(pattern, value))
+    elif kind == "exceptions":
+        expected = "an exception class or a tuple of them"
+        classes = value if isinstance(value, (list, tuple)) else [value]
+        is_valid = all(isinstance(one, type) and issubclass(one, BaseException) for one in classes)
     elif kind == "list":
         expected = "a list of strings"
         is_valid = isinstance(value, (list, tuple)) and all(isinstance(one, str) for one in value)
@@ -112,7 +183,11 @@ def check_option(name: str, value: object, kind: str | list[str]) -> None:
 def code_settings(settings: Settings) -> dict[str, Any]:
     """The fields of the PutCode operation."""
     fields = api_fields(settings, Settings)
-    fields.pop("name", None)
+    for name in "name", "codec", "retry_on":
+        fields.pop(name, None)
+    soft_ms = fields.pop("soft_timeout_ms", None)
+    if soft_ms is not None and not 0 < soft_ms < fields.get("timeout_ms", soft_ms + 1):
+        raise ValueError("soft_timeout must be above 0 and below timeout")
     fields.update({field: fields.pop(name) for name, field in RENAMED.items() if name in fields})
     if fields.get("retries") and "retry_delay_ms" not in fields:
         fields.setdefault("retry_delay_max_ms", RETRY_DELAY_MS_MAX)

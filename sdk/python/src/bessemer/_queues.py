@@ -38,6 +38,7 @@ class Queue:
         return self.post_all([body], **options)[0]
 
     async def apost(self, body: object, **options: Unpack[MessageOptions]) -> str:
+        """Posts a JSON value, and returns the message's id. A missing queue is created."""
         return (await self.apost_all([body], **options))[0]
 
     def post_all(self, bodies: Iterable[object], **options: Unpack[MessageOptions]) -> list[str]:
@@ -47,6 +48,7 @@ class Queue:
     async def apost_all(
         self, bodies: Iterable[object], **options: Unpack[MessageOptions]
     ) -> list[str]:
+        """Posts in order, in atomic requests of up to 1,000 messages. May raise PartlyApplied."""
         return await self._post(ASYNCIO, bodies, options)
 
     def reserve(
@@ -58,6 +60,7 @@ class Queue:
     async def areserve(
         self, count: int = 1, *, wait: Duration = 0, reservation: Duration | None = None
     ) -> list[Message]:
+        """Reserves up to `count` (at most 100) messages. `wait` is at most 30 seconds."""
         return await reserve(ASYNCIO, self._client, self.name, count, wait, reservation)
 
     def status(self) -> schemas.Queue:
@@ -65,6 +68,7 @@ class Queue:
         return run(self._client._call(BLOCKING, operations.get_queue(self.name)))
 
     async def astatus(self) -> schemas.Queue:
+        """Its settings, and counts such as `size`, `ready` and `reserved`."""
         return await self._client._call(ASYNCIO, operations.get_queue(self.name))
 
     def consume(

@@ -22,6 +22,10 @@ class Request(Generic[T]):
     idempotency_key: str | None = None
     raw: bool = False
     """Whether the response is bytes instead of JSON."""
+    trace: dict[str, str] = field(default_factory=dict)
+    """The headers `traceparent` and `tracestate`, in place of the client's."""
+    is_read: bool = False
+    """Whether it changes nothing, although it is not a GET."""
 
     def target(self) -> str:
         pairs = [

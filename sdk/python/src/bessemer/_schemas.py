@@ -29,6 +29,10 @@ class NewTask(TypedDict):
     unique: NotRequired[str | None]
     replace: NotRequired[bool | None]
     delay_max_ms: NotRequired[int | None]
+    expires_ms: NotRequired[int | None]
+    reference: NotRequired[str | None]
+    once: NotRequired[str | None]
+    retry_of: NotRequired[str | None]
     key: NotRequired[str | None]
 
 
@@ -48,6 +52,7 @@ class Attempt(TypedDict):
     log_from: int
     egress_address: NotRequired[str]
     cold_start: NotRequired[bool]
+    suspended: NotRequired[bool]
 
 
 class HandedTo(TypedDict):
@@ -66,6 +71,18 @@ class Excerpt(TypedDict):
     before: str
     text: str
     after: str
+
+
+class TaskError(TypedDict):
+    type: str
+    message: str
+    traceback: str
+
+
+class TaskWait(TypedDict):
+    name: str
+    kind: NotRequired[Literal["step", "sleep", "signal", "tasks"]]
+    deadline_ms: int
 
 
 class Task(TypedDict):
@@ -111,14 +128,47 @@ class Task(TypedDict):
     key: NotRequired[str]
     group: NotRequired[str]
     group_index: NotRequired[int]
+    expires_at_ms: NotRequired[int]
+    expired: NotRequired[bool]
+    error: NotRequired[TaskError]
+    reference: NotRequired[str]
+    due_at_ms: NotRequired[int]
+    started_by: NotRequired[str]
+    failed_groups: NotRequired[list[str]]
+    failed_tasks: NotRequired[list[str]]
+    run_ms: NotRequired[int]
+    wait: NotRequired[TaskWait]
+    has_steps: NotRequired[bool]
 
 
 class CancelTaskResponse(TypedDict):
     pass
 
 
+class RetryTaskResponse(TypedDict):
+    id: str
+    existed: NotRequired[bool]
+
+
 class SetProgressResponse(TypedDict):
     pass
+
+
+class Step(TypedDict):
+    name: str
+    kind: NotRequired[Literal["step", "sleep", "signal", "tasks"]]
+    state: NotRequired[Literal["open", "done", "timed_out"]]
+    value: NotRequired[str]
+    group: NotRequired[str]
+    created_at_ms: int
+    deadline_ms: NotRequired[int]
+    ended_at_ms: NotRequired[int]
+
+
+class ListStepsResponse(TypedDict):
+    run: str
+    steps: list[Step]
+    next: NotRequired[str]
 
 
 class TaskDestinationOutput(TypedDict):
@@ -145,6 +195,12 @@ class TaskGroup(TypedDict):
     created_at_ms: int
     seal_by_ms: NotRequired[int]
     ended_at_ms: NotRequired[int]
+    callback_on_success: NotRequired[bool]
+    retry_of: NotRequired[str]
+    retried_as: NotRequired[str]
+    not_rerun: NotRequired[int]
+    preparing: NotRequired[bool]
+    started_by: NotRequired[str]
 
 
 class CreateTaskGroupResponse(TypedDict):
@@ -173,6 +229,10 @@ class NewTaskGroupMember(TypedDict):
     unique: NotRequired[str | None]
     replace: NotRequired[bool | None]
     delay_max_ms: NotRequired[int | None]
+    expires_ms: NotRequired[int | None]
+    reference: NotRequired[str | None]
+    once: NotRequired[str | None]
+    retry_of: NotRequired[str | None]
     key: NotRequired[str | None]
     name: NotRequired[str | None]
 
@@ -192,11 +252,149 @@ class TaskGroupMember(TypedDict):
     result_base64: NotRequired[str]
     result_dropped: NotRequired[bool]
     summary: NotRequired[str]
+    arguments: NotRequired[str]
 
 
 class ListTaskGroupMembersResponse(TypedDict):
     members: list[TaskGroupMember]
     next: NotRequired[str]
+
+
+class RetryTaskGroupResponse(TypedDict):
+    group: NotRequired[TaskGroup]
+    created: bool
+
+
+class Reference(TypedDict):
+    name: str
+    version: int
+    settled: bool
+    value: NotRequired[str]
+    value_base64: NotRequired[str]
+    final: bool
+    value_task: NotRequired[str]
+    cancelled: bool
+    parts: int
+    task: NotRequired[Task]
+    result: NotRequired[str]
+    result_base64: NotRequired[str]
+
+
+class ReadReferencesResponse(TypedDict):
+    references: list[Reference]
+
+
+class PutReferenceResponse(TypedDict):
+    pass
+
+
+class AddReferencePartResponse(TypedDict):
+    parts: int
+    position: int
+    existed: bool
+    value: NotRequired[str]
+    value_base64: NotRequired[str]
+
+
+class ReferencePart(TypedDict):
+    part: str
+    value: NotRequired[str]
+    value_base64: NotRequired[str]
+
+
+class ListReferencePartsResponse(TypedDict):
+    parts: list[ReferencePart]
+    next: NotRequired[str]
+
+
+class CancelReferenceResponse(TypedDict):
+    pass
+
+
+class DeleteReferenceResponse(TypedDict):
+    pass
+
+
+class CreateSchedulesResponse(TypedDict):
+    ids: list[str]
+
+
+class NewSchedule(TypedDict):
+    task: NewTask
+    start_at_ms: NotRequired[int | None]
+    every_ms: NotRequired[int | None]
+    cron: NotRequired[str | None]
+    time_zone: NotRequired[str | None]
+    end_at_ms: NotRequired[int | None]
+    runs_max: NotRequired[int | None]
+    overlap: NotRequired[Literal["allow", "skip", "replace", "queue"] | None]
+    catch_up: NotRequired[Literal["one", "never", "all"] | None]
+    name: NotRequired[str | None]
+
+
+class NewTaskOutput(TypedDict):
+    code: str
+    payload: NotRequired[str]
+    payload_base64: NotRequired[str]
+    priority: NotRequired[Literal["low", "medium", "high"]]
+    timeout_ms: NotRequired[int]
+    delay_ms: int
+    pool: str
+    label: str
+    traceparent: str
+    tracestate: str
+    unique: NotRequired[str]
+    replace: NotRequired[bool]
+    delay_max_ms: NotRequired[int]
+    expires_ms: NotRequired[int]
+    reference: NotRequired[str]
+    once: NotRequired[str]
+    retry_of: NotRequired[str]
+    key: NotRequired[str]
+
+
+class Schedule(TypedDict):
+    id: str
+    task: NotRequired[NewTaskOutput]
+    start_at_ms: NotRequired[int]
+    every_ms: NotRequired[int]
+    cron: NotRequired[str]
+    time_zone: NotRequired[str]
+    end_at_ms: NotRequired[int]
+    runs_max: NotRequired[int]
+    overlap: NotRequired[Literal["allow", "skip", "replace", "queue"]]
+    catch_up: NotRequired[Literal["one", "never", "all"]]
+    name: NotRequired[str]
+    state: NotRequired[Literal["active", "ended", "cancelled", "paused"]]
+    created_at_ms: int
+    next_at_ms: NotRequired[int]
+    last_at_ms: NotRequired[int]
+    runs: int
+    errors: int
+    skipped: int
+    queued: int
+    message: str
+    requested_start_at_ms: NotRequired[int]
+    last_success_at_ms: NotRequired[int]
+    last_success_task: NotRequired[str]
+    running_task: NotRequired[str]
+    skipped_in_a_row: NotRequired[int]
+
+
+class UpdateScheduleResponse(TypedDict):
+    pass
+
+
+class PauseScheduleResponse(TypedDict):
+    pass
+
+
+class ResumeScheduleResponse(TypedDict):
+    pass
+
+
+class CancelScheduleResponse(TypedDict):
+    pass
 
 
 class DeadLetter(TypedDict):
@@ -423,9 +621,33 @@ class SubmitTasksRequest(TypedDict):
     tasks: list[NewTask]
 
 
+class RetryTaskRequest(TypedDict):
+    delay_ms: NotRequired[int | None]
+    pool: NotRequired[str | None]
+    keep_due: NotRequired[bool | None]
+    fresh: NotRequired[bool | None]
+
+
 class SetProgressRequest(TypedDict):
     percent: NotRequired[int | None]
     message: NotRequired[str | None]
+
+
+class SaveStepRequest(TypedDict):
+    name: str
+    value: NotRequired[str | None]
+
+
+class BeginWaitRequest(TypedDict):
+    name: str
+    kind: Literal["step", "sleep", "signal", "tasks"]
+    timeout_ms: NotRequired[int | None]
+    group: NotRequired[str | None]
+
+
+class SignalTaskRequest(TypedDict):
+    name: str
+    value: NotRequired[str | None]
 
 
 class CreateTaskGroupRequest(TypedDict):
@@ -435,11 +657,54 @@ class CreateTaskGroupRequest(TypedDict):
     tasks: NotRequired[list[NewTaskGroupMember] | None]
     seal: NotRequired[bool | None]
     seal_within_ms: NotRequired[int | None]
+    callback_on_success: NotRequired[bool | None]
 
 
 class AddTaskGroupMembersRequest(TypedDict):
     tasks: list[NewTaskGroupMember]
     seal: NotRequired[bool | None]
+
+
+class ReadReferencesRequest(TypedDict):
+    references: list[str]
+    wait_ms: NotRequired[int | None]
+    versions: NotRequired[list[int] | None]
+
+
+class PutReferenceRequest(TypedDict):
+    value: NotRequired[str | None]
+    value_base64: NotRequired[str | None]
+    final: NotRequired[bool | None]
+    ttl_ms: NotRequired[int | None]
+
+
+class AddReferencePartRequest(TypedDict):
+    part: str
+    value: NotRequired[str | None]
+    value_base64: NotRequired[str | None]
+    ttl_ms: NotRequired[int | None]
+
+
+class CancelReferenceRequest(TypedDict):
+    keep_running: NotRequired[bool | None]
+    ttl_ms: NotRequired[int | None]
+
+
+class CreateSchedulesRequest(TypedDict):
+    schedules: list[NewSchedule]
+
+
+class UpdateScheduleRequest(TypedDict):
+    task: NewTask
+    start_at_ms: NotRequired[int | None]
+    every_ms: NotRequired[int | None]
+    cron: NotRequired[str | None]
+    time_zone: NotRequired[str | None]
+    end_at_ms: NotRequired[int | None]
+    runs_max: NotRequired[int | None]
+    overlap: NotRequired[Literal["allow", "skip", "replace", "queue"] | None]
+    catch_up: NotRequired[Literal["one", "never", "all"] | None]
+    name: NotRequired[str | None]
 
 
 class PutQueueRequest(TypedDict):

@@ -14,6 +14,12 @@ class Settings(TypedDict, total=False):
 
     name: str
     """Name of the code package, unique in the project. Default: the function's."""
+    codec: Literal["json", "typed"]
+    """With "typed", datetime, date, UUID, Decimal, bytes and registered types are allowed."""
+    retry_on: type[BaseException] | tuple[type[BaseException], ...]
+    """Only these exceptions, and Retry, use the function's retries. Default: all."""
+    soft_timeout: Duration
+    """Raises SoftTimeout inside the function after this time. It must be below timeout."""
     retries: int
     """Retries of a failed task. From 0 to 100. Default: 0. Without retry_delay, they back off
     from 1 second to 10 minutes."""
@@ -47,12 +53,23 @@ class Settings(TypedDict, total=False):
     """As rate, for tasks with the same key. Default: unlimited."""
     key_burst: int
     """As burst, with key_rate. At least 1. Default: the starts of a tenth of a second."""
+    instance_concurrency: int
+    """Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
+    Default: 1, or a worker's --threads."""
     secrets: list[str]
     """Secrets that tasks get as environment variables. Give their names. They add to the
     manifest's."""
     allow: list[str]
     """Permissions of the tasks' tokens, such as "post:results". They add to those that the
     application has."""
+    on_abort: str
+    """Code package that is told of tasks that end without an answer. Give its name. It gets
+    timeouts, crashes, losses, cancellations and expiries."""
+    at_most_once: bool
+    """A task that is lost after its start fails, and does not run again. Default: it runs again."""
+    revision: Literal["pinned", "latest"]
+    """With latest, a task runs the revision that is the newest when it starts. Default: pinned,
+    the newest when it is submitted."""
 
 
 # The kind of each value, or the words that it may be.
@@ -72,12 +89,17 @@ SETTING_KINDS: dict[str, str | list[str]] = {
     "burst": "count",
     "key_rate": "rate",
     "key_burst": "count",
+    "instance_concurrency": "count",
     "secrets": "list",
     "allow": "list",
+    "on_abort": "text",
+    "at_most_once": "flag",
+    "revision": ["pinned", "latest"],
 }
 # The fields of PutCode that are not named as their settings.
 RENAMED = {
     "max_concurrency": "concurrency_max",
+    "revision": "revision_policy",
 }
 # The fields of its `limits`.
 LIMITS = {

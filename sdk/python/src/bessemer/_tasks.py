@@ -2,27 +2,54 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+import contextvars
+import time
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar, cast
 
+from . import _metadata as metadata
 from . import _operations as operations
 from . import _schemas as schemas
+from . import hooks
 from ._batches import send_batches, split
 from ._client import Client
+from ._codec import envelope, unpack
 from ._context import default_client
-from ._errors import Rejected, TaskFailed
+from ._errors import Error, Rejected, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
-from ._values import Duration, decode
+from ._journal import read_steps
+from ._options import CallOptions, api_fields, given_options
+from ._values import Duration, check_json, decode, encode
 from ._wait import Wait
 
 V = TypeVar("V", covariant=True)
 
-INVOKE_OPTIONS = {"priority", "timeout_ms", "pool", "label", "key"}
+INVOKE_OPTIONS = {"priority", "timeout_ms", "pool", "label", "key", "traceparent", "tracestate"}
 LOCAL_POLL_MS = 1000
+ERRORS_READ_MAX, ERRORS_SECONDS_MAX = 100, 5
 
 
-def decode_result(body: bytes) -> Any:
-    return decode(body) if body else None
+def decode_result(body: bytes, may_be_typed: bool) -> Any:
+    value = decode(body) if body else None
+    return unpack(value) if may_be_typed else value
+
+
+def with_error(failure: TaskFailed, task: schemas.Task) -> TaskFailed:
+    if error := task.get("error"):
+        failure.error_type, failure.traceback = error.get("type", ""), error.get("traceback", "")
+    if failure.traceback:
+        vars(failure)["__notes__"] = [f"In the task:\n{failure.traceback}"]  # Printed from 3.11.
+    return failure
+
+
+async def read_errors(wait: Wait, results: list[Any]) -> None:
+    """Adds the tracebacks to the failures among `results`, if the token may read their tasks."""
+    deadline = min(wait.request_deadline(), time.monotonic() + ERRORS_SECONDS_MAX)
+    with contextlib.suppress(Error):
+        for failure in [one for one in results if isinstance(one, TaskFailed)][:ERRORS_READ_MAX]:
+            request = operations.get_task(failure.task_id)
+            with_error(failure, await wait.client._call(wait.io, request, deadline))
 
 
 def next_try(task: schemas.Task) -> str | None:
@@ -35,18 +62,31 @@ class TaskHandle(Generic[V]):
     def __init__(self, id: str, *, client: Client | None = None) -> None:
         self.id = id
         self.existed = False
-        """Whether `submit` returned an earlier task with the same `unique` value."""
+        """Whether `submit` returned an earlier task with the same `unique` or `once` value."""
         self._latest = id
         self._client = client or default_client()
 
     def __repr__(self) -> str:
         return f"TaskHandle({self.id!r})"
 
+    @staticmethod
+    def find(reference: str | int, *, client: Client | None = None) -> TaskHandle[Any] | None:
+        """The newest task that was submitted with this reference, or None if none is retained."""
+        return run(find_task(BLOCKING, reference, client or default_client()))
+
+    @staticmethod
+    async def afind(
+        reference: str | int, *, client: Client | None = None
+    ) -> TaskHandle[Any] | None:
+        """The newest task that was submitted with this reference, or None if none is retained."""
+        return await find_task(ASYNCIO, reference, client or default_client())
+
     def result(self, timeout: Duration | None = None) -> V:
         """Waits for the last try's return value. Raises TaskFailed or ResultTimeout."""
         return run(self._result(Wait(BLOCKING, self._client, timeout)))
 
     async def aresult(self, timeout: Duration | None = None) -> V:
+        """Waits for the last try's return value. Raises TaskFailed or ResultTimeout."""
         return await self._result(Wait(ASYNCIO, self._client, timeout))
 
     def status(self) -> schemas.Task:
@@ -54,6 +94,7 @@ class TaskHandle(Generic[V]):
         return run(self._status(BLOCKING))
 
     async def astatus(self) -> schemas.Task:
+        """The latest try, with `state`, `percent`, `message` and the API's other fields."""
         return await self._status(ASYNCIO)
 
     def cancel(self) -> bool:
@@ -61,7 +102,87 @@ class TaskHandle(Generic[V]):
         return run(self._cancel(BLOCKING))
 
     async def acancel(self) -> bool:
+        """Cancels the latest try. Returns False if that had already completed or failed."""
         return await self._cancel(ASYNCIO)
+
+    def retry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
+        """Runs the latest try again, and returns the retry. An unfinished try is not duplicated.
+
+        With `keep_due`, a task that was cancelled during its delay keeps its due time. With
+        `fresh`, the retry starts without the saved steps and signals.
+        """
+        return run(self._retry(BLOCKING, keep_due, fresh))
+
+    async def aretry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
+        """Runs the latest try again, and returns the retry. An unfinished try is not duplicated.
+
+        With `keep_due`, a task that was cancelled during its delay keeps its due time. With
+        `fresh`, the retry starts without the saved steps and signals.
+        """
+        return await self._retry(ASYNCIO, keep_due, fresh)
+
+    def signal(self, name: str, value: object = None) -> Any:
+        """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
+
+        The first signal of a name wins. Returns its value, or None if the token may not read it.
+        Raises Rejected if the last try has ended, or the wait has timed out.
+        """
+        return run(self._signal(BLOCKING, name, value))
+
+    async def asignal(self, name: str, value: object = None) -> Any:
+        """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
+
+        The first signal of a name wins. Returns its value, or None if the token may not read it.
+        Raises Rejected if the last try has ended, or the wait has timed out.
+        """
+        return await self._signal(ASYNCIO, name, value)
+
+    def steps(self) -> list[schemas.Step]:
+        """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
+        return run(read_steps(BLOCKING, self._client, self._latest))[1]
+
+    async def asteps(self) -> list[schemas.Step]:
+        """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
+        return (await read_steps(ASYNCIO, self._client, self._latest))[1]
+
+    async def _signal(self, io: Io, name: str, value: object) -> Any:
+        check_json(value, f"Signal {name!r}", "the value")
+        request = operations.signal_task(self._latest, {"name": name, "value": encode(value)})
+        return decode((await self._client._call(io, request)).get("value", "null"))
+
+    def latest(self) -> TaskHandle[V]:
+        """A handle for the newest try, following manual retries of a cancelled or complete task."""
+        return TaskHandle(run(self._newest(BLOCKING))["id"], client=self._client)
+
+    async def alatest(self) -> TaskHandle[V]:
+        """A handle for the newest try, following manual retries of a cancelled or complete task."""
+        return TaskHandle((await self._newest(ASYNCIO))["id"], client=self._client)
+
+    async def _newest(self, io: Io) -> schemas.Task:
+        # A manual retry may branch off at the first try, which also leaves the history first.
+        try:
+            task = await self._client._call(io, operations.get_task(self.id))
+        except Rejected as error:
+            if error.status != 404 or self._latest == self.id:
+                raise
+            task = await self._client._call(io, operations.get_task(self._latest))
+        while again := task.get("again"):
+            task = await self._client._call(io, operations.get_task(again))
+        return task
+
+    async def _retry(self, io: Io, keep_due: bool, fresh: bool) -> TaskHandle[V]:
+        task = await self._newest(io)
+        id, existed = task["id"], True
+        # The cluster decides whether an unfinished try can start afresh.
+        if "ended_at_ms" in task or fresh:
+            body: schemas.RetryTaskRequest = {"keep_due": True} if keep_due else {}
+            if fresh:
+                body["fresh"] = True
+            response = await self._client._call(io, operations.retry_task(id, body))
+            id, existed = response["id"], response.get("existed", False)
+        handle: TaskHandle[V] = TaskHandle(id, client=self._client)
+        handle.existed = existed
+        return handle
 
     async def _result(self, wait: Wait) -> V:
         # Success is final, so a node can report it without a round trip to the leader.
@@ -82,14 +203,16 @@ class TaskHandle(Generic[V]):
                 self._latest = retry
             elif "ended_at_ms" in task:
                 message = f"{subject} ended in state {task['state']}: {task['message']}"
-                raise TaskFailed(message.removesuffix(": "), task["id"])
+                raise with_error(TaskFailed(message.removesuffix(": "), task["id"]), task)
             else:
                 kind = f"retries {task['original']} and is" if "original" in task else "is"
                 await wait.pause(f"{subject} {kind} {task['state']}; see `bessemer task explain`.")
 
     async def _value(self, wait: Wait, task: schemas.Task, *, stale: bool) -> V:
         request = operations.get_task_result(task["id"], stale=stale)
-        return cast("V", decode(await wait.read(request)) if task.get("result_bytes") else None)
+        body = await wait.read(request) if task.get("result_bytes") else b""
+        may_be_typed = "group" in task or metadata.is_marked(task.get("tracestate"))
+        return cast("V", decode_result(body, may_be_typed))
 
     async def _status(self, io: Io) -> schemas.Task:
         while True:
@@ -111,6 +234,13 @@ class TaskHandle(Generic[V]):
                 return False
 
 
+async def find_task(io: Io, reference: str | int, client: Client) -> TaskHandle[Any] | None:
+    if reference == "":
+        raise ValueError("A reference cannot be empty.")
+    found = await client._call(io, operations.get_reference(str(reference)))
+    return TaskHandle(found["task"]["id"], client=client) if "task" in found else None
+
+
 class Call(Generic[V]):
     """A function with checked arguments, from `Function.call`. Nothing has been sent yet."""
 
@@ -119,6 +249,7 @@ class Call(Generic[V]):
         self._client: Client | None = self._fields.pop("client", None)
         self._key: str | None = self._fields.pop("idempotency_key", None)
         self._member: str | None = self._fields.pop("member", None)
+        self._is_typed: bool = self._fields.pop("is_typed", False)
 
     def __repr__(self) -> str:
         return f"<Call of {self._code}>"
@@ -128,6 +259,7 @@ class Call(Generic[V]):
         return run(self._submit(BLOCKING))
 
     async def asubmit(self) -> TaskHandle[V]:
+        """Creates a task, and returns when it is committed."""
         return await self._submit(ASYNCIO)
 
     def invoke(self, timeout: Duration | None = None) -> V:
@@ -135,6 +267,7 @@ class Call(Generic[V]):
         return run(self._invoke(BLOCKING, timeout))
 
     async def ainvoke(self, timeout: Duration | None = None) -> V:
+        """As `asubmit()` and `aresult(timeout)`, in one request where the options allow it."""
         return await self._invoke(ASYNCIO, timeout)
 
     def _task(self) -> schemas.NewTask:
@@ -142,14 +275,26 @@ class Call(Generic[V]):
         return cast("schemas.NewTask", fields)
 
     async def _submit(self, io: Io) -> TaskHandle[V]:
-        client = self._client or default_client()
+        client = common_client([self])
+        with submitting([self], client) as (call,):
+            return await call._send(io, client)
+
+    async def _send(self, io: Io, client: Client) -> TaskHandle[V]:
         request = operations.submit_tasks({"tasks": [self._task()]}, self._key)
         return handles(await client._call(io, request), client)[0]
 
     async def _invoke(self, io: Io, timeout: Duration | None) -> V:
-        wait = Wait(io, self._client or default_client(), timeout)
-        if not self._fields.keys() <= INVOKE_OPTIONS:
-            return await (await self._submit(io))._result(wait)
+        wait = Wait(io, common_client([self]), timeout)
+        with submitting([self], wait.client) as (call,):
+            if Client._substitute or not call._fields.keys() <= INVOKE_OPTIONS:
+                return await (await call._send(io, wait.client))._result(wait)
+            try:
+                return cast("V", decode_result(await call._invoke_code(io, wait), self._is_typed))
+            except TaskFailed as failure:
+                await read_errors(wait, [failure])
+                raise
+
+    async def _invoke_code(self, io: Io, wait: Wait) -> bytes:
         code, payload = self._code, self._payload.encode()
         request = operations.invoke_code(
             code, payload, wait_ms=wait.poll_ms(), idempotency_key=self._key, **self._fields
@@ -160,7 +305,40 @@ class Call(Generic[V]):
             await wait.pause(f"Task {pending['task']} of {code} is {pending['state']}.")
             request = operations.get_invocation(code, pending["id"], wait_ms=wait.poll_ms())
             response = await wait.response(request)
-        return cast("V", decode_result(response.body))
+        return response.body
+
+    def _outgoing(self, stack: contextlib.ExitStack, client: Client, is_alone: bool) -> Call[V]:
+        if not (hooks._submits or self._is_typed or "tracestate" in self._fields):
+            return self
+        fields = {**self._fields, "idempotency_key": self._key}
+        headers: dict[str, str] = {}
+        if hooks._submits:
+            args, kwargs = envelope(decode(self._payload), True) or ((), {})
+            info = hooks.SubmitInfo(self._code, tuple(args), kwargs, given_options(fields))
+            # With a shared context, each span of a batch would be a child of the one before.
+            context = [] if is_alone else [contextvars.copy_context().run]
+            for hook in tuple(hooks._submits):
+                hooks._enter(stack, hook, info, *context)
+            fields, headers = api_fields(info.options, CallOptions), info.headers
+            if fields.keys() & {"client", "member"} or (
+                "idempotency_key" in fields and not is_alone
+            ):
+                raise ValueError("A hook cannot set client, member, or a batch's idempotency_key.")
+        if state := metadata.write_state(fields.pop("tracestate", None), headers, self._is_typed):
+            parent = fields.get("traceparent") or default_parent(client)
+            fields.update(traceparent=parent, tracestate=state)
+        return Call(self._code, self._payload, fields)
+
+
+def default_parent(client: Client) -> str:
+    return client._traceparent or metadata.placeholder_parent()
+
+
+@contextlib.contextmanager
+def submitting(calls: Sequence[Call[V]], client: Client) -> Iterator[list[Call[V]]]:
+    """Enters the submit hooks, and yields the calls with their final options and metadata."""
+    with contextlib.ExitStack() as stack:
+        yield [call._outgoing(stack, client, len(calls) == 1) for call in calls]
 
 
 def collect(calls: Iterable[Call[V]]) -> list[Call[V]]:
@@ -182,7 +360,7 @@ def common_client(calls: Iterable[Call[object]]) -> Client:
     clients = {call._client for call in calls if call._client}
     if len(clients) > 1:
         raise ValueError("The calls of a batch or a group must use the same client.")
-    return clients.pop() if clients else default_client()
+    return clients.pop() if clients and not Client._substitute else default_client()
 
 
 def submit_all(
@@ -195,6 +373,7 @@ def submit_all(
 async def asubmit_all(
     calls: Iterable[Call[V]], *, idempotency_key: str | None = None
 ) -> list[TaskHandle[V]]:
+    """Submits in order, in atomic requests of up to 1,000 tasks. May raise PartlyApplied."""
     return await submit_batches(ASYNCIO, collect(calls), idempotency_key)
 
 
@@ -202,9 +381,10 @@ async def submit_batches(io: Io, calls: list[Call[V]], key: str | None) -> list[
     if not calls:
         return []
     client = common_client(calls)
-    batches = split([call._task() for call in calls])
-    requests = [operations.submit_tasks({"tasks": batch}) for batch in batches]
-    responses = await send_batches(io, client, requests, key)
+    with submitting(calls, client) as outgoing:
+        batches = split([call._task() for call in outgoing])
+        requests = [operations.submit_tasks({"tasks": batch}) for batch in batches]
+        responses = await send_batches(io, client, requests, key)
     return [handle for response in responses for handle in handles(response, client)]
 
 

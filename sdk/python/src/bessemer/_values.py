@@ -3,31 +3,58 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import math
 import re
+import time
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, Union
 
 Duration = Union[float, timedelta, str]
-"""Seconds, a timedelta, or text with a unit, such as "30s"."""
+"""Seconds, a timedelta, or text such as "30" or "5m"."""
 
 UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+DURATION = re.compile(r"(-?\d+(?:\.\d+)?)(ms|s|m|h|d)?")
 DEPTH_MAX = 100
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
-def milliseconds(value: Duration, name: str) -> int:
+def signed_milliseconds(value: Duration) -> float:
+    """NaN unless it is a duration."""
     if isinstance(value, timedelta):
-        value = value.total_seconds()
-    if isinstance(value, str) and (match := re.fullmatch(r"(\d+)(ms|s|m|h|d)", value)):
-        return int(match[1]) * UNITS_MS[match[2]]
-    if isinstance(value, (int, float)) and 0 <= value < math.inf:
-        return round(value * 1000)
+        return value.total_seconds() * 1000
+    if isinstance(value, str):
+        match = DURATION.fullmatch(value.strip())
+        return float(match[1]) * UNITS_MS[match[2] or "s"] if match else math.nan
+    try:
+        return float(value) * 1000  # Also a Decimal, or one of NumPy's numbers.
+    except (TypeError, ValueError, OverflowError):
+        return math.nan
+
+
+def milliseconds(value: Duration, name: str) -> int:
+    if 0 <= (ms := signed_milliseconds(value)) < math.inf:
+        return round(ms)
     raise ValueError(f'{name} must be 0 or more seconds, a timedelta, or like "30s", not {value!r}')
+
+
+def delay_milliseconds(value: Duration, name: str) -> int:
+    """Takes both forms of a `Retry-After` header. A time that has passed means now."""
+    ms = signed_milliseconds(value)
+    if isinstance(value, str) and value.rstrip().endswith(" GMT"):
+        from email.utils import parsedate_to_datetime  # Slow to import, and rarely needed.
+
+        with contextlib.suppress(TypeError, ValueError, OverflowError):
+            ms = (parsedate_to_datetime(value).timestamp() - time.time()) * 1000
+    if math.isfinite(ms):
+        return max(0, round(ms))
+    raise ValueError(
+        f'{name} must be seconds, a timedelta, an HTTP date, or like "30s", not {value!r}'
+    )
 
 
 def find_problem(value: object, depth: int) -> tuple[str, str] | None:
@@ -50,11 +77,12 @@ def find_problem(value: object, depth: int) -> tuple[str, str] | None:
     return None
 
 
-def check_json(value: object, owner: str, name: str) -> None:
+def check_json(value: object, owner: str, name: str, remedy: str = "") -> None:
     if problem := find_problem(value, 0):
+        remedy = remedy if problem[1].startswith("has the type") else ""
         raise TypeError(
             f"{owner}: {name}{problem[0]} {problem[1]}. Use only JSON values: "
-            "dict, list, str, int, float, bool and None."
+            f"dict, list, str, int, float, bool and None.{remedy}"
         )
 
 

@@ -3,22 +3,33 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import inspect
 import logging
 import traceback
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
+from . import _metadata as metadata
+from . import hooks
+from ._client import LOG
+from ._codec import PAYLOAD_FORM, Arguments, check_flat, envelope, is_packed, pack, unpack
 from ._context import ATTEMPT, Attempt
-from ._errors import PermanentError
+from ._errors import PermanentError, SoftTimeout
 from ._groups import read_results
 from ._io import ASYNCIO, BLOCKING, Io, run
-from ._values import check_json, decode
+from ._journal import Journal, Suspended
+from ._settings import Settings
+from ._soft_timeout import alarm, limited
+from ._values import decode, milliseconds
 from ._wait import Wait
 
-Arguments = tuple[Sequence[Any], Mapping[str, Any]]
-PAYLOAD_FORM = 'Send a payload of the form {"args": [...], "kwargs": {...}}.'
+SHAPES_MAX = 32
+SUSPENSION_CAUGHT = (
+    "The task is suspended at %r, so this attempt's result or error is ignored. "
+    "Do not catch BaseException around a wait."
+)
 
 # Only the runner's loader has a handler of that name. This runs at import, so that the
 # application's own configuration follows it.
@@ -33,14 +44,9 @@ def is_lambda_context(value: object) -> bool:
     return hasattr(type(value), "get_remaining_time_in_millis")
 
 
-def envelope(event: object) -> Arguments | None:
-    """The arguments, if an SDK encoded them."""
-    if isinstance(event, dict) and event and event.keys() <= {"args", "kwargs"}:
-        args, kwargs = event.get("args", []), event.get("kwargs", {})
-        if isinstance(args, list) and isinstance(kwargs, dict):
-            return args, kwargs
-        raise PermanentError(f"args must be a list, and kwargs an object. {PAYLOAD_FORM}")
-    return None
+def is_suspension(error: BaseException) -> bool:
+    """`asyncio.TaskGroup` wraps it in an exception group."""
+    return isinstance(error, Suspended) or any(map(is_suspension, getattr(error, "exceptions", ())))
 
 
 def retry_hint(error: Exception) -> dict[str, bool | str]:
@@ -61,8 +67,12 @@ def queue_records(event: object) -> list[dict[str, Any]]:
 
 
 class Handler:
-    def __init__(self, name: str, function: Callable[..., Any]) -> None:
+    def __init__(self, name: str, function: Callable[..., Any], settings: Settings) -> None:
         self.name, self.function = name, function
+        self.is_typed = settings.get("codec") == "typed"
+        self.soft_seconds = milliseconds(settings.get("soft_timeout") or 0, "soft_timeout") / 1000
+        retry_on: Any = settings.get("retry_on")
+        self.retry_on = tuple(retry_on) if isinstance(retry_on, list) else retry_on
         # A decorator below ours may supply arguments, so only its own signature is binding.
         self.outer = inspect.signature(function, follow_wrapped=False)
         self.inner = inspect.signature(function)
@@ -72,6 +82,14 @@ class Handler:
         self.needs_event = any(
             one.default is one.empty and one.kind != one.VAR_POSITIONAL for one in positional
         )
+        # Binding costs more than an empty task, and its success does not depend on the values.
+        self.valid_shapes: set[tuple[object, ...]] = set()
+
+    def check_shape(self, count: int, *names: str) -> None:
+        if (count, names) not in self.valid_shapes:
+            self.bind([None] * count, dict.fromkeys(names))
+            if len(self.valid_shapes) < SHAPES_MAX:
+                self.valid_shapes.add((count, names))
 
     def bind(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
         for signature in self.inner, self.outer:
@@ -91,66 +109,142 @@ class Handler:
         """Returns the result, or for `async def` a coroutine that the loader runs."""
         variables = context.client_context.custom
         if self.is_async:
-            return self.dispatch(ASYNCIO, event, variables)
-        return run(self.dispatch(BLOCKING, event, variables))
+            return self.dispatch(ASYNCIO, event, variables, context)
+        return run(self.dispatch(BLOCKING, event, variables, context))
 
-    async def dispatch(self, io: Io, event: Any, variables: Mapping[str, str]) -> Any:
+    async def dispatch(
+        self, io: Io, event: Any, variables: Mapping[str, str], context: object = None
+    ) -> Any:
+        hooks.start()
         records = queue_records(event)
         if not records:
-            attempt = Attempt(variables)
+            attempt = Attempt(variables, context)
             args, kwargs = await self.arguments(io, event, attempt)
             try:
-                self.bind(args, kwargs)
+                self.check_shape(len(args), *kwargs)
             except TypeError as error:
                 raise PermanentError(f"{error}. {PAYLOAD_FORM}") from None
-            return await self.call(attempt, args, kwargs)
+            return await self.call(attempt, args, kwargs, self.run_durable)
         if len(records) == 1:
-            return await self.deliver(records[0], variables)
+            return await self.deliver(records[0], Attempt(variables, context))
         failures = []
         for record in records:
             try:
-                await self.deliver(record, variables)
+                await self.deliver(record, Attempt(variables, context))
             except Exception as error:
                 traceback.print_exc()
                 failures.append({"itemIdentifier": record["messageId"], **retry_hint(error)})
         return {"batchItemFailures": failures}
 
-    async def deliver(self, record: dict[str, Any], variables: Mapping[str, str]) -> Any:
-        attempt = Attempt(variables)
+    async def deliver(self, record: dict[str, Any], attempt: Attempt) -> Any:
         attempt.original_id = record["messageId"]
-        attempt.is_retry = int(record["attributes"]["ApproximateReceiveCount"]) > 1
+        attempt.retry = int(record["attributes"]["ApproximateReceiveCount"]) - 1
+        attempt.is_retry, attempt.retries_left = attempt.retry > 0, None
         body = record["body"]
         encoding = record["messageAttributes"].get("bessemer.encoding", {})
         if encoding.get("stringValue") == "base64":
             body = base64.b64decode(body)
-        return await self.call(attempt, [decode(body)] if self.takes_event else [], {})
+        args = [decode(body)] if self.takes_event else []
+        return await self.call(attempt, args, {}, self.run_plain)
 
     async def arguments(self, io: Io, event: Any, attempt: Attempt) -> Arguments:
-        if given := envelope(event):
+        # A schedule cannot carry the marker, but its payload is never a stranger's.
+        is_marked = metadata.is_marked(attempt._variables.get("TRACESTATE"))
+        if given := envelope(event, is_marked or "SCHEDULE_ID" in attempt._variables):
             return given
         fields = event if isinstance(event, dict) else {}
         if attempt.group and {"group", "total", "results_dropped"} <= fields.keys():
             payload = fields.get("payload") or '{"args": []}'
-            args, kwargs = envelope(decode(payload)) or ([decode(payload)], {})
+            args, kwargs = envelope(decode(payload), True) or ([decode(payload)], {})
             if self.takes_event:
-                args = [await read_results(Wait(io, attempt.client, None), "@own"), *args]
+                name = attempt.group if attempt.is_eager else "@own"
+                args = [await read_results(Wait(io, attempt.client, None), name), *args]
             return args, kwargs
         if fields.get("detail-type") == "Scheduled Event":
             return [], {}
         is_passed = self.needs_event if event == {} else self.takes_event
-        return [event] if is_passed else [], {}
+        # In a chain, the event is a result, and the marker is inherited.
+        return [unpack(event) if is_marked else event] if is_passed else [], {}
 
-    async def call(self, attempt: Attempt, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+    async def call(
+        self,
+        attempt: Attempt,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        body: Callable[[Attempt, Arguments], Awaitable[Any]],
+    ) -> Any:
         previous = ATTEMPT.set(attempt)
         try:
-            result = self.function(*args, **kwargs)
-            if self.is_async and inspect.isawaitable(result):
-                result = await result
+            if not hooks._calls:
+                return await body(attempt, (args, kwargs))
+            with contextlib.ExitStack() as stack:
+                info = self.info(attempt, args, kwargs)
+                for hook in tuple(hooks._calls):
+                    hooks._enter(stack, hook, info)
+                return await body(attempt, (args, kwargs))
         finally:
             ATTEMPT.reset(previous)
+            for cleanup in attempt._cleanups:
+                await cleanup
+
+    async def run_plain(self, attempt: Attempt, arguments: Arguments) -> Any:
+        return self.encode_result(await self.apply(*arguments), attempt)
+
+    async def run_durable(self, attempt: Attempt, arguments: Arguments) -> Any:
+        """Returns normally from an open wait, so that no hook sees an error."""
+        journal = attempt._journal = Journal(attempt, is_typed=self.is_typed)
         try:
-            check_json(result, f"{self.name}()", "the result")
+            result = await self.run_plain(attempt, arguments)
+            if not attempt.is_suspended:
+                return result
+            LOG.warning(SUSPENSION_CAUGHT, journal.open_wait)
+        except Exception as error:
+            if self.is_async and not isinstance(error, SoftTimeout):
+                await journal.drain(ASYNCIO)
+            if not attempt.is_suspended:
+                raise
+            LOG.warning(SUSPENSION_CAUGHT, journal.open_wait, exc_info=True)
+        except BaseException as error:
+            if not (attempt.is_suspended and is_suspension(error)):
+                raise
+        finally:
+            journal.is_closed, attempt._journal = True, None
+        # The cluster discards this result. `bessemer worker` prints it.
+        return {"$bessemer": "suspended", "name": journal.open_wait}
+
+    def info(
+        self, attempt: Attempt, args: Sequence[Any], kwargs: Mapping[str, Any]
+    ) -> hooks.CallInfo:
+        parent, state = map(attempt._variables.get, ("TRACEPARENT", "TRACESTATE"))
+        trace = metadata.real_parent(parent), ",".join(metadata.foreign_members(state)) or None
+        headers = metadata.read_headers(state)
+        return hooks.CallInfo(self.name, tuple(args), kwargs, headers, *trace, attempt)
+
+    async def apply(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        seconds = self.soft_seconds
+        try:
+            with alarm(seconds) if seconds else contextlib.nullcontext():
+                result = self.function(*args, **kwargs)
+            if self.is_async and inspect.isawaitable(result):
+                result = await (limited(result, seconds) if seconds else result)
+            return result
+        except Exception as error:
+            is_listed = self.retry_on is None or isinstance(error, self.retry_on)
+            if not is_listed and "bessemer_retry" not in dir(error):
+                vars(error)["bessemer_retry"] = False
+            raise
+
+    def encode_result(self, result: Any, attempt: Attempt) -> Any:
+        """A caller without the codec gets the JSON forms alone."""
+        if result is None:
+            return None
+        try:
+            packed = pack(result, self.is_typed)
+            check_flat(packed["value"], f"{self.name}()", "the result", self.is_typed)
         except TypeError as error:
             # A retry would repeat the function's effects, and fail in the same way.
             raise PermanentError(str(error)) from None
-        return result
+        is_marked = metadata.is_marked(attempt._variables.get("TRACESTATE"))
+        # A result that only looks packed is packed too, wherever its reader would unpack it.
+        is_ambiguous = is_packed(packed["value"]) and (is_marked or attempt.group)
+        return packed if is_ambiguous or (is_marked and packed["types"]) else packed["value"]

@@ -8,12 +8,12 @@ import json
 import os
 import sys
 import traceback
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from . import __version__
 from ._config import DESCRIBING
-from ._functions import Function, deployed_elsewhere
+from ._functions import EXTRA_POOLS, Function, deployed_elsewhere
 from ._imports import missing_imports
 from ._worker import Handler
 
@@ -44,7 +44,7 @@ def entry(function: Function[..., Any, Any], handler: str) -> dict[str, Any]:
     return {
         "name": function.name,
         "handler": handler,
-        "file": os.path.relpath(code.co_filename),
+        "file": os.path.relpath(os.path.realpath(code.co_filename)),
         "line": code.co_firstlineno,
         "settings": function._settings,
         "arguments": function._handler.arity(),
@@ -73,6 +73,17 @@ def functions(modules: list[str]) -> list[dict[str, Any]]:
     return list(entries.values())
 
 
+def omitted(deployed: set[str]) -> list[dict[str, Any]]:
+    """The functions of the other loaded modules."""
+    found = {}
+    for module in [one for one in list(sys.modules.values()) if type(one) is ModuleType]:
+        for value in list(vars(module).values()):
+            if type(value) is Function and value.__wrapped__ is not deployed_elsewhere:
+                about = {key: entry(value, "")[key] for key in ("name", "file", "line")}
+                found[value.name] = {**about, "module": value.__wrapped__.__module__}
+    return [about for name, about in sorted(found.items()) if name not in deployed]
+
+
 def main() -> None:
     os.environ[DESCRIBING] = "1"
     sys.dont_write_bytecode = True
@@ -84,8 +95,15 @@ def main() -> None:
         found = functions([path.replace(os.sep, ".") for path in paths])
         sdk = {"version": __version__, "path": SDK}
         described = {"version": 1, "runtime": "python", "sdk": sdk, "functions": found}
+        if others := omitted({function["name"] for function in found}):
+            described["omitted"] = others
+        if EXTRA_POOLS:
+            described["pools"] = sorted(EXTRA_POOLS)
         if source := os.environ.get("BESSEMER_DESCRIBE_SOURCE"):
             described["warnings"] = sorted(set(missing_imports(source)))
+        if celery := sys.modules.get("bessemer.celery._entry"):
+            more = celery.describe()
+            described.update(more, functions=found + more["functions"])
         json.dump(described, output)
 
 

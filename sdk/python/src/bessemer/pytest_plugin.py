@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .testing import LocalCluster, local_cluster
+from .testing import LocalCluster, Submitted, eager, local_cluster, record
 
 MANIFEST = "bessemer.app.toml"
 
@@ -14,6 +14,20 @@ MANIFEST = "bessemer.app.toml"
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("bessemer_manifest", "The manifest of bessemer_app, relative to the rootdir.")
     parser.addini("bessemer_env", "The manifest's environment that bessemer_app deploys.")
+
+
+@pytest.fixture
+def bessemer_eager() -> Iterator[list[Submitted]]:
+    """Runs the test's tasks inside their submits, and lists them."""
+    with eager() as calls:
+        yield calls
+
+
+@pytest.fixture
+def bessemer_record() -> Iterator[list[Submitted]]:
+    """Lists the test's tasks, and runs none."""
+    with record() as calls:
+        yield calls
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""A real, temporary cluster for tests. `pytest_plugin` has fixtures for it."""
+"""Runs or records tasks in a test, or starts a real cluster. `pytest_plugin` has fixtures."""
 
 from __future__ import annotations
 
@@ -11,17 +11,42 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from unittest import mock
 
 from . import _context
 from ._client import Client
+from ._eager import EagerClient
+from ._eager import Submitted as Submitted
 from ._errors import ConfigurationError, Error
 
 START_SECONDS_MAX = 90
 STOP_SECONDS_MAX = 40
 COMMAND_SECONDS_MAX = 600
+
+
+@contextlib.contextmanager
+def eager(
+    *, propagate: bool = False, signals: Mapping[str, object] | None = None
+) -> Iterator[list[Submitted]]:
+    """Runs each task inside its submit, in all threads, and yields the list of those submitted.
+
+    Delays and sleeps are skipped. As on a cluster, `result` reports a failure; with `propagate`,
+    the submit raises the last try's exception. Every task gets the `signals`, by name. A wait for
+    another signal times out at once, or raises StepError if it has no timeout.
+    """
+    client = EagerClient(runs=True, propagate=propagate, signals=dict(signals or {}))
+    with mock.patch.object(Client, "_substitute", client):
+        yield client.calls
+
+
+@contextlib.contextmanager
+def record() -> Iterator[list[Submitted]]:
+    """Yields a list that gets each submitted task, from all threads. None of them runs."""
+    client = EagerClient(runs=False, propagate=False)
+    with mock.patch.object(Client, "_substitute", client):
+        yield client.calls
 
 
 class LocalCluster:

@@ -1,0 +1,120 @@
+// The typed codec: `{"$bessemer": "typed", "value": JSON, "types": [[PATH, NAME], ...]}`.
+// Invariant: only the paths in `types` are converted, inner ones first, so no user data is taken
+// for a marker. The Python SDK's _codec.py has the same format.
+
+const { isDate, isUint8Array } = require("node:util").types;
+const { FUNCTION, NAME, expect } = require("./options.js");
+
+/** @typedef {[path: (string | number)[], name: string]} Entry */
+/** @typedef {{ encode(value: any): unknown, decode(value: any): unknown }} Conversion */
+
+const DEPTH_MAX = 100;
+/** Python's types that JavaScript has no class for. */
+const TEXT_TYPES = ["date", "uuid", "decimal"];
+
+class TypedValue {
+  /** @param {string} type @param {string} value */
+  constructor(type, value) {
+    this.type = expect("The type of a TypedValue", type, [
+      "date, uuid or decimal",
+      (name) => TEXT_TYPES.includes(name),
+    ]);
+    this.value = expect("The value of a TypedValue", value, NAME);
+  }
+
+  toString() {
+    return this.value;
+  }
+}
+
+/** @type {Map<string, Conversion & { type: Function }>} */
+const registered = new Map();
+
+/** @type {(type: Function, name: string, conversion: Conversion) => void} */
+function registerType(type, name, conversion) {
+  expect("The name of a type", name, NAME);
+  expect(`The class of ${name}`, type, FUNCTION);
+  const encode = expect(`encode of ${name}`, conversion?.encode, FUNCTION);
+  const decode = expect(`decode of ${name}`, conversion?.decode, FUNCTION);
+  if (type === Object || type === Array) {
+    throw new TypeError(`${type.name} is built in. Register a class of your own.`);
+  }
+  const other = registered.get(name)?.type ?? type;
+  if (other.name !== type.name) {
+    throw new TypeError(`The name ${name} is taken by ${other.name}. Choose another.`);
+  }
+  registered.set(name, { type, encode, decode });
+}
+
+/** @type {(value: any) => [name: string, encoded: unknown] | undefined} */
+function convert(value) {
+  for (let at = Object.getPrototypeOf(value); at; at = Object.getPrototypeOf(at)) {
+    for (const [name, { type, encode }] of registered) {
+      if (type.prototype === at) return [name, encode(value)];
+    }
+  }
+  if (value instanceof TypedValue) return [value.type, value.value];
+  // An invalid date is then refused as NaN.
+  if (isDate(value)) return ["datetime", value.toJSON() ?? Number.NaN];
+  if (isUint8Array(value)) return ["bytes", Buffer.from(value).toString("base64")];
+}
+
+/** @type {(name: string, value: any) => unknown} */
+function restore(name, value) {
+  const conversion = registered.get(name);
+  if (conversion) return conversion.decode(value);
+  if (name === "datetime") return new Date(/T.*[Z+-]/.test(value) ? value : `${value}Z`);
+  if (name === "bytes") return Buffer.from(value, "base64");
+  if (TEXT_TYPES.includes(name)) return new TypedValue(name, value);
+  throw new TypeError(`The type ${name} is unknown here. Call registerType.`);
+}
+
+/**
+ * Appends to `types`. It leaves an unknown class in place, for `expectJson` to name.
+ * @type {(value: any, path: Entry[0], types: Entry[], depth: number) => any}
+ */
+function flatten(value, path, types, depth) {
+  if (value === null || value === undefined) return value;
+  if (depth > DEPTH_MAX) {
+    throw new TypeError(`A value is circular, or nested more than ${DEPTH_MAX} levels deep.`);
+  }
+  const converted = convert(value);
+  if (converted) {
+    const flat = flatten(converted[1] ?? null, path, types, depth + 1);
+    types.push([path, converted[0]]);
+    return flat;
+  }
+  /** @type {(item: unknown, key: string | number) => unknown} */
+  const inner = (item, key) => flatten(item, [...path, key], types, depth + 1);
+  if (Array.isArray(value)) return value.map(inner);
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype && Object.getPrototypeOf(prototype)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, inner(item, key)]));
+}
+
+/** @param {any} value @param {boolean} isTyped */
+function pack(value, isTyped) {
+  /** @type {Entry[]} */
+  const types = [];
+  return { $bessemer: "typed", value: isTyped ? flatten(value, [], types, 0) : value, types };
+}
+
+/** @param {any} value */
+const isPacked = (value) => value?.$bessemer === "typed";
+
+/** Converts in place. Anything that is not packed is returned unchanged. @param {any} packed */
+function unpack(packed) {
+  if (!isPacked(packed)) return packed;
+  for (const [path, name] of packed.types) {
+    let [parent, key] = [packed, "value"];
+    for (const step of path) {
+      [parent, key] = [parent[key], step];
+      // An inherited key could reach a prototype.
+      if (!Object.hasOwn(parent, key)) throw new TypeError(`A typed value has no part ${key}.`);
+    }
+    parent[key] = restore(name, parent[key]);
+  }
+  return packed.value;
+}
+
+module.exports = { TypedValue, isPacked, pack, registerType, unpack };

@@ -1,0 +1,171 @@
+// One attempt's view of its run's journal, which is loaded on first use.
+// Invariant: no step runs while a wait is requested, because an open wait makes the cluster refuse
+// its result.
+
+const { createHash } = require("node:crypto");
+const { setImmediate } = require("node:timers/promises");
+const { Client, send } = require("./client.js");
+const { Rejected, StepError, isRejected } = require("./errors.js");
+const { readJournal } = require("./handles.js");
+const operations = require("./operations.js");
+
+/** @import { Request } from "./client.js" */
+/** @import { Variables } from "./context.js" */
+/** @import { BeginWaitRequest, Step } from "./schemas.js" */
+
+const ROWS_MAX = 1000;
+const SUSPENDED = Symbol("suspended");
+
+/** The task's own cluster, whatever `configure` has selected. */
+const client = new Client();
+/** @type {WeakMap<Variables, Journal>} */
+const journals = new WeakMap();
+
+/** A new one each time, so that the code awaiting it can be collected. @returns {Promise<never>} */
+const never = () => new Promise(() => {});
+
+class Journal {
+  run = "";
+  isSuspended = false;
+  openWait = "";
+  #variables;
+  #hasEnded = false;
+  /** @type {Promise<void> | undefined} */
+  #loading;
+  /** As they were at the load. @type {Map<string, Step>} */
+  #rows = new Map();
+  /** The names that this attempt has used. @type {Set<string>} */
+  #used = new Set();
+  /** How many of those are not in `#rows`. */
+  #added = 0;
+  /** @type {Set<Promise<unknown>>} */
+  #running = new Set();
+  /** The request of a wait, while it is in flight. @type {Promise<unknown> | undefined} */
+  #waiting;
+  #leave = () => {};
+
+  /** @param {Variables} variables @param {boolean} isTyped */
+  constructor(variables, isTyped) {
+    this.#variables = variables;
+    this.taskId = `${variables.TASK_ID}`;
+    this.isTyped = isTyped;
+    journals.set(variables, this);
+  }
+
+  /** Resolves to the function's result, or to SUSPENDED. @param {() => unknown} run */
+  async during(run) {
+    const outcome = new Promise((resolve, reject) => {
+      this.#leave = () => resolve(SUSPENDED);
+      Promise.resolve(run()).then(resolve, reject);
+    });
+    await outcome.catch(() => {});
+    this.#hasEnded = true;
+    // `Promise.all` rejects at the first error. A retry must not repeat the other steps.
+    await Promise.allSettled([...this.#running, this.#waiting]);
+    return this.isSuspended ? SUSPENDED : outcome;
+  }
+
+  /** The Python SDK computes the same. @param {string} name */
+  key(name) {
+    return createHash("sha256").update(`${this.run}\n${name}`).digest("hex").slice(0, 32);
+  }
+
+  /**
+   * Reserves the name, and calls `work` with its stored row. A failure frees the name.
+   * @template T
+   * @param {string} name @param {Step["kind"]} kind @param {(row?: Step) => Promise<T>} work
+   */
+  async use(name, kind, work) {
+    while (this.#waiting) await this.#waiting;
+    if (this.#hasEnded) return never();
+    const running = this.#reserve(name, kind, work);
+    this.#running.add(running);
+    return running.finally(() => this.#running.delete(running));
+  }
+
+  /** @type {<T>(name: string, kind: unknown, work: (row?: Step) => Promise<T>) => Promise<T>} */
+  async #reserve(name, kind, work) {
+    this.#loading ??= this.#load().catch((error) => {
+      this.#loading = undefined;
+      throw error;
+    });
+    await this.#loading;
+    const row = this.#rows.get(name);
+    if (this.#used.has(name)) {
+      throw new StepError(`The step name ${name} is used twice. In a loop, add the index to it.`);
+    }
+    if (row && row.kind !== kind) {
+      throw new StepError(`${name} is stored with the kind ${row.kind}, not ${kind}. Rename it.`);
+    }
+    if (!row && this.#rows.size + this.#added >= ROWS_MAX) {
+      throw new StepError(`A run has at most ${ROWS_MAX} steps. Continue in another task.`);
+    }
+    this.#used.add(name);
+    if (!row) this.#added += 1;
+    try {
+      return await work(row);
+    } catch (error) {
+      this.#used.delete(name);
+      if (!row) this.#added -= 1;
+      throw error;
+    }
+  }
+
+  async #load() {
+    const { RESERVED_COUNT, BESSEMER_TOKEN, BESSEMER_EAGER } = this.#variables;
+    if (RESERVED_COUNT) {
+      throw new StepError("A queue worker cannot use steps. Submit a task from it.");
+    }
+    if (!BESSEMER_TOKEN && !BESSEMER_EAGER) {
+      throw new StepError("Steps need the task's token. Run it on a cluster, or in testing.eager.");
+    }
+    const { run, steps } = await readJournal(this.taskId, (request) => this.#send(request));
+    this.run = run;
+    this.#rows = new Map(steps.map((row) => [row.name, row]));
+  }
+
+  /** @param {string} name @param {string} value */
+  save(name, value) {
+    return this.#send(operations.saveStep(this.taskId, { name, value }));
+  }
+
+  /** Resolves to the outcome, or suspends and never settles. @param {BeginWaitRequest} wait */
+  async wait(wait) {
+    do {
+      await Promise.allSettled([...this.#running, this.#waiting]);
+      // Lets a finished step start the next one, or fail the function.
+      await setImmediate();
+    } while (this.#running.size > 0 || this.#waiting);
+    if (this.#hasEnded) return never();
+    const request = this.#send(operations.beginWait(this.taskId, wait)).then((row) => {
+      if (row.state === "open") this.#suspend(wait.name);
+      return row;
+    });
+    this.#waiting = request.catch(() => {});
+    await this.#waiting;
+    this.#waiting = undefined;
+    return this.isSuspended ? never() : request;
+  }
+
+  #suspend(name = "") {
+    this.openWait = name;
+    this.isSuspended = true;
+    this.#hasEnded = true;
+    this.#leave();
+  }
+
+  /** @type {<T>(request: Request<T>) => Promise<T>} */
+  async #send(request) {
+    try {
+      return await send(client, request, { token: this.#variables.BESSEMER_TOKEN });
+    } catch (cause) {
+      if (!(cause instanceof Rejected)) throw cause;
+      // An earlier wait was opened, but its response was lost.
+      if (isRejected(cause, "TaskSuspending")) this.#suspend();
+      const isPermanent = [400, 413].includes(cause.status) || cause.code === "RunBusy";
+      throw isPermanent ? new StepError(cause.message, { cause }) : cause;
+    }
+  }
+}
+
+module.exports = { Journal, SUSPENDED, journals };

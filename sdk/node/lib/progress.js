@@ -1,0 +1,29 @@
+// Reports a task's progress. Invariant: a report never fails the task that makes it.
+
+const { send } = require("./client.js");
+const operations = require("./operations.js");
+
+const MESSAGE_BYTES_MAX = 1024;
+const TIMEOUT_MS = 10_000;
+
+/** Ends between characters, and replaces lone surrogates. @param {string} text */
+function truncate(text) {
+  const bytes = new Uint8Array(MESSAGE_BYTES_MAX);
+  const { written } = new TextEncoder().encodeInto(text, bytes);
+  return new TextDecoder().decode(bytes.subarray(0, written));
+}
+
+/** @type {(taskId: string, percent: number, message?: string) => Promise<void>} */
+async function reportProgress(taskId, percent, message) {
+  try {
+    const request = operations.setProgress(taskId, {
+      percent: Math.min(100, Math.max(0, Math.floor(Number(percent)) || 0)),
+      message: truncate(String(message ?? "")),
+    });
+    await send(undefined, request, { timeoutMs: TIMEOUT_MS });
+  } catch (error) {
+    console.warn(`Cannot report progress: ${error}`);
+  }
+}
+
+module.exports = { reportProgress };

@@ -1,0 +1,186 @@
+// Durable steps and waits.
+// Invariant: a step returns its decoded stored value, so that every attempt sees the same.
+
+const { AsyncLocalStorage } = require("node:async_hooks");
+const { randomUUID } = require("node:crypto");
+const { isPacked, pack, unpack } = require("./codec.js");
+const { attemptVariables, isInTask } = require("./context.js");
+const { GroupFailed, StepError, TaskFailed, WaitTimeout, isRejected } = require("./errors.js");
+const { create } = require("./group.js");
+const { GroupHandle } = require("./handles.js");
+const { journals } = require("./journal.js");
+const { codecRemedy, decodeField, expectJson } = require("./json.js");
+const { DELAY, FLAG, FUNCTION, check, expect } = require("./options.js");
+const { Call, collect } = require("./task.js");
+
+/** @import * as api from "./api.js" */
+/** @import { Journal } from "./journal.js" */
+
+const NAME_BYTES_MAX = 255;
+const VALUE_BYTES_MAX = 65_536;
+const WAIT_MS_MAX = 366 * 86_400_000;
+
+/** @type {AsyncLocalStorage<{ journal?: Journal, name: string, key: string }>} */
+const inStep = new AsyncLocalStorage();
+
+const currentJournal = () => journals.get(attemptVariables() ?? {});
+
+/** In eager mode, a task can run inside a step of another. */
+function runningStep() {
+  const running = inStep.getStore();
+  return running?.journal === currentJournal() ? running : undefined;
+}
+
+/** Checks that a step or wait may start here. Undefined outside a task. @param {string} name */
+function journalFor(name) {
+  const isText = typeof name === "string" && /^\P{Surrogate}+$/u.test(name);
+  if (!isText || Buffer.byteLength(name) > NAME_BYTES_MAX) {
+    throw new StepError(`A step's name must be text of 1 to ${NAME_BYTES_MAX} bytes.`);
+  }
+  if (/\p{Control}/u.test(name)) {
+    throw new StepError(`The name ${JSON.stringify(name)} has a control character. Remove it.`);
+  }
+  const outer = runningStep();
+  if (outer) throw new StepError(`${name} is inside the step ${outer.name}. Move it out.`);
+  const journal = currentJournal();
+  if (!journal && isInTask()) {
+    throw new StepError(`${name} is outside a task function. Define the handler with task().`);
+  }
+  return journal;
+}
+
+/** For checks that a retry would fail too. @type {<T>(validate: () => T) => T} */
+function orStepError(validate) {
+  try {
+    return validate();
+  } catch (error) {
+    throw new StepError(/** @type {Error} */ (error).message);
+  }
+}
+
+/** @type {(name: string, result: unknown, isTyped: boolean) => string} */
+function encode(name, result, isTyped) {
+  const what = `The result of step ${name}`;
+  const text = orStepError(() => {
+    const packed = pack(result ?? null, isTyped);
+    expectJson(what, "result", packed.value, codecRemedy(isTyped));
+    return JSON.stringify(
+      packed.types.length > 0 || isPacked(packed.value) ? packed : packed.value,
+    );
+  });
+  if (Buffer.byteLength(text) <= VALUE_BYTES_MAX) return text;
+  throw new StepError(
+    `${what} has more than ${VALUE_BYTES_MAX} bytes. Store it elsewhere, and return its address.`,
+  );
+}
+
+/** @type {(name: string, run: Function, ...args: unknown[]) => Promise<any>} */
+async function step(name, run, ...args) {
+  const journal = journalFor(name);
+  orStepError(() => expect(`The second argument of step ${name}`, run, FUNCTION));
+  /** @param {string} key */
+  const call = (key) => inStep.run({ journal, name, key }, async () => run(...args));
+  if (!journal) return (await call(randomUUID().replaceAll("-", ""))) ?? null;
+  const { value } = await journal.use(
+    name,
+    "step",
+    async (row) =>
+      row ?? journal.save(name, encode(name, await call(journal.key(name)), journal.isTyped)),
+  );
+  return unpack(decodeField(value));
+}
+
+function stepKey() {
+  const running = runningStep();
+  if (!running) throw new StepError("No step is running. Call stepKey in a step's function.");
+  return running.key;
+}
+
+/**
+ * Returns their group. Members are named by position: another attempt may compute other arguments.
+ * @param {Journal} journal @param {string} name @param {api.Call[]} calls
+ */
+async function submitChildren(journal, name, calls) {
+  if (calls.length === 0) return undefined;
+  const group = `steps-${journal.run}-${journal.key(name)}`;
+  const members = calls.map(({ task, options }, index) => ({
+    ...task,
+    name: options.member ?? `child-${index}`,
+  }));
+  try {
+    await Call.submitting(calls, (outgoing) => create(group, members, outgoing, {}));
+  } catch (error) {
+    // An earlier attempt has sealed it with other members.
+    if (!isRejected(error, "TaskGroupClosed")) throw error;
+  }
+  return group;
+}
+
+/**
+ * @param {string} name
+ * @param {"sleep" | "signal" | "tasks"} kind
+ * @param {number} [timeout_ms]
+ * @param {api.Call[]} [calls]
+ * @returns {Promise<Partial<api.schemas.Step>>}
+ */
+async function wait(name, kind, timeout_ms, calls = []) {
+  const journal = journalFor(name);
+  if (!journal) {
+    throw new StepError(`Only a task can wait for ${name}. In a test, submit it in testing.eager.`);
+  }
+  if ((timeout_ms ?? 0) > WAIT_MS_MAX) {
+    throw new StepError(`The wait ${name} is longer than 366 days. Shorten it.`);
+  }
+  const { stored, group } = await journal.use(name, kind, async (stored) => ({
+    stored,
+    group: stored ? stored.group : await submitChildren(journal, name, calls),
+  }));
+  if (kind === "tasks" && !group) return {};
+  const row =
+    stored && stored.state !== "open"
+      ? stored
+      : await journal.wait({ name, kind, timeout_ms, group });
+  if (row.state === "timed_out") throw new WaitTimeout(`The wait ${name} timed out.`);
+  return row;
+}
+
+/** @param {string} name @param {number} ms */
+async function sleep(name, ms) {
+  orStepError(() => expect("The second argument of sleep(name, ms)", ms, DELAY));
+  await wait(name, "sleep", Math.max(0, Math.ceil(ms)));
+}
+
+/** @param {string} name @param {{ timeoutMs?: number }} options */
+async function waitSignal(name, options = {}) {
+  const { timeoutMs } = orStepError(() => check("waitSignal", options, { timeoutMs: DELAY }));
+  return decodeField((await wait(name, "signal", timeoutMs)).value);
+}
+
+/** A retry would read the same outcome. @param {Error} error */
+const permanent = (error) => Object.assign(error, { bessemerRetry: false });
+
+/**
+ * @param {string} name
+ * @param {Iterable<api.Call>} given
+ * @param {{ timeoutMs?: number, returnErrors?: boolean }} options
+ * @returns {Promise<any[]>}
+ */
+async function waitTasks(name, given, options = {}) {
+  const { timeoutMs } = orStepError(() =>
+    check("waitTasks", options, { timeoutMs: DELAY, returnErrors: FLAG }),
+  );
+  const { calls, client } = collect("waitTasks", given);
+  if (client)
+    throw new StepError(`The calls of ${name} use the task's token. Remove their client.`);
+  const { group } = await wait(name, "tasks", timeoutMs, calls);
+  if (!group) return [];
+  /** @type {unknown[]} */
+  const results = await new GroupHandle(group).results().catch((error) => {
+    throw error instanceof GroupFailed ? permanent(error) : error;
+  });
+  const failure = results.find((result) => result instanceof TaskFailed);
+  if (failure && !options.returnErrors) throw permanent(failure);
+  return results;
+}
+
+module.exports = { sleep, step, stepKey, waitSignal, waitTasks };

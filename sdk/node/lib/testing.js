@@ -1,0 +1,308 @@
+// Serves the SDK's requests in this process, so that tests use its real encoding and handles.
+
+const { randomUUID } = require("node:crypto");
+const { substitutes } = require("./client.js");
+const { ConfigurationError, PermanentError, Rejected, StepError } = require("./errors.js");
+const { decodeArguments, expectJson } = require("./json.js");
+const { readHeaders, realTrace } = require("./metadata.js");
+const { FLAG, FUNCTION, OBJECT, check, expect } = require("./options.js");
+const { defined } = require("./task.js");
+const { handleEvent } = require("./worker.js");
+
+/** @import * as api from "./api.js" */
+/** @typedef {Record<string, any>} Json */
+
+const RESULT_BYTES_MAX = 2 ** 20;
+/** @type {Json} */
+const MEMBER_STATES = { waiting: "pending", running: "pending", error: "failed" };
+/** @type {Json} */
+const SCHEDULE_STATES = { pause: "paused", resume: "active", cancel: "cancelled" };
+
+const newId = () => randomUUID().replaceAll("-", "").slice(0, 24);
+
+/** @type {(row: Json, state: string, more?: Json) => Json} */
+const end = (row, state, more) => Object.assign(row, { state, ended_at_ms: Date.now(), ...more });
+
+/** @type {(rows: Map<string, Json>, name: string, kind: string) => Json} */
+function find(rows, name, kind) {
+  const row = rows.get(name);
+  if (row) return row;
+  throw new Rejected(404, `${kind}Missing`, `${kind} ${name} does not exist in this test`);
+}
+
+class Eager {
+  /** @type {api.Submitted[]} */
+  calls = [];
+  tasks = new Map();
+  results = new Map();
+  groups = new Map();
+  schedules = new Map();
+  responses = new Map();
+  unique = new Map();
+  once = new Map();
+  journals = new Map();
+
+  /** @param {boolean} runs @param {{ propagate?: boolean, signals?: Json }} options */
+  constructor(runs, { propagate = false, signals = {} } = {}) {
+    this.signals = expectJson("Option signals of eager", "signals", signals);
+    this.runs = runs;
+    this.propagate = propagate;
+  }
+
+  /** @param {Json} request @param {import("./client.js").SendOptions} options */
+  async send({ path, query, body: given }, { idempotencyKey, trace } = {}) {
+    if (this.responses.has(idempotencyKey)) return this.responses.get(idempotencyKey);
+    const [, kind, name, action] = path.split("/").map(decodeURIComponent);
+    if (action === "retry") {
+      throw new ConfigurationError("A manual retry needs a cluster. Use `bessemer dev`.");
+    }
+    const body = given && JSON.parse(JSON.stringify(given));
+    /** @type {Json} */
+    let value;
+    if (kind === "tasks") value = name ? this.task(name, action, body) : await this.submit(body);
+    else if (kind === "task-groups") value = await this.group(name, action, body, trace);
+    else if (kind === "schedules") value = this.schedule(name, action, body);
+    else if (kind === "references")
+      value = { task: [...this.tasks.values()].filter((task) => task.reference === name).pop() };
+    else
+      throw new ConfigurationError("Queues need a cluster. Use `bessemer dev`, or mock the queue.");
+    if (query?.wait_ms !== undefined && !value.ended_at_ms && !this.runs) {
+      throw new ConfigurationError("A recorded task has no result. Use testing.eager().");
+    }
+    if (idempotencyKey) this.responses.set(idempotencyKey, value);
+    return value;
+  }
+
+  /** @type {(task: Json, group?: string) => api.Submitted} */
+  describe({ code, payload, name: _, traceparent, tracestate, ...fields }, group) {
+    if (this.runs && !defined.has(code)) {
+      throw new Rejected(404, "CodeMissing", `No function ${code} is defined. Import its module`);
+    }
+    const options = Object.entries({ ...fields, ...realTrace(traceparent, tracestate) }).map(
+      ([key, value]) => [key.replace(/_./g, (text) => text[1].toUpperCase()), value],
+    );
+    return {
+      id: newId(),
+      name: code,
+      args: decodeArguments(JSON.parse(payload), true),
+      options: Object.fromEntries(options),
+      headers: readHeaders(tracestate),
+      group,
+    };
+  }
+
+  /** @type {(fields: Json, call: api.Submitted) => Json} */
+  create(fields, call) {
+    const { id, group } = call;
+    const defaults = { state: "waiting", message: "", percent: 0, label: "", pool: "default" };
+    this.calls.push(call);
+    this.tasks.set(id, { ...defaults, ...fields, id, group, created_at_ms: Date.now() });
+    return this.tasks.get(id);
+  }
+
+  /** @param {{ tasks: Json[] }} body */
+  async submit({ tasks }) {
+    const calls = tasks.map((fields) => this.describe(fields));
+    const existed = tasks.map((fields, index) => {
+      const once = JSON.stringify([fields.code, fields.once]);
+      if (this.once.has(once)) {
+        calls[index] = this.once.get(once);
+        return true;
+      }
+      const key = JSON.stringify([fields.code, fields.unique]);
+      const holder = this.unique.get(key);
+      const state = holder && this.latest(holder.id).state;
+      const isNew = state !== "waiting" && (state !== "running" || fields.replace);
+      if (fields.once) this.once.set(once, isNew ? calls[index] : holder);
+      if (isNew) {
+        if (this.create(fields, calls[index]).unique) this.unique.set(key, calls[index]);
+        return false;
+      }
+      calls[index] = { ...calls[index], id: holder.id };
+      if (fields.replace) {
+        Object.assign(holder, calls[index]);
+        Object.assign(this.tasks.get(holder.id), fields);
+      }
+      return true;
+    });
+    for (const { id } of calls) await this.execute(this.tasks.get(id));
+    return { ids: calls.map(({ id }) => id), existed };
+  }
+
+  /** @type {(id: string) => Json} */
+  latest(id) {
+    const task = this.tasks.get(id);
+    return task.again ? this.latest(task.again) : task;
+  }
+
+  /** @type {(task: Json, retry?: number) => Promise<void>} */
+  async execute(task, retry = 0) {
+    const definition = defined.get(task.code);
+    if (!this.runs || !definition || task.state !== "waiting") return;
+    const next = { original: task.id, ...task, id: newId() };
+    const left = (definition.settings.retries ?? 0) - retry;
+    const custom = {
+      TASK_ID: task.id,
+      TASK_ORIGINAL_ID: task.original,
+      TASK_RETRY: `${retry}`,
+      TASK_RETRIES_LEFT: `${left}`,
+      TASK_GROUP: task.group,
+      TASK_REFERENCE: task.reference,
+      TRACEPARENT: task.traceparent,
+      TRACESTATE: task.tracestate,
+      BESSEMER_EAGER: "1",
+    };
+    Object.assign(task, { state: "running", started_at_ms: Date.now() });
+    try {
+      const result = JSON.stringify(
+        await handleEvent(definition, JSON.parse(task.payload), custom),
+      );
+      const result_bytes = Buffer.byteLength(result);
+      if (result_bytes > RESULT_BYTES_MAX) {
+        throw new PermanentError(`The result has more than ${RESULT_BYTES_MAX} bytes.`);
+      }
+      this.results.set(task.id, result);
+      end(task, "complete", { result_bytes });
+    } catch (thrown) {
+      const { name = "Error", message = String(thrown), stack, bessemerRetry } = Object(thrown);
+      const type = name === "Error" && thrown instanceof Error ? thrown.constructor.name : name;
+      const error = { type, message, traceback: stack };
+      end(task, "error", { error, message: `handler error: ${type}: ${message}` });
+      if (left > 0 && bessemerRetry !== false) {
+        task.again = next.id;
+        this.tasks.set(next.id, next);
+        return this.execute(next, retry + 1);
+      }
+      if (this.propagate) throw thrown;
+      console.error(`Task ${task.id} of ${task.code} failed:`, thrown);
+    }
+  }
+
+  /** @type {(id: string, action?: string, body?: Json) => Json} */
+  task(id, action, body) {
+    const task = find(this.tasks, id, "Task");
+    if (action === "result") return { body: this.results.get(id) };
+    if (action === "progress") Object.assign(task, body);
+    if (action === "cancel") end(task, "cancelled");
+    if (action === "signals" && this.latest(id).ended_at_ms) {
+      throw new Rejected(409, "TaskEnded", `Task ${id} has ended. Use the signals option of eager`);
+    }
+    if (action === "steps" || action === "waits" || action === "signals") {
+      return this.journal(task.original ?? id, action, body);
+    }
+    return { ...task };
+  }
+
+  /** @type {(run: string, action: string, body?: Json) => Json} */
+  journal(run, action, body) {
+    const rows = this.journals.get(run) ?? new Map();
+    this.journals.set(run, rows);
+    if (!body) return { run, steps: [...rows.values()] };
+    const { name, kind = action === "steps" ? "step" : "signal", timeout_ms, ...rest } = body;
+    if (rows.has(name)) return rows.get(name);
+    const row = end({ name, kind, created_at_ms: Date.now() }, "done", rest);
+    if (action === "waits" && kind === "signal") {
+      if (Object.hasOwn(this.signals, name)) row.value = JSON.stringify(this.signals[name]);
+      else if (timeout_ms !== undefined) row.state = "timed_out";
+      else throw new StepError(`Nothing sends the signal ${name}. Add it to the signals of eager.`);
+    }
+    rows.set(name, row);
+    return row;
+  }
+
+  /** @type {(group: Json) => Json[]} */
+  members(group) {
+    return [...group.members.values()].map((first) => {
+      const { id, state, message } = this.latest(first);
+      return {
+        task: id,
+        state: MEMBER_STATES[state] ?? state,
+        message,
+        result: this.results.get(id),
+      };
+    });
+  }
+
+  /** @type {(given: string | undefined, action?: string, body?: Json, trace?: Json) => Promise<Json>} */
+  async group(given, action, body, trace) {
+    const name = given ?? body?.name;
+    if (!given && !this.groups.has(name)) {
+      this.groups.set(name, { head: body, trace, members: new Map(), status: { state: "open" } });
+    }
+    const group = find(this.groups, name, "TaskGroup");
+    const { members, status } = group;
+    for (const fields of body?.tasks ?? []) {
+      if (members.has(fields.name)) continue;
+      if (status.state !== "open") throw new Rejected(409, "TaskGroupClosed", `${name} is sealed`);
+      members.set(fields.name, this.create(fields, this.describe(fields, name)).id);
+    }
+    if (body?.seal && status.state === "open") await this.seal(name, group);
+    if (action === "members") return { members: this.members(group) };
+    if (action === "cancel") {
+      const rows = [status, ...[...members.values()].map((id) => this.latest(id))];
+      for (const row of rows) if (!row.ended_at_ms) end(row, "cancelled");
+    }
+    /** @type {Json} */
+    const counts = { total: members.size, pending: 0, complete: 0, failed: 0, cancelled: 0 };
+    for (const { state } of this.members(group)) counts[state] += 1;
+    return { name, ...counts, ...status };
+  }
+
+  /** @param {string} name @param {Json} group */
+  async seal(name, group) {
+    const { head, trace, members, status } = group;
+    Object.assign(status, { state: "sealed", callback_on_success: head.callback_on_success });
+    for (const id of members.values()) await this.execute(this.tasks.get(id));
+    if (this.runs && status.state === "sealed") {
+      const failed = this.members(group).filter(({ state }) => state !== "complete").length;
+      if (!failed || !head.callback_on_success) end(status, "complete");
+      else end(status, "failed", { message: `${failed} of its members did not complete` });
+    }
+    if (!head.then || !["sealed", "complete"].includes(status.state)) return;
+    const payload = head.then_payload;
+    const fields = { ...head.then, ...trace, payload };
+    const task = this.create(fields, this.describe(fields, name));
+    task.payload = JSON.stringify({
+      group: name,
+      total: members.size,
+      results_dropped: 0,
+      payload,
+    });
+    status.callback = { task: task.id };
+    await this.execute(task);
+  }
+
+  /** @type {(name: string | undefined, action?: string, body?: Json) => Json} */
+  schedule(name, action, body) {
+    if (!name) {
+      const created = { ...body?.schedules[0], id: newId(), state: "active", runs: 0 };
+      this.schedules.set(created.name, created);
+      return { ids: [created.id] };
+    }
+    const found = find(this.schedules, name, "Schedule");
+    if (action && found.state !== "cancelled") found.state = SCHEDULE_STATES[action];
+    if (body) this.schedules.set(name, { ...body, id: found.id, state: found.state, runs: 0 });
+    return { ...found };
+  }
+}
+
+/** @type {(substitute: Eager, test: (calls: api.Submitted[]) => unknown) => Promise<api.Submitted[]>} */
+async function during(substitute, test) {
+  expect("The test", test, FUNCTION);
+  substitutes.push(substitute);
+  try {
+    await test(substitute.calls);
+    return substitute.calls;
+  } finally {
+    substitutes.splice(substitutes.indexOf(substitute), 1);
+  }
+}
+
+/** @type {api.Testing} */
+const testing = {
+  eager: async (test, options = {}) =>
+    during(new Eager(true, check("eager", options, { propagate: FLAG, signals: OBJECT })), test),
+  record: (test) => during(new Eager(false), test),
+};
+
+module.exports = { testing };

@@ -1,0 +1,213 @@
+// Durable steps in eager mode, and against scripted nodes on loopback.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import {
+  current,
+  hooks,
+  sleep,
+  step,
+  stepKey,
+  task,
+  testing,
+  waitSignal,
+  waitTasks,
+} from "bessemer";
+
+async function eager(run, { signals, ...settings } = {}) {
+  let result;
+  const submit = async () => {
+    result = await task("subject", { retries: 1, ...settings }, run).invoke();
+  };
+  await testing.eager(submit, { propagate: true, signals });
+  return result;
+}
+
+test("a retry repeats only the step that failed, with the same key", async () => {
+  const keys = { slow: [], flaky: [] };
+  const run = async (name) => {
+    keys[name].push(stepKey());
+    if (name === "slow") await setImmediate();
+    else if (!current().retry) throw new Error("down");
+  };
+  const both = () => Promise.all(["slow", "flaky"].map((name) => step(name, run, name)));
+  assert.deepEqual(await eager(both), [null, null]);
+  assert.equal(keys.slow.length, 1);
+  assert.deepEqual(keys.flaky, [keys.flaky[0], keys.flaky[0]]);
+  assert.notEqual(keys.slow[0], keys.flaky[0]);
+});
+
+test("a step that failed can be tried again, and its value is decoded", async () => {
+  const lookalike = { $bessemer: "typed", value: 1, types: [] };
+  const run = async () => {
+    await assert.rejects(step("at", assert.fail));
+    assert.deepEqual(await step("at", () => ({ at: new Date(7), no: undefined })), {
+      at: new Date(7),
+    });
+    assert.deepEqual(await step("lookalike", () => lookalike), lookalike);
+  };
+  await eager(run, { codec: "typed", retries: 0 });
+});
+
+test("eager mode skips sleeps, supplies signals and runs children", async () => {
+  const child = task("child", (number) => step("own", () => number * 2));
+  const run = async () => [
+    await sleep("year", 365 * 86_400_000).then(() => "slept"),
+    await waitSignal("given"),
+    await waitSignal("absent", { timeoutMs: 1000 }).catch((error) => error.name),
+    await waitTasks("two", [child.prepare(2), child.prepare(1)]),
+    await waitTasks("none", []),
+    await step("own", child.invoke, 4),
+  ];
+  assert.deepEqual(await eager(run, { signals: { given: null } }), [
+    "slept",
+    null,
+    "WaitTimeout",
+    [4, 2],
+    [],
+    8,
+  ]);
+});
+
+test("returnErrors puts a child's failure among the results", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const child = task("child", (value) => value || assert.fail());
+  const parent = task("parent", async () => {
+    const results = await waitTasks("a", [child.prepare(0), child.prepare(1)], {
+      returnErrors: true,
+    });
+    return results.map((result) => result.name ?? result);
+  });
+  await testing.eager(async () => assert.deepEqual(await parent.invoke(), ["TaskFailed", 1]));
+});
+
+const one = () => 1;
+async function endless() {
+  for (let index = 0; ; index++) await step(`${index}`, () => assert.ok(index < 1000));
+}
+
+for (const [message, run] of [
+  [/used twice/, () => Promise.all([step("a", one), step("a", assert.fail)])],
+  [/1 to 255 bytes/, () => step("é".repeat(128), assert.fail)],
+  [/control character/, () => step("line\n", assert.fail)],
+  [/number of milliseconds/, () => sleep(1000)],
+  [/more than 65536 bytes/, () => step("a", () => "é".repeat(32_768))],
+  [/result.at is an instance of Date/, () => step("a", () => ({ at: new Date() }))],
+  [/at most 1000 steps/, endless],
+  [/inside the step a/, () => step("a", () => sleep("b", 1))],
+  [/366 days/, () => sleep("a", 1e12)],
+  [/No step is running/, stepKey],
+  [/Nothing sends the signal/, () => waitSignal("a")],
+]) {
+  test(`fails without a retry: ${message.source}`, () =>
+    assert.rejects(eager(run), { name: "StepError", message, bessemerRetry: false }));
+}
+
+test("outside a task, a step is a call and a wait is an error", async () => {
+  assert.match(await step("a", stepKey), /^[0-9a-f]{32}$/);
+  await assert.rejects(sleep("a", 1), /testing.eager/);
+});
+
+test("with scripted nodes", async (t) => {
+  let requests;
+  let script;
+  const server = createServer(async (request, response) => {
+    assert.equal(request.headers.authorization, "Bearer attempt");
+    const body = JSON.parse((await text(request)) || "{}");
+    requests.push(body.name ?? "list");
+    if (!body.name) return response.end(JSON.stringify({ run: "r", steps: script.steps ?? [] }));
+    const [status = 200, code] = script.failures?.shift() ?? [];
+    if (status === "lost") return request.socket.destroy();
+    const row = { ...body, state: body.kind ? "open" : "done" };
+    response.writeHead(status).end(JSON.stringify(code ? { code } : row));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${server.address().port}`;
+  Object.assign(process.env, { BESSEMER_URL: url, BESSEMER_PROJECT: "p", BESSEMER_TOKEN: "other" });
+
+  /** Calls the function as the runner's loader does. */
+  function attempt(run, given = {}) {
+    [requests, script] = [[], given];
+    const custom = { TASK_ID: "1", BESSEMER_TOKEN: "attempt" };
+    return task("subject", run)(given.event ?? {}, {
+      getRemainingTimeInMillis: one,
+      clientContext: { custom },
+    });
+  }
+
+  await t.test("a task without steps makes no request", async () => {
+    assert.deepEqual([await attempt(one), requests], [1, []]);
+  });
+
+  await t.test("a save continues through a failover, and the step runs once", async () => {
+    let calls = 0;
+    const failures = [["lost"], [503, "NoLeader"]];
+    assert.equal(await attempt(() => step("a", () => ++calls), { failures }), 1);
+    assert.deepEqual(requests, ["list", "a", "a", "a"]);
+  });
+
+  await t.test("a stale attempt does not get past its step", async () => {
+    const failures = [[401, "Unauthorized"]];
+    await assert.rejects(
+      attempt(() => step("a", one), { failures }),
+      { code: "Unauthorized" },
+    );
+  });
+
+  await t.test("a limit of the run is permanent", async () => {
+    const failures = [[400, "StepInvalid"]];
+    await assert.rejects(
+      attempt(() => step("a", one), { failures }),
+      { name: "StepError" },
+    );
+  });
+
+  await t.test("after a deploy, a new name runs and another kind fails", async () => {
+    const steps = [{ name: "old", kind: "step", state: "done", value: "7" }];
+    assert.equal(await attempt(() => step("new", one), { steps }), 1);
+    await assert.rejects(
+      attempt(() => sleep("old", 1), { steps }),
+      /kind step, not sleep/,
+    );
+  });
+
+  await t.test("a queue worker's step does not run", async () => {
+    const attributes = { ApproximateReceiveCount: "1" };
+    const event = {
+      Records: [{ eventSource: "aws:sqs", body: "1", receiptHandle: "1", attributes }],
+    };
+    await assert.rejects(
+      attempt(() => step("a", assert.fail), { event }),
+      /queue worker/,
+    );
+  });
+
+  await t.test("a failed step is not hidden by a concurrent wait", async () => {
+    const run = () => Promise.all([sleep("nap", 1), step("a", assert.fail, "down")]);
+    await assert.rejects(attempt(run), /down/);
+    assert.deepEqual(requests, ["list"]);
+  });
+
+  await t.test("a suspension follows running steps, and is no error or result", async () => {
+    const seen = [];
+    const hook = hooks.aroundCall(async (info, next) =>
+      seen.push(await next(), info.attempt.isSuspended),
+    );
+    const reported = await attempt(() =>
+      Promise.all([
+        sleep("nap", 1).finally(() => seen.push("settled")),
+        waitSignal("later"),
+        step("a", setImmediate).then(() => step("b", one)),
+      ]),
+    );
+    hooks.remove(hook);
+    assert.deepEqual(requests, ["list", "a", "b", "nap"]);
+    assert.deepEqual(seen, [undefined, true]);
+    assert.equal(JSON.stringify(reported), '{"$bessemer":"suspended","name":"nap"}');
+  });
+});

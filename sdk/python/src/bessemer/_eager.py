@@ -1,0 +1,316 @@
+"""Serves the SDK's requests in this process, so that tests use its real encoding and handles."""
+
+from __future__ import annotations
+
+import asyncio
+import bdb
+import contextvars
+import math
+import os
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import unquote
+
+from . import _metadata as metadata
+from ._client import LOG, Client
+from ._codec import envelope
+from ._errors import ConfigurationError, PermanentError, Rejected, StepError
+from ._functions import DEFINED
+from ._http import Response
+from ._io import ASYNCIO, BLOCKING, Io, run
+from ._options import given_options
+from ._request import Request
+from ._values import decode, encode
+from ._worker import Handler, retry_hint
+from .hooks import SubmitInfo
+
+RESULT_BYTES_MAX = 1 << 20
+MEMBER_STATES = {"waiting": "pending", "running": "pending", "error": "failed"}
+SCHEDULE_STATES = {"pause": "paused", "resume": "active", "cancel": "cancelled"}
+Json = dict[str, Any]
+
+
+@dataclass
+class Submitted(SubmitInfo):
+    """A task, or a group's callback, with its arguments after serialization."""
+
+    id: str = ""
+    group: str | None = None
+
+
+def now_ms() -> int:
+    return int(time.time() * 1000)
+
+
+def find(rows: dict[str, Json], name: str, kind: str) -> Json:
+    if name not in rows:
+        raise Rejected(f"{kind} {name} does not exist in this test.", f"{kind}Missing", 404)
+    return rows[name]
+
+
+async def dispatch(io: Io, handler: Handler, event: Any, variables: dict[str, str]) -> Any:
+    """Stays in the caller's thread, unless the function and its event loop cannot share it."""
+    work = handler.dispatch(ASYNCIO if handler.is_async else BLOCKING, event, variables)
+    if io is ASYNCIO:
+        return await (work if handler.is_async else asyncio.to_thread(run, work))
+    if not handler.is_async:
+        return run(work)
+    if not asyncio._get_running_loop():
+        return asyncio.run(work)
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(contextvars.copy_context().run, lambda: asyncio.run(work)).result()
+
+
+class EagerClient(Client):
+    def __init__(self, *, runs: bool, propagate: bool, signals: Json | None = None) -> None:
+        self._traceparent = None
+        self.runs, self.propagate = runs, propagate
+        self.signals = {name: encode(value) for name, value in (signals or {}).items()}
+        self.journals: dict[str, dict[str, Json]] = {}
+        self.calls: list[Submitted] = []
+        self.tasks: dict[str, Json] = {}
+        self.results: dict[str, bytes] = {}
+        self.groups: dict[str, Json] = {}
+        self.schedules: dict[str, Json] = {}
+        self.responses: dict[str, Json] = {}
+        self.unique: dict[tuple[str, str], Submitted] = {}
+        self.once: dict[tuple[str, str], str] = {}
+
+    async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
+        kind, name, action, *_ = *map(unquote, request.path.split("/")[1:]), "", ""
+        key = request.idempotency_key
+        if key in self.responses:
+            value: Any = self.responses[key]
+        elif action == "retry":
+            raise ConfigurationError(
+                "A manual retry needs a cluster. Use bessemer.testing.local_cluster()."
+            )
+        elif kind == "tasks" and action in ("steps", "waits", "signals"):
+            value = self.step(name, action, request)
+        elif kind == "tasks":
+            value = self.task(name, action, request) if name else await self.submit(io, request)
+        elif kind == "task-groups":
+            value = await self.group(io, name, action, request)
+        elif kind == "references" and request.method == "GET" and not action:
+            named = [task for task in self.tasks.values() if task.get("reference") == name]
+            value = {"task": named[-1]} if named else {}
+        elif kind == "schedules":
+            value = self.schedule(name, action, request)
+        else:
+            raise ConfigurationError(
+                "Queues need a cluster. Use bessemer.testing.local_cluster(), or mock the queue."
+            )
+        is_wait = request.query.get("wait_ms") is not None
+        if is_wait and "ended_at_ms" not in value and not self.runs:
+            raise ConfigurationError("A recorded task has no result. Use bessemer.testing.eager().")
+        if key:
+            self.responses[key] = value
+        return Response(200, {}, b"", value)
+
+    def describe(self, new: Json, group: str | None = None) -> Submitted:
+        fields = dict(new)
+        code, state = fields.pop("code"), fields.pop("tracestate", None)
+        if self.runs and code not in DEFINED:
+            raise Rejected(f"No function {code} is defined. Import its module.", "CodeMissing", 404)
+        args, kwargs = envelope(decode(fields.pop("payload")), True) or ((), {})
+        fields.update(name=None, traceparent=metadata.real_parent(fields.get("traceparent")))
+        options, headers = given_options(fields), metadata.read_headers(state)
+        return Submitted(code, tuple(args), kwargs, options, headers, os.urandom(12).hex(), group)
+
+    def create(self, new: Json, call: Submitted) -> Json:
+        self.calls.append(call)
+        task = {"label": "", "pool": "default", **new, "id": call.id, "created_at_ms": now_ms()}
+        task.update(state="waiting", message="", percent=0, revision=1)
+        self.tasks[call.id] = {**task, "group": call.group} if call.group else task
+        return self.tasks[call.id]
+
+    async def submit(self, io: Io, request: Request[Any]) -> Json:
+        ids, existed = [], []
+        for new, call in [(new, self.describe(new)) for new in request.body["tasks"]]:
+            if earlier := self.once.get((call.name, new.get("once"))):
+                ids.append(earlier)
+                existed.append(True)
+                continue
+            holder = self.unique.get((call.name, new.get("unique")))
+            state = holder and self.latest(holder.id)["state"]
+            existed.append(state == "waiting" or (state == "running" and not new.get("replace")))
+            if holder and existed[-1]:
+                call.id = holder.id
+                if new.get("replace"):
+                    self.tasks[call.id].update(new)
+                    vars(holder).update(vars(call))
+            elif "unique" in self.create(new, call):
+                self.unique[call.name, new["unique"]] = call
+            if new.get("once"):
+                self.once[call.name, new["once"]] = call.id
+            ids.append(call.id)
+        for id in ids:
+            await self.execute(io, self.tasks[id])
+        return {"ids": ids, "existed": existed}
+
+    def latest(self, id: str) -> Json:
+        while "again" in self.tasks[id]:
+            id = self.tasks[id]["again"]
+        return self.tasks[id]
+
+    async def execute(self, io: Io, task: Json) -> None:
+        if not self.runs or task["state"] != "waiting":
+            return
+        function, first = DEFINED[task["code"]], dict(task)
+        retries = function._settings.get("retries", 0)
+        for retry in range(retries + 1):
+            if retry:
+                id = task["again"] = os.urandom(12).hex()
+                task = self.tasks[id] = {**first, "id": id, "original": first["id"]}
+            error = await self.attempt(io, function._handler, task, retry, retries - retry)
+            if error is None:
+                return
+            if retry == retries or retry_hint(error).get("bessemerRetry") is False:
+                if self.propagate:
+                    raise error
+                LOG.error("Task %s of %s failed", task["id"], task["code"], exc_info=error)
+                return
+
+    async def attempt(
+        self, io: Io, handler: Handler, task: Json, retry: int, left: int
+    ) -> Exception | None:
+        variables = {
+            "TASK_ID": task["id"],
+            "TASK_ORIGINAL_ID": task.get("original"),
+            "TASK_RETRY": str(retry),
+            "TASK_RETRIES_LEFT": str(left),
+            "TASK_GROUP": task.get("group"),
+            "TASK_REFERENCE": task.get("reference"),
+            "TRACEPARENT": task.get("traceparent"),
+            "TRACESTATE": task.get("tracestate"),
+            "BESSEMER_EAGER": "1",
+        }
+        task.update(state="running", started_at_ms=now_ms())
+        try:
+            given = {name: value for name, value in variables.items() if value}
+            result = encode(await dispatch(io, handler, decode(task["payload"]), given)).encode()
+            if len(result) > RESULT_BYTES_MAX:
+                raise PermanentError(f"The result has more than {RESULT_BYTES_MAX:,} bytes.")
+        except BaseException as error:
+            kind = type(error).__name__
+            task.update(state="error", message=f"handler error: {kind}: {error}")
+            task["error"] = {
+                "type": kind,
+                "message": str(error),
+                "traceback": traceback.format_exc(),
+            }
+            if isinstance(error, bdb.BdbQuit) or not isinstance(error, Exception):
+                raise
+            return error
+        else:
+            self.results[task["id"]] = result
+            task.update(state="complete", result_bytes=len(result))
+            return None
+        finally:
+            task["ended_at_ms"] = now_ms()
+
+    def task(self, id: str, action: str, request: Request[Any]) -> Json | bytes:
+        task = find(self.tasks, id, "Task")
+        if action == "result":
+            return self.results.get(id, b"")
+        if action == "progress":
+            task.update(request.body)
+        if action == "cancel":
+            if task["state"] in ("complete", "error"):
+                raise Rejected(f"Task {id} has ended.", "TaskEnded", 409)
+            task.update(state="cancelled", ended_at_ms=now_ms())
+        return dict(task)
+
+    def step(self, id: str, action: str, request: Request[Any]) -> Json:
+        """No wait stays open: sleeps are skipped, and children have run inside their submit."""
+        first = find(self.tasks, id, "Task").get("original", id)
+        rows = self.journals.setdefault(first, {})
+        if request.method == "GET":
+            return {"run": first, "steps": list(rows.values())}
+        if action == "signals" and "ended_at_ms" in self.latest(id):
+            remedy = "Supply signals with bessemer.testing.eager(signals=...)."
+            raise Rejected(f"Task {id} has ended. {remedy}", "TaskEnded", 409)
+        row = {"kind": action.removesuffix("s"), "state": "done", **request.body}
+        name, timeout = row["name"], row.pop("timeout_ms", None)
+        if action == "waits" and row["kind"] == "signal" and name not in rows:
+            if name in self.signals:
+                row["value"] = self.signals[name]
+            elif timeout is None:
+                raise StepError(f"No signal arrives. Use eager(signals={{{name!r}: ...}}).")
+            else:
+                row["state"] = "timed_out"
+        return rows.setdefault(name, {**row, "created_at_ms": now_ms(), "ended_at_ms": now_ms()})
+
+    def members(self, group: Json) -> list[Json]:
+        return [
+            {
+                **task,
+                "task": task["id"],
+                "state": MEMBER_STATES.get(task["state"], task["state"]),
+                "result": self.results.get(task["id"], b"").decode(),
+            }
+            for task in map(self.latest, group["members"].values())
+        ]
+
+    async def group(self, io: Io, name: str, action: str, request: Request[Any]) -> Json:
+        body = request.body or {}
+        if not name:
+            name = body["name"]
+            new = {"head": body, "trace": request.trace, "members": {}, "status": {"state": "open"}}
+            self.groups.setdefault(name, new)
+        group = find(self.groups, name, "TaskGroup")
+        status, members = group["status"], group["members"]
+        if body:
+            for new in body["tasks"]:
+                if new["name"] not in members:
+                    if status["state"] != "open":
+                        raise Rejected(f"Group {name} is sealed.", "TaskGroupClosed", 409)
+                    members[new["name"]] = self.create(new, self.describe(new, name))["id"]
+            if body.get("seal") and status["state"] == "open":
+                await self.seal(io, name, group)
+            return {"ids": [members[new["name"]] for new in body["tasks"]]}
+        if action == "members":
+            return {"members": self.members(group)}
+        if action == "cancel" and "ended_at_ms" not in status:
+            for row in status, *map(self.latest, members.values()):
+                if "ended_at_ms" not in row:
+                    row.update(state="cancelled", ended_at_ms=now_ms())
+        states = [one["state"] for one in self.members(group)]
+        counts = {one: states.count(one) for one in ("pending", "complete", "failed", "cancelled")}
+        return {"name": name, "total": len(states), **counts, **status}
+
+    async def seal(self, io: Io, name: str, group: Json) -> None:
+        head, status = group["head"], group["status"]
+        status["state"] = "sealed"
+        status["callback_on_success"] = head.get("callback_on_success", False)
+        for id in group["members"].values():
+            await self.execute(io, self.tasks[id])
+        if self.runs and status["state"] == "sealed":
+            status.update(state="complete", ended_at_ms=now_ms())
+            failed = sum(one["state"] != "complete" for one in self.members(group))
+            if failed and head.get("callback_on_success"):
+                status.update(state="failed", message=f"{failed} of its members did not complete")
+        if "then" in head and status["state"] in ("sealed", "complete"):
+            new = {**head["then"], **group["trace"], "payload": head["then_payload"]}
+            event = {"group": name, "total": len(group["members"]), "results_dropped": 0}
+            task = self.create(new, self.describe(new, name))
+            task["payload"] = encode({**event, "payload": new["payload"]})
+            status["callback"] = {"task": task["id"]}
+            await self.execute(io, task)
+
+    def schedule(self, name: str, action: str, request: Request[Any]) -> Json:
+        if not name:
+            new = {**request.body["schedules"][0], "id": os.urandom(12).hex()}
+            self.schedules[new["name"]] = {**new, "state": "active", "runs": 0}
+            return {"ids": [new["id"]]}
+        found = find(self.schedules, name, "Schedule")
+        if action and found["state"] != "cancelled":
+            found["state"] = SCHEDULE_STATES[action]
+        if request.method == "PUT":
+            self.schedules[name] = request.body | {
+                key: found[key] for key in ("id", "state", "runs")
+            }
+        return dict(found)

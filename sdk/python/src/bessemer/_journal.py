@@ -1,0 +1,162 @@
+"""One attempt's view of its run's saved steps and waits, read on first use.
+
+Invariant: no step is running while a wait begins, because the cluster refuses to save a step once
+the attempt has an open wait. Threads and coroutines may share a journal, so they wait by polling.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import sys
+import threading
+from collections.abc import Callable
+from typing import NoReturn
+
+from . import _operations as operations
+from . import _schemas as schemas
+from ._client import Client
+from ._context import Attempt
+from ._errors import Rejected, StepError
+from ._io import BLOCKING, Io
+from ._request import Request
+from ._values import SURROGATE
+
+# The cluster's limits. They are checked here so that a step which cannot be saved does not run.
+STEPS_MAX = 1000
+NAME_BYTES_MAX = 255
+CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.001, 0.05
+
+
+class Suspended(BaseException):
+    """Unwinds the function at an open wait. `except Exception` does not catch it."""
+
+
+def check_name(name: object) -> None:
+    if not (
+        isinstance(name, str)
+        and not SURROGATE.search(name)
+        and 0 < len(name.encode()) <= NAME_BYTES_MAX
+    ):
+        raise StepError(
+            f"The first argument must be a name of 1 to {NAME_BYTES_MAX} bytes, not {name!r:.80}."
+        )
+    if CONTROL.search(name):
+        raise StepError(f"The name {name!r} has a control character. Remove it.")
+
+
+async def read_steps(io: Io, client: Client, task: str) -> tuple[str, list[schemas.Step]]:
+    """The run's identifier and its steps."""
+    steps: list[schemas.Step] = []
+    previous = None
+    while True:
+        page = await client._call(io, operations.list_steps(task, previous=previous))
+        steps += page["steps"]
+        if not (previous := page.get("next")):
+            return page["run"], steps
+
+
+class Journal:
+    def __init__(self, attempt: Attempt, *, is_typed: bool = False) -> None:
+        self.attempt, self.is_typed = attempt, is_typed
+        self.run = ""
+        """Empty until the journal has been read."""
+        self.rows: dict[str, schemas.Step] = {}
+        self.used: set[str] = set()
+        self.issued: set[object] = set()
+        """The calls of `step` that have not returned, including those that are not running yet."""
+        self.exclusive: object = None
+        """Identifies the call that is reading the journal or beginning a wait."""
+        self.open_wait = ""
+        self.is_closed = False
+        self.unwind: type[BaseException] = Suspended
+        self.lock = threading.Lock()
+
+    def key(self, name: str) -> str:
+        return hashlib.sha256(f"{self.run}\n{name}".encode()).hexdigest()[:32]
+
+    def suspend(self, name: str = "") -> NoReturn:
+        self.open_wait, self.attempt.is_suspended = self.open_wait or name, True
+        raise self.unwind from None
+
+    async def until(self, io: Io, proceed: Callable[[], bool]) -> None:
+        """Calls `proceed` under the lock until it succeeds."""
+        seconds = POLL_SECONDS_MIN
+        while True:
+            with self.lock:
+                if self.attempt.is_suspended:
+                    self.suspend()
+                if self.is_closed:
+                    raise StepError("The task's function has ended. Await its steps before that.")
+                if proceed():
+                    return
+            asyncio = sys.modules.get("asyncio")
+            if io is BLOCKING and asyncio and asyncio._get_running_loop():
+                raise StepError(
+                    "This call would block the event loop of another step or wait. "
+                    "Use astep, astep_key, asleep, await_signal or await_tasks."
+                )
+            await io.sleep(seconds)
+            seconds = min(2 * seconds, POLL_SECONDS_MAX)
+
+    def acquire(self, owner: object) -> bool:
+        if not self.exclusive:
+            self.exclusive = owner
+        return self.exclusive is owner
+
+    def release(self, owner: object) -> None:
+        if self.exclusive is owner:
+            self.exclusive = None
+
+    async def load(self, io: Io) -> None:
+        owner = object()
+        try:
+            await self.until(io, lambda: bool(self.run) or self.acquire(owner))
+            if not self.run:
+                run, steps = await read_steps(io, self.attempt.client, self.attempt.task_id)
+                self.rows = {step["name"]: step for step in steps}
+                with self.lock:
+                    self.run, self.exclusive = run, None
+        finally:
+            self.release(owner)
+
+    async def claim(self, io: Io, name: str, kind: str) -> schemas.Step | None:
+        """Reserves the name for this call, and returns what earlier attempts saved under it."""
+        check_name(name)
+        await self.load(io)
+        with self.lock:
+            if name in self.used:
+                raise StepError(
+                    f"The step name {name!r} is used twice. In a loop, add the item's id to it."
+                )
+            row = self.rows.get(name)
+            if row and row["kind"] != kind:
+                raise StepError(f"{name!r} is saved as kind {row['kind']}, not {kind}. Rename it.")
+            is_near = not row and len(self.used) + len(self.rows) >= STEPS_MAX
+            if is_near and len(self.used.union(self.rows)) >= STEPS_MAX:
+                raise StepError(
+                    f"Step {name!r} exceeds the limit of {STEPS_MAX:,} steps and waits. "
+                    "Continue in a new task."
+                )
+            self.used.add(name)
+            return row
+
+    async def write(self, io: Io, request: Request[schemas.Step]) -> schemas.Step:
+        try:
+            row = await self.attempt.client._call(io, request)
+        except Rejected as error:
+            if error.code == "TaskSuspending":  # The response to an earlier wait was not read.
+                self.suspend()
+            if error.code in ("StepInvalid", "RunBusy") or error.status in (400, 413):
+                raise StepError(f"Cannot save {request.body['name']!r}: {error}") from None
+            raise
+        if row["state"] == "open":
+            self.suspend(row["name"])
+        return row
+
+    async def drain(self, io: Io) -> None:
+        """Lets running steps save their results: `gather` raises without waiting for them."""
+        self.is_closed = True
+        while self.issued or self.exclusive:
+            await io.sleep(POLL_SECONDS_MAX)

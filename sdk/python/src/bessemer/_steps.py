@@ -1,0 +1,344 @@
+"""Durable steps and waits. Each attempt runs the function from the top, with the saved outcomes."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import json
+import os
+from collections.abc import Awaitable, Callable, Iterable
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
+
+from . import _operations as operations
+from . import _schemas as schemas
+from ._codec import check_flat, is_packed, pack, unpack
+from ._config import is_in_task
+from ._context import ATTEMPT, Attempt, current
+from ._errors import GroupFailed, Rejected, StepError, TaskFailed, WaitTimeout
+from ._groups import GroupHandle, group
+from ._io import ASYNCIO, BLOCKING, Io, run
+from ._journal import Journal, Suspended, check_name
+from ._tasks import Call, collect
+from ._values import UNITS_MS, Duration, delay_milliseconds, encode
+from ._wait import Wait
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec
+
+    P = ParamSpec("P")
+
+T = TypeVar("T")
+
+VALUE_BYTES_MAX = 64 << 10
+WAIT_DAYS_MAX = 366
+# The step whose function is running. In eager mode, it may be that of the submitting task.
+RUNNING: ContextVar[tuple[Journal, str] | None] = ContextVar("bessemer_step", default=None)
+
+
+@functools.cache
+def process_journal() -> Journal:
+    """For a script that has the attempt's process to itself. It exits at an open wait."""
+    journal = Journal(current())
+    journal.unwind = SystemExit
+    return journal
+
+
+def current_journal() -> Journal:
+    """Outside a task, an empty one whose attempt has no `task_id`."""
+    if attempt := ATTEMPT.get():
+        if attempt._journal:
+            return attempt._journal
+        if attempt.is_suspended:
+            raise Suspended
+        raise StepError(
+            "Steps and waits work only while a @bessemer.task function runs, and not in a queue "
+            "worker, a Celery task or a hook. Submit such a function from here."
+        )
+    if current().task_id:
+        return process_journal()
+    if is_in_task():
+        raise StepError(
+            "Steps and waits need the context of a @bessemer.task function. "
+            "Start a thread with contextvars.copy_context().run."
+        )
+    if running := RUNNING.get():
+        return running[0]
+    journal = Journal(Attempt({}))
+    journal.run = os.urandom(12).hex()
+    return journal
+
+
+def running_step(journal: Journal) -> str | None:
+    running = RUNNING.get()
+    return running[1] if running and running[0] is journal else None
+
+
+def journal_for(name: str, kind: str) -> Journal:
+    journal = current_journal()
+    if outer := running_step(journal):
+        raise StepError(f"{name!r} is inside the step {outer!r}. Move it out of that function.")
+    if kind != "step" and not journal.attempt.task_id:
+        raise StepError(
+            f"The wait {name!r} needs a task. Submit the function; "
+            "in a test, do so inside bessemer.testing.eager()."
+        )
+    return journal
+
+
+def encode_value(name: str, value: object, is_typed: bool) -> str:
+    try:
+        packed = pack(value, is_typed)
+        check_flat(packed["value"], f"Step {name!r}", "the result", is_typed)
+        text = encode(packed if packed["types"] or is_packed(value) else packed["value"])
+    except (TypeError, ValueError) as error:
+        raise StepError(str(error)) from None
+    if (size := len(text.encode())) > VALUE_BYTES_MAX:
+        raise StepError(
+            f"Step {name!r}: the result has {size:,} bytes of JSON, and the limit is "
+            f"{VALUE_BYTES_MAX:,}. Store large data elsewhere, and return its key."
+        )
+    return text
+
+
+async def call_step(io: Io, journal: Journal, name: str, function: Callable[[], Any]) -> Any:
+    previous = RUNNING.set((journal, name))
+    try:
+        await journal.until(io, lambda: not journal.exclusive)
+        value = function()
+        if io is BLOCKING and inspect.iscoroutine(value):
+            value.close()
+            raise StepError(f"Step {name!r} is async. Use `await bessemer.astep(...)`.")
+        return await value if io is ASYNCIO and inspect.isawaitable(value) else value
+    except BaseException:
+        journal.used.discard(name)  # Nothing is saved, so the caller may try it again.
+        raise
+    finally:
+        RUNNING.reset(previous)
+
+
+async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, kwargs: Any) -> Any:
+    if not callable(function):
+        raise StepError('Pass the function and its arguments: step("charge", charge, order).')
+    journal, call = journal_for(name, "step"), object()
+    try:
+        journal.issued.add(call)
+        if not (row := await journal.claim(io, name, "step")):
+            value = await call_step(io, journal, name, lambda: function(*args, **kwargs))
+            if not (task := journal.attempt.task_id):
+                return value
+            text = encode_value(name, value, journal.is_typed)
+            row = await journal.write(io, operations.save_step(task, {"name": name, "value": text}))
+    finally:
+        journal.issued.discard(call)
+    return unpack(json.loads(row["value"]))
+
+
+def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    """Calls the function and saves its result, or returns what an earlier attempt saved.
+
+    The result is always decoded from its JSON, of at most 64 KiB. An exception is not saved.
+    Outside a task, it only calls the function. Raises StepError for a name that is used twice.
+    """
+    return cast("T", run(run_step(BLOCKING, name, function, args, kwargs)))
+
+
+@overload
+async def astep(
+    name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+) -> T: ...
+@overload
+async def astep(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+async def astep(name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """As `step`. Steps with different names may run concurrently."""
+    return await run_step(ASYNCIO, name, function, args, kwargs)
+
+
+async def read_key(io: Io, name: str | None) -> str:
+    journal = current_journal()
+    if name is None and (name := running_step(journal)) is None:
+        raise StepError("Outside a step's function, step_key needs the step's name.")
+    check_name(name)
+    if not journal.run:
+        await journal.load(io)
+    return journal.key(name)
+
+
+def step_key(name: str | None = None) -> str:
+    """An idempotency key of 32 hex digits for the running step, or for the named one.
+
+    It is the same in every attempt and retry, until a fresh retry. Outside a task, it is random.
+    """
+    return run(read_key(BLOCKING, name))
+
+
+async def astep_key(name: str | None = None) -> str:
+    """An idempotency key of 32 hex digits for the running step, or for the named one.
+
+    It is the same in every attempt and retry, until a fresh retry. Outside a task, it is random.
+    """
+    return await read_key(ASYNCIO, name)
+
+
+def wait_milliseconds(name: str, duration: Duration) -> int:
+    try:
+        ms = delay_milliseconds(duration, f"The duration of {name!r}")
+    except ValueError as error:
+        raise StepError(str(error)) from None
+    if ms > WAIT_DAYS_MAX * UNITS_MS["d"]:
+        raise StepError(f"The wait {name!r} is longer than {WAIT_DAYS_MAX} days. Split it.")
+    return ms
+
+
+async def submit_children(io: Io, journal: Journal, name: str, calls: list[Call[Any]]) -> str:
+    """Members are named by position, because a later attempt may compute other arguments."""
+    members = [copy.copy(call) for call in calls]
+    for index, member in enumerate(members):
+        member._member = member._member or f"child-{index}"
+    group_name = f"steps-{journal.run}-{journal.key(name)}"
+    try:
+        await group(members, name=group_name)._submit(io, None)
+    except Rejected as error:
+        if error.code != "TaskGroupClosed":  # An earlier attempt sealed it with other members.
+            raise
+    return group_name
+
+
+async def wait(
+    io: Io, name: str, kind: str, timeout: Duration | None, calls: list[Call[Any]] | None = None
+) -> schemas.Step | None:
+    """Returns the outcome, or suspends the task. None for an empty list of calls."""
+    body: Any = {"name": name, "kind": kind}
+    if timeout is not None or kind == "sleep":
+        body["timeout_ms"] = wait_milliseconds(name, cast("Duration", timeout))
+    journal = journal_for(name, kind)
+    row = await journal.claim(io, name, kind)
+    if not row and calls == []:
+        return None
+    if not row or row["state"] == "open":
+        owner = object()
+        try:
+            await io.sleep(0)  # The other steps of a `gather` go first.
+            await journal.until(io, lambda: not journal.issued and journal.acquire(owner))
+            if calls is not None:
+                known = row and row["group"]
+                body["group"] = known or await submit_children(io, journal, name, calls)
+            row = await journal.write(io, operations.begin_wait(journal.attempt.task_id, body))
+        finally:
+            journal.release(owner)
+    if row["state"] == "timed_out":
+        raise WaitTimeout(f"The wait {name!r} timed out.")
+    return row
+
+
+def sleep(name: str, duration: Duration) -> None:
+    """Suspends the task for up to 366 days, counted from when an attempt first got here."""
+    run(wait(BLOCKING, name, "sleep", duration))
+
+
+async def asleep(name: str, duration: Duration) -> None:
+    """Suspends the task for up to 366 days, counted from when an attempt first got here."""
+    await wait(ASYNCIO, name, "sleep", duration)
+
+
+async def signal_value(io: Io, name: str, timeout: Duration | None) -> Any:
+    row = await wait(io, name, "signal", timeout)
+    assert row
+    # Never unpacked: its sender must not choose which decoders run.
+    return json.loads(row["value"])
+
+
+def wait_signal(name: str, timeout: Duration | None = None) -> Any:
+    """Suspends the task until it has this signal, and returns the signal's value.
+
+    Raises WaitTimeout after `timeout`, which is 366 days by default and at most.
+    """
+    return run(signal_value(BLOCKING, name, timeout))
+
+
+async def await_signal(name: str, timeout: Duration | None = None) -> Any:
+    """Suspends the task until it has this signal, and returns the signal's value.
+
+    Raises WaitTimeout after `timeout`, which is 366 days by default and at most.
+    """
+    return await signal_value(ASYNCIO, name, timeout)
+
+
+async def child_results(
+    io: Io, name: str, calls: Iterable[Call[Any]], timeout: Duration | None, with_failures: bool
+) -> list[Any]:
+    children = collect(calls)
+    if any(call._client for call in children):
+        raise StepError(f"The calls of {name!r} use the task's token. Remove the option client.")
+    if not (row := await wait(io, name, "tasks", timeout, children)):
+        return []
+    handle: GroupHandle[Any, Any] = GroupHandle(row["group"], client=current().client)
+    try:
+        read = handle._results if with_failures else handle._result
+        return await read(Wait(io, handle._client, None))
+    except (TaskFailed, GroupFailed) as error:
+        vars(error)["bessemer_retry"] = False  # A retry would get the same outcome.
+        raise
+
+
+@overload
+def wait_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: Literal[False] = False,
+) -> list[T]: ...
+@overload
+def wait_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: bool,
+) -> list[T | TaskFailed]: ...
+def wait_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: bool = False,
+) -> list[Any]:
+    """Submits the calls once, suspends the task until all have ended, and returns their results.
+
+    Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
+    After `timeout` it raises WaitTimeout, and the children continue.
+    """
+    return run(child_results(BLOCKING, name, calls, timeout, return_exceptions))
+
+
+@overload
+async def await_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: Literal[False] = False,
+) -> list[T]: ...
+@overload
+async def await_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: bool,
+) -> list[T | TaskFailed]: ...
+async def await_tasks(
+    name: str,
+    calls: Iterable[Call[T]],
+    timeout: Duration | None = None,
+    *,
+    return_exceptions: bool = False,
+) -> list[Any]:
+    """Submits the calls once, suspends the task until all have ended, and returns their results.
+
+    Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
+    After `timeout` it raises WaitTimeout, and the children continue.
+    """
+    return await child_results(ASYNCIO, name, calls, timeout, return_exceptions)

@@ -1,0 +1,98 @@
+"""Importing this module sets Django up, and keeps its connections usable from task to task."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import os
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import django
+from asgiref.sync import SyncToAsync, ThreadSensitiveContext
+from django import db
+from django.apps import apps
+from django.conf import ENVIRONMENT_VARIABLE, settings
+from django.core.cache import close_caches
+
+from .. import Attempt, ConfigurationError, hooks
+
+SETTINGS_LINE = re.compile(
+    rf"""^[^#\n]*{ENVIRONMENT_VARIABLE}["']\s*(?:,|\]\s*=)\s*["']([\w.]+)["']\s*(?:[,)#]|$)""",
+    re.MULTILINE,
+)
+
+
+def default_settings() -> str:
+    script = Path("manage.py")
+    names = set(SETTINGS_LINE.findall(script.read_text("utf-8") if script.is_file() else ""))
+    if len(names) != 1:
+        raise ConfigurationError(
+            "Django's settings are unknown: this directory has no manage.py that names exactly "
+            f"one settings module. Set {ENVIRONMENT_VARIABLE}."
+        )
+    return str(names.pop())
+
+
+def close_old_connections(*, probe: bool) -> None:
+    for connection in db.connections.all(initialized_only=True):
+        connection.close_if_unusable_or_obsolete()
+        # Without CONN_HEALTH_CHECKS, Django notices a dropped connection only by a failed query.
+        if probe and connection.connection is not None and not connection.is_usable():
+            connection.close()
+
+
+def before_task() -> None:
+    db.reset_queries()
+    close_old_connections(probe=True)
+
+
+def after_task() -> None:
+    close_old_connections(probe=False)
+    close_caches()
+
+
+def in_database_thread(function: Callable[[], None]) -> None:
+    """Connections belong to a thread, and the queries of `async def` run in that of asgiref."""
+    if asyncio._get_running_loop():
+        SyncToAsync.single_thread_executor.submit(function).result()
+    else:
+        function()
+
+
+def with_own_database_thread(attempt: Attempt) -> Iterator[None]:
+    """As for an ASGI request, so that concurrent tasks share no connection or transaction."""
+    context = ThreadSensitiveContext()
+    previous = SyncToAsync.thread_sensitive_context.set(context)
+    try:
+        yield
+    finally:
+        SyncToAsync.thread_sensitive_context.reset(previous)
+        # asgiref starts the thread on first use.
+        if executor := SyncToAsync.context_to_thread_executor.pop(context, None):
+            executor.submit(contextvars.copy_context().run, close_caches)
+            attempt._cleanups.append(asyncio.wrap_future(executor.submit(db.connections.close_all)))
+            executor.shutdown(wait=False)
+
+
+def manage_connections(call: hooks.CallInfo) -> Iterator[None]:
+    if call.attempt.is_eager:  # It runs inside its caller's transaction.
+        yield
+        return
+    if call.attempt._shared and asyncio._get_running_loop():
+        yield from with_own_database_thread(call.attempt)
+        return
+    in_database_thread(before_task)
+    try:
+        yield
+    finally:
+        in_database_thread(after_task)
+
+
+if not (settings.configured or os.environ.get(ENVIRONMENT_VARIABLE)):
+    os.environ[ENVIRONMENT_VARIABLE] = default_settings()
+# First, so that it encloses the application's hooks, which may use the database.
+hooks.around_call(manage_connections)
+if not apps.loading:
+    django.setup()

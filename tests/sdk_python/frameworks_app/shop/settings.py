@@ -1,0 +1,7 @@
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
+INSTALLED_APPS = ["shop"]
+ROOT_URLCONF = "shop.urls"
+TASKS = {
+    "default": {"BACKEND": "bessemer.django.Backend", "QUEUES": ["default", "mail", "bulk"]},
+    "retried": {"BACKEND": "bessemer.django.Backend", "OPTIONS": {"retries": 1, "retry_delay": 0}},
+}

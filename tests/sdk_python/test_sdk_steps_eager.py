@@ -1,0 +1,154 @@
+"""Durable steps in the Python SDK, without a cluster."""
+
+import asyncio
+from decimal import Decimal
+from unittest import mock
+
+import pytest
+
+import bessemer
+from bessemer import _eager, astep, step, testing
+
+
+def run(function, signals=None, **settings):
+    with testing.eager(propagate=True, signals=signals):
+        return bessemer.task(name="stepping", retries=1, **settings)(function).invoke()
+
+
+@bessemer.task
+def reciprocal(n):
+    return step("divide", lambda: 1 / n)
+
+
+def test_a_retry_repeats_only_the_unsaved_step_with_its_key():
+    keys = []
+
+    def effect(fails):
+        keys.append(bessemer.step_key())
+        assert not fails
+        return (1, 2)
+
+    def job():
+        assert step("saved", effect, False) == [1, 2]
+        step("unsaved", effect, fails=not bessemer.current().retry)
+        return [bessemer.step_key(name) for name in ("saved", "unsaved", "unsaved")]
+
+    assert run(job) + run(job) == keys
+    assert len(set(keys)) == 4
+
+
+def test_sleeps_are_skipped_and_a_null_signal_is_not_a_timeout():
+    def job():
+        bessemer.sleep("long", "366d")
+        bessemer.sleep("past", -5)
+        pytest.raises(bessemer.WaitTimeout, bessemer.wait_signal, "other", "3d")
+        return [bessemer.wait_signal("given", "3d")]
+
+    assert run(job, {"given": None}) == [None]
+
+
+def test_children_and_their_failures():
+    def job():
+        assert not bessemer.current().retry
+        assert bessemer.wait_tasks("none", []) == []
+        assert step("inside", reciprocal.invoke, 4) == 0.25
+        calls = [reciprocal.call(2), reciprocal.call(0)]
+        half, failure = bessemer.wait_tasks("listed", calls, return_exceptions=True)
+        assert (half, failure.error_type) == (0.5, "ZeroDivisionError")
+        bessemer.wait_tasks("raised", calls)
+
+    with testing.eager(), pytest.raises(bessemer.TaskFailed) as raised:
+        bessemer.task(retries=1)(job).invoke()
+    assert raised.value.error_type == "TaskFailed"
+
+
+def test_the_typed_codec_applies_to_steps_but_not_to_lookalikes():
+    lookalike = {"$bessemer": "typed", "value": "1", "types": [[[], "decimal"]]}
+
+    def job():
+        assert step("price", Decimal, "1.10") == Decimal("1.10")
+        assert step("data", dict, lookalike) == bessemer.wait_signal("sent") == lookalike
+
+    run(job, {"sent": lookalike}, codec="typed")
+
+
+@pytest.mark.parametrize(
+    ("message", "body"),
+    [
+        ("used twice", lambda: [step("a", int), step("a", pytest.fail)]),
+        ("used twice", lambda: [step("a", int), bessemer.sleep("a", 1)]),
+        ("65,537 bytes", lambda: [step(str(n), str, "x" * n) for n in (65534, 65535)]),
+        ("has the type set", lambda: step("a", set)),
+        ("is nan", lambda: step("a", float, "nan")),
+        ("'1000' exceeds", lambda: [step(str(n), int) for n in range(2000)]),
+        ("1 to 255 bytes", lambda: step("", pytest.fail)),
+        ("1 to 255 bytes", lambda: step("é" * 128, pytest.fail)),
+        ("1 to 255 bytes", lambda: step(7, pytest.fail)),
+        ("control character", lambda: step("line\n", pytest.fail)),
+        ("Pass the function", lambda: step("a", 7)),
+        ("astep", lambda: step("a", asyncio.sleep, 0)),
+        ("inside the step 'a'", lambda: step("a", bessemer.sleep, "b", 1)),
+        ("366 days", lambda: bessemer.sleep("a", "367d")),
+        ("must be seconds", lambda: bessemer.sleep("a", None)),
+        ("needs the step's name", bessemer.step_key),
+        ("No signal arrives", lambda: bessemer.wait_signal("a")),
+    ],
+)
+def test_misuse_fails_without_a_retry(message, body):
+    def job():
+        assert not bessemer.current().retry
+        body()
+
+    with pytest.raises(bessemer.StepError, match=message):
+        run(job)
+
+
+def test_a_step_that_raised_may_be_tried_again():
+    def job():
+        pytest.raises(ValueError, step, "parse", int, "x")
+        return step("parse", int, "7")
+
+    assert run(job) == 7
+
+
+def test_a_failure_under_gather_lets_the_other_steps_save():
+    calls = []
+
+    async def slow():
+        calls.append(1)
+        await asyncio.sleep(0.01)
+
+    async def job():
+        flaky = astep("flaky", lambda: 1 / bessemer.current().retry)
+        return await asyncio.gather(astep("slow", slow), flaky)
+
+    assert (run(job), calls) == ([None, 1], [1])
+
+
+def test_a_blocking_wait_beside_an_async_step_is_refused():
+    async def job():
+        release = asyncio.Event()
+        other = asyncio.create_task(astep("other", release.wait))
+        await asyncio.sleep(0)
+        with pytest.raises(bessemer.StepError, match="would block"):
+            bessemer.sleep("nap", 1)
+        release.set()
+        await other
+
+    run(job)
+
+
+def test_outside_a_task_a_step_is_a_call_and_a_wait_an_error():
+    assert [reciprocal(2), reciprocal(4)] == [0.5, 0.25]
+    assert step("a", bessemer.step_key) != step("a", bessemer.step_key)
+    with pytest.raises(bessemer.StepError, match="needs a task"):
+        bessemer.sleep("nap", 1)
+
+
+def test_only_steps_cause_requests():
+    client = _eager.EagerClient
+    with mock.patch.object(client, "step", autospec=True, side_effect=client.step) as spy:
+        run(lambda: 1)
+        assert not spy.called
+        run(lambda: [step("a", int), step("b", int)])
+    assert [call.args[3].method for call in spy.mock_calls] == ["GET", "POST", "POST"]

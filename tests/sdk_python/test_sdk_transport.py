@@ -1,0 +1,206 @@
+"""The Python SDK behind proxies, in outages, inside a task, and with green threads."""
+
+import datetime
+import decimal
+import email.utils
+import json
+import math
+import os
+import sys
+from unittest import mock
+
+import pytest
+
+import bessemer
+from bessemer._client import shared_cluster
+from bessemer._http import Node
+from sdk_tasks import notify
+from testkit import ROOT, execute, own_environment
+from testkit.receiver import Receiver, Reply, refusing_url
+
+V1 = "/v1/projects/p"
+CREATED = Reply(201, body=b'{"ids": ["1"]}')
+COMPLETE = Reply(body=b'{"id": "1", "state": "complete", "result_bytes": 1}')
+NO_LEADER = Reply(503, body=b'{"code": "NoLeader", "detail": "none"}')
+HTML = {"Content-Type": "text/html"}
+IN_TASK = {"TASK_ID": "9", "TASK_ATTEMPT": "1", "PAYLOAD_FILE": os.devnull}
+
+
+@pytest.fixture
+def node():
+    shared_cluster.cache_clear()
+    with Receiver() as server:
+        target = {"BESSEMER_URL": server.url(""), "BESSEMER_PROJECT": "p", "BESSEMER_TOKEN": "t"}
+        server.script(f"{V1}/tasks", CREATED)
+        with mock.patch.dict(os.environ, own_environment() | target, clear=True):
+            yield server
+
+
+@pytest.fixture
+def one_round():
+    """The pause after the first round of tries exceeds every timeout."""
+    with mock.patch("bessemer._client.RANDOM.uniform", return_value=1000):
+        yield
+
+
+def test_requests_name_the_sdk(node):
+    notify.submit(7)
+    (request,) = node.requests(f"{V1}/tasks")
+    assert request.headers["User-Agent"] == f"bessemer-python/{bessemer.__version__}"
+
+
+@pytest.mark.parametrize("status", [200, 202, 302, 403, 502])
+def test_a_page_raises_an_error_of_the_sdk(node, one_round, status):
+    for path in "tasks", "codes/notify/invoke", "tasks/1":
+        node.script(f"{V1}/{path}", Reply(status, HTML, b"<html>caf\xe9"))
+    is_refusal = status in (302, 403)
+    for action, error in [
+        (notify.call(7).submit, bessemer.OutcomeUnknown),
+        (notify.call(7).invoke, bessemer.OutcomeUnknown),
+        (bessemer.TaskHandle("1").result, bessemer.Unavailable),
+    ]:
+        with pytest.raises(bessemer.Rejected if is_refusal else error, match="not from a node"):
+            action()
+
+
+def test_a_result_waits_through_an_outage_and_may_be_html(node, one_round, caplog):
+    node.script(f"{V1}/tasks/1", NO_LEADER, 502, COMPLETE)
+    own = Reply(200, {**HTML, "Content-Security-Policy": "sandbox"}, b"<p>own")
+    node.script(f"{V1}/tasks/1/result", Reply(200, HTML, b"<p>maintenance"), own)
+    assert bessemer.TaskHandle("1").result() == "<p>own"
+    assert "Still waiting" in caplog.text
+
+
+def test_only_a_task_waits_for_its_first_connection(node):
+    connect, refusals = Node.connect, [ConnectionRefusedError()] * 4
+
+    def restarting(*args):
+        if refusals:
+            raise refusals.pop()
+        return connect(*args)
+
+    with mock.patch.object(Node, "connect", restarting):
+        with pytest.raises(bessemer.NotApplied):
+            notify.submit(7)
+        with pytest.raises(bessemer.Unavailable):
+            bessemer.TaskHandle("1").result()
+        os.environ.update(IN_TASK)
+        assert notify.submit(7).id == "1"
+
+
+def test_a_task_retries_for_minutes(node):
+    node.script(f"{V1}/tasks", NO_LEADER, NO_LEADER, CREATED)
+    with mock.patch("bessemer._client.RANDOM.uniform", return_value=100), mock.patch("time.sleep"):
+        with pytest.raises(bessemer.NotApplied):
+            notify.submit(7)
+        os.environ.update(IN_TASK)
+        assert notify.submit(7).id == "1"
+
+
+def test_the_runners_nodes_apply_only_to_the_runners_url(node):
+    with refusing_url() as down, refusing_url() as other:
+        os.environ.update(BESSEMER_URL=down, BESSEMER_NODE_URLS=f"{down},{node.url()}")
+        assert notify.submit(7).id == "1"
+        with pytest.raises(bessemer.NotApplied):
+            notify.options(client=bessemer.Client(other)).submit(7)
+        os.environ["BESSEMER_URL"] = other
+        with pytest.raises(bessemer.NotApplied):
+            notify.submit(7)
+
+
+def test_groups_that_differ_only_in_options_get_a_warning(node, caplog):
+    os.environ.update(IN_TASK)
+    node.script(f"{V1}/task-groups", CREATED)
+
+    def submit(delay, numbers=(1, 2), name=None):
+        calls = map(notify.options(delay=delay).call, numbers)
+        return bessemer.group(calls, name=name).submit().name
+
+    first = submit(1)
+    assert submit(1, (2, 1)) == first != submit(2, (3,))
+    assert submit(2, name="own") == "own"
+    os.environ["TASK_ATTEMPT"] = "2"
+    assert (submit(3), caplog.text) == (first, "")
+    assert submit(4) == first
+    assert first in caplog.text and "name=" in caplog.text
+
+
+def test_computed_delays(node):
+    node.script(f"{V1}/queues/q/messages", CREATED)
+    past = [-0.01, datetime.timedelta(seconds=-1), email.utils.formatdate(0, usegmt=True)]
+    cases = [("1", 1), (" 1.5 ", 1.5), ("0.5m", 30), (decimal.Decimal(2), 2)]
+    for delay, seconds in cases + [(one, 0) for one in past]:
+        assert bessemer.Retry(after=delay).bessemer_retry == seconds
+        notify.options(delay=delay).submit(7)
+        bessemer.Queue("q").post(1, delay=delay)
+        for path, field in ("tasks", "tasks"), ("queues/q/messages", "messages"):
+            (sent,) = json.loads(node.bodies(f"{V1}/{path}")[-1])[field]
+            assert sent["delay_ms"] == seconds * 1000
+    with mock.patch("time.time", return_value=10):
+        assert bessemer.Retry(after=email.utils.formatdate(70, usegmt=True)).bessemer_retry == 60
+    for delay in "", "soon GMT", "1,5", math.nan, -math.inf, [1]:
+        with pytest.raises(ValueError, match="after must be"):
+            bessemer.Retry(after=delay)
+
+
+def test_progress_never_fails_its_task(node, one_round, caplog):
+    os.environ.update(IN_TASK)
+    path = f"{V1}/tasks/9/progress"
+    node.script(path, Reply(body=b"{}"))
+    for given, sent in [
+        ((101, "rows"), [100, "rows"]),
+        ((-1, 7), [0, "7"]),
+        ((math.nan, "\ud800"), [0, "?"]),
+        ((math.inf, "€" * 400), [100, "€" * 341]),
+    ]:
+        bessemer.current().progress(*given)
+        assert list(json.loads(node.bodies(path)[-1]).values()) == sent
+    node.script(path, NO_LEADER, 403)
+    for percent in 1, 2, None:
+        bessemer.current().progress(percent)
+    assert caplog.text.count("Cannot report progress") == 3
+
+
+# The stalled server is a greenlet, so it runs again only if the blocked post yields.
+GREEN = """
+import socket, ssl, threading, time
+import bessemer
+
+def serve():
+    with context.wrap_socket(listener.accept()[0], server_side=True) as peer:
+        for _ in range(2):
+            data = peer.recv(1)
+            time.sleep(0.1)
+            while not data.endswith(b"]}"):
+                data = data[-1:] + peer.recv(1 << 16)
+            peer.sendall(b'HTTP/1.1 201 Created\\r\\nContent-Length: 13\\r\\n\\r\\n{"ids":["1"]}')
+
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain("cert.pem", "key.pem")
+listener = socket.socket()
+listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)  # Keeps the buffers small.
+listener.bind(("127.0.0.1", 0))
+listener.listen()
+threading.Thread(target=serve, daemon=True).start()
+url = f"https://127.0.0.1:{listener.getsockname()[1]}"
+queue = bessemer.Queue("q", client=bessemer.Client(url, project="p", token="t", ca_file="cert.pem"))
+print(queue.post("x" * 1_000_000), queue.post("on the same connection"))
+"""
+PATCHES = {
+    "eventlet": "import eventlet; eventlet.monkey_patch()",
+    "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
+}
+
+
+@pytest.mark.parametrize("library", PATCHES)
+def test_a_stalled_post_lets_other_green_threads_run(tmp_path, library):
+    issue = (
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node "
+        "-keyout key.pem -out cert.pem -addext subjectAltName=IP:127.0.0.1"
+    )
+    execute(*issue.split(), cwd=tmp_path)
+    env = {"PYTHONPATH": str(ROOT / "sdk/python/src"), "EVENTLET_NO_GREENDNS": "yes"}
+    program = PATCHES[library] + GREEN
+    assert (
+        execute(sys.executable, "-c", program, cwd=tmp_path, env=env, timeout=30).stdout == "1 1\n"
+    )
