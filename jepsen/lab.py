@@ -215,6 +215,8 @@ class Machine:
                 said = self.log.read_text(errors="replace")[-LAST_WORDS:]
                 if self.process.returncode == -signal.SIGABRT and " panicked at " in said:
                     self.lab.wrongs.append(f"node {self.id} has panicked: {said}")
+                if "this node diverged" in said:
+                    self.lab.wrongs.append(f"node {self.id} reported divergence: {said}")
             if self.ended_at and not self.held and time.monotonic() > self.ended_at + AGAIN_S:
                 self.ended_at = 0.0
                 self.start()

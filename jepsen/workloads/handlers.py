@@ -97,16 +97,6 @@ class Handlers(Machines):
                     alive.append(path.name)
         return alive
 
-    def outcome(self, task):
-        found = self.request("GET", f"tasks/{task}")
-        is_complete = found["state"] == "complete"
-        return {
-            "state": found["state"],
-            "attempt": max((one["number"] for one in found.get("attempts", [])), default=0),
-            "message": found.get("message"),
-            "result": self.request("GET", f"tasks/{task}/result") if is_complete else None,
-        }
-
     def settle(self):
         """The checker reports whatever a wait has not reached."""
         self.restart(0)

@@ -39,6 +39,16 @@ class Machines(Workload):
             raise clusters.Failed(f"{method} {path}: {response}")
         return response.body
 
+    def outcome(self, task):
+        found = self.request("GET", f"tasks/{task}")
+        is_complete = found["state"] == "complete"
+        return {
+            "state": found["state"],
+            "attempt": max((one["number"] for one in found.get("attempts", [])), default=0),
+            "message": found.get("message"),
+            "result": self.request("GET", f"tasks/{task}/result") if is_complete else None,
+        }
+
     def restart(self, number):
         """The next one speaks to the nodes that there are by then."""
         self.machines[number].kill()

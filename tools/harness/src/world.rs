@@ -37,6 +37,7 @@ impl World {
             operator_groups: vec!["operators".into()],
             roles: roles.into(),
             life_ms: 3_600_000,
+            ..SignInPolicy::default()
         };
         let options = Options { admin_token: Some(ADMIN.into()), sign_in, ..Options::default() };
         let (service, duty) = Service::new(vec![node.clone()], TestRuntime::shared(), options);

@@ -168,7 +168,9 @@ impl Model {
         let is_work = matches!(command, Command::Work(_));
         // The fence has passed, so this rejection is wrong: any other result reports that.
         let is_fenced = matches!(told, Err(Rejection::AttemptEnded { .. }));
-        if is_fenced && is_work {
+        // A step names its attempt itself, and the simulator's journal checker judges that.
+        let is_step = matches!(command, Command::Work(bessemer_model::WorkCommand::Step(_)));
+        if is_fenced && is_work && !is_step {
             return Ok(Outcome::Done);
         }
         if matches!(told, Err(refusal) if is_work || is_range_refusal(refusal)) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bessemer_log::memory_disk::MemoryDisk;
 use bessemer_model::{BootCount, ClusterVersion, DataId, NodeId};
+use bessemer_seam::health::DIVERGED;
 
 use crate::doors::Doors;
 use crate::node;
@@ -43,6 +44,8 @@ pub enum Harm {
     /// The same, but for the newest part of it: a log can tell that it was damaged only where it was
     /// written on.
     FlipOld,
+    /// A segment is shortened by what was written in about the last second.
+    Truncate,
     /// Everything is gone, and the node starts on new, empty disks.
     Wipe,
     /// A copy from earlier takes the place of what was there.
@@ -147,6 +150,7 @@ impl Machine {
                     self.disk.flip(spared_bytes);
                 }
             }
+            Harm::Truncate => self.disk.truncate_log(),
             Harm::Wipe => {
                 self.disk.restore(None);
                 self.states.iter().for_each(|state| state.restore(&StateCopy::default()));
@@ -495,6 +499,8 @@ impl Cluster {
                 machine.death = Death::Process;
                 let expected = machine.disk.struck() || machine.harms > 0;
                 if let Err(text) = end {
+                    // No fault that a plan injects makes replicas diverge.
+                    let expected = expected && text != DIVERGED;
                     state.accidents.push(Accident { node, text, expected });
                 }
             }

@@ -27,6 +27,7 @@ pub mod proofs;
 pub mod push;
 pub mod queues;
 pub mod record;
+mod refill;
 mod remote;
 mod retention;
 pub mod run;

@@ -112,6 +112,7 @@ fn hint(mutant: Mutant) -> Hint {
         M::LeaseKeptTooLong | M::LeaseOfTwoLeaders | M::RunnerLostTooSoon => {
             (&[Isolate, Pause], More::Tasks)
         }
+        M::RefillOfUnavailableNode => (&[Isolate, KillOne], More::Tasks),
         M::NewLeaderLosesAll => (&[Transfer, KillOne], More::Tasks),
         M::BootNotCompared | M::LostWithItsRunner | M::FoundBeginsAgain => {
             (&[KillOne, Stop], More::Tasks)
@@ -140,6 +141,9 @@ fn hint(mutant: Mutant) -> Hint {
         | M::RetrySkipsKeyRate
         | M::LostAttemptKeepsPermit
         | M::MemoryNotCounted
+        | M::LostTaskSharesAgain
+        | M::StepForgotten
+        | M::WaitEndsTwice
         | M::SealRepeatsCallback
         | M::CallbackBeforeRetry => (&[KillOne, Transfer], More::Flow),
         M::SnapshotWithoutKeyedOutcomes | M::PurgePastFlush => (&[], More::Snapshots),

@@ -23,7 +23,7 @@ use crate::runtime::{Instant, Life, Sim, SimRuntime};
 use crate::signal::Signal;
 use crate::witness::{Watched, Witness};
 use crate::workers::{Runners, Workshop};
-use crate::world::disk::SimDisk;
+use crate::world::disk::{Disk, SimDisk};
 use crate::world::net::NodeNet;
 use crate::world::state::SimStateStore;
 
@@ -34,6 +34,9 @@ pub const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The log is sealed after this long without work.
 const IDLE: Duration = Duration::from_millis(50);
+
+/// How often the end of the log is recorded.
+const END_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A clean stop takes at most this long: twice the replica's own bound, and a slow disk.
 const STOPPED_WITHIN: Duration = Duration::from_secs(10);
@@ -125,12 +128,13 @@ impl Process {
         };
         // The start is written down first, as `bessemer_storage::boot` does.
         self.disk.write_state(true).map_err(|error| format!("counting the start: {error}"))?;
-        let disk = self.disk.clone();
-        let log = match SimRuntime::spawn_blocking(move || Log::open(disk, options)).await {
+        let (disk, end) = (self.disk.clone(), self.disk.device().recorded_end());
+        let log = match SimRuntime::spawn_blocking(move || Log::reopen(disk, options, end)).await {
             Ok(Ok((log, _recovered))) => log,
             Ok(Err(error)) => return Err(format!("opening the log: {error}")),
             Err(error) => return Err(format!("opening the log: {error}")),
         };
+        self.world.runtime.spawn(Box::pin(record_ends(log.clone(), self.disk.device().clone())));
         let mut driver = Driver { log, witness: self.world.witness.clone(), was_slow: false };
         let served = Box::pin(self.serve(driver.log.clone()));
         match SimRuntime::select2(Box::pin(driver.run()), served).await {
@@ -165,6 +169,9 @@ impl Process {
             let (doors, ledger) = (self.doors.clone(), record.push.clone());
             let receivers = Receivers { sim: Sim::current(), life, doors, ledger };
             node.service().start_pushing(Arc::new(receivers), PushOptions::default());
+            if let Some(options) = record.push.notify_options() {
+                node.service().start_notifying(options);
+            }
         }
         let seen = (&self.doors, &record);
         let runners =
@@ -198,6 +205,13 @@ impl Process {
             ..ReplicaOptions::new(self.node, "simulation", self.boot, self.data)
                 .with_election_timeout(election_ms_min, election_ms_max)
         }
+    }
+}
+
+async fn record_ends(log: Log<SimDisk>, device: Disk) {
+    loop {
+        device.record_end(log.durable_end());
+        SimRuntime::sleep(END_INTERVAL).await;
     }
 }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::limits::{GENERATED_KEY_PREFIX, RUNNER_LEASE_MIN, SCHEDULE_EVERY_MIN};
+use bessemer_model::limits::{GENERATED_KEY_PREFIX, RUNNER_LEASE_MIN, SCHEDULE_EVERY_V3_MIN};
 use bessemer_model::work::{CatchUp, CodeSettings, NewSchedule, NewTask, Overlap, Timetable};
 use bessemer_model::{
     ClusterCommand, CodeName, Command, Handle, Millis, NewMessage, Outcome, ProjectId, QueueName,
@@ -124,7 +124,7 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
         requested_start: None,
         task,
         start: now.after(Millis(rng.below(1_000))),
-        timetable: rng.pick(&[Timetable::Once, Timetable::Every(SCHEDULE_EVERY_MIN)]).clone(),
+        timetable: rng.pick(&[Timetable::Once, Timetable::Every(SCHEDULE_EVERY_V3_MIN)]).clone(),
         end: None,
         runs_max: None,
         overlap: *rng.pick(&[Overlap::Allow, Overlap::Replace]),

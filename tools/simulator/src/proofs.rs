@@ -105,11 +105,24 @@ pub const OF_ORDERING: [&str; 10] = [
     "waits on several queues woken",
 ];
 
-/// What a hundred runs show of task limits, unique tasks, retries and task groups.
-pub const OF_FLOW: [&str; 17] = [
+/// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
+pub const OF_FLOW: [&str; 46] = [
+    "shared slots filled",
+    "tasks run apart",
     "backoffs doubled",
     "callbacks after a retry",
+    "groups retried",
+    "callbacks skipped after a failure",
+    "tasks expired",
+    "lost tasks aborted",
+    "retries submitted by tasks",
+    "parts repeated",
+    "references cancelled",
     "tasks refused by a restricted pool",
+    "tasks started after a move",
+    "tasks started on an older revision",
+    "tasks started on workers",
+    "tasks kept from a wrong runner",
     "deploys locked out",
     "deploys that lost their lock",
     "groups without a callback",
@@ -124,6 +137,22 @@ pub const OF_FLOW: [&str; 17] = [
     "successors of unique tasks",
     "unique tasks replaced",
     "unique tasks returned",
+    "journals dropped by a fresh retry",
+    "second signals ignored",
+    "signals after the timeout",
+    "signals before their wait",
+    "signals during their wait",
+    "signals just before the timeout",
+    "signals to ended runs",
+    "sleeps ended",
+    "stale steps rejected",
+    "steps kept after a lost runner",
+    "steps kept for a retry",
+    "steps rejected after an open wait",
+    "waiting tasks cancelled",
+    "waits ended before the suspension",
+    "waits ended by children",
+    "waits timed out",
 ];
 
 /// What a thousand runs show of egress.

@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{egress, ordering, push, remote, tasks, warm, workload};
+use crate::{egress, ordering, push, refill, remote, tasks, warm, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -150,6 +150,11 @@ impl Record {
                 }
             }
             Err(error) => inner.conflicts.push(format!("entry {index} was applied, yet: {error}")),
+        }
+        if let Some(applied) = refill::as_applied(index, told) {
+            inner.conflicts.extend(refill::check(&group.applied, told));
+            self.egress.applied(number, &applied);
+            group.applied.push(applied);
         }
         group.told.insert(index, (node, parts));
     }

@@ -283,7 +283,7 @@ impl Lists {
                 Box::pin(async move {
                     let mut held = match open {
                         Some((_, held)) => held,
-                        None => desk(&service, group, boot).held().await.ok()?,
+                        None => desk(&service, group, boot).held(false).await.ok()?,
                     };
                     Some((held.next().await?, held))
                 })

@@ -5,11 +5,12 @@
 
 use bessemer_engine::Engine;
 use bessemer_engine::entry::{encode_batch, encode_part};
-use bessemer_model::limits::PACKAGE_WAIT;
+use bessemer_model::limits::{PACKAGE_BYTES_DEFAULT, PACKAGE_WAIT, PACKAGES_PER_QUOTA};
+use bessemer_model::route::{EventFormat, Route, RouteAuth, RouteKey, RouteTarget};
 use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
 use bessemer_model::{
     BootCount, CodeName, Command, GroupId, LogIndex, Millis, NodeId, Outcome, ProjectId,
-    QuotaPatch, Request, WorkCommand, WorkOutcome,
+    QuotaPatch, Request, RoutingCommand, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
@@ -53,6 +54,42 @@ pub fn pass_time(state: &MemoryKv, group: usize, time: Millis) {
     engine.commit(&[]).expect("memory can be written");
 }
 
+/// Leaves an unused revision, and then announces uploads that fit only if it is reclaimed.
+async fn fill_storage(workload: &Workload, rng: &mut Rng) -> Option<()> {
+    let work = async |rng: &mut Rng, command| {
+        propose(workload, rng, project(), Command::Work(command), None).await
+    };
+    let begun = work(rng, WorkCommand::BeginPackage { digest: [2; 32], bytes: 3 }).await?;
+    let Outcome::Work(WorkOutcome::PackageBegun { id }) = begun else { return None };
+    work(rng, WorkCommand::AppendPackage { package: id, part: 0, bytes: vec![2; 3] }).await?;
+    for package in [Some(id), None] {
+        let settings = Box::new(CodeSettings { package, ..CodeSettings::default() });
+        let name = CodeName::new("reclaimed");
+        work(rng, WorkCommand::PutCode { name, settings, keeps_package: false }).await?;
+    }
+    for number in 0..PACKAGES_PER_QUOTA as u8 {
+        // The two zips of `deploy_and_run` still fit.
+        let bytes = PACKAGE_BYTES_DEFAULT - if number == 0 { 2 } else { 0 };
+        work(rng, WorkCommand::BeginPackage { digest: [3 + number; 32], bytes }).await?;
+    }
+    Some(())
+}
+
+/// Puts one of two routes that exclude each other.
+fn put_route(rng: &mut Rng, code: CodeName) -> Command {
+    let key = RouteKey { path: (*rng.pick(&["/{a}", "/{b}"])).into(), method: "GET".into() };
+    let target = RouteTarget::Code {
+        code,
+        pool: crate::tasks::pool(),
+        timeout: Millis::from_secs(60),
+        wait: Millis::ZERO,
+        reply: None,
+        event_format: *rng.pick(&[None, Some(EventFormat::HttpApi)]),
+    };
+    let route = Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
+    Command::Routing(RoutingCommand::PutRoute(Box::new(route)))
+}
+
 /// Uploads one of two zips, ends some tasks, and changes the history quotas. Stops at the first
 /// command that is not known to have succeeded.
 pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
@@ -66,6 +103,11 @@ pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
     let name = CodeName::new(*rng.pick(&["first", "second"]));
     let settings = Box::new(CodeSettings { package: Some(id), ..CodeSettings::default() });
     work(rng, WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false }).await?;
+    if rng.chance(200_000) {
+        let command = put_route(rng, name.clone());
+        propose(workload, rng, project(), command, None).await;
+        fill_storage(workload, rng).await;
+    }
     if rng.chance(500_000) {
         work(rng, WorkCommand::DeleteCode { code: CodeRef::Name(name) }).await?;
     }

@@ -347,6 +347,9 @@ async fn live(sim: &Sim, plan: &Plan) -> End {
     }
     if plan.push && !plan.upgrade {
         cluster.record.push.enable(plan.seed);
+        if plan.security && plan.starting_version() >= ClusterVersion::V4 {
+            cluster.record.push.enable_notifications();
+        }
     }
     if plan.egress && plan.settings.slots > 0 && !plan.upgrade {
         cluster.record.egress.enable(sim, plan.settings.groups);

@@ -34,10 +34,11 @@ pub async fn other_majority(cluster: &Cluster, rng: &mut Rng) {
     let left_behind = isolate(cluster, behind);
     cluster.sim.sleep(Duration::from_millis(rng.between(500, 3_000))).await;
     let down = Duration::from_millis(rng.between(50, 400));
-    match rng.below(4) {
+    match rng.below(5) {
         0 => cluster.kill(harmed, Death::Power, down),
         1 => cluster.harm(harmed, Harm::Wipe, down),
         2 => cluster.harm(harmed, Harm::FlipOld, down),
+        3 => cluster.harm(harmed, Harm::Truncate, down),
         _ => {}
     }
     drop(left_behind);

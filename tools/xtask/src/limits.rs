@@ -19,7 +19,9 @@ pub fn page(workspace: &Workspace) -> Result<String> {
     let source = fs::read_to_string(workspace.root.join(SOURCE)).context(SOURCE)?;
     Ok(format!(
         "# Limits\n\nFixed limits and defaults, from `{SOURCE}`. See also the per-project\n\
-         [quotas](../quotas.md) and the [configuration](configuration.md) of nodes.\n{}",
+         [quotas](../quotas.md) and the [configuration](configuration.md) of nodes.\n\
+         [Steps](../steps.md#limits) and [application history](../applications.md#history) \
+         have further limits.\n{}",
         tables(&source).context(SOURCE)?
     ))
 }

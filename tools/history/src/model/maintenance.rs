@@ -81,8 +81,12 @@ mod tests {
         let mut model = Maintenance::default();
         let mut after = |command: Command| {
             model.apply(&command, &mut Outcome::Done);
-            let to =
-                |name| Assignment { task: TaskId(1), runner: RunnerId::new(name), incarnation: 1 };
+            let to = |name| Assignment {
+                task: TaskId(1),
+                runner: RunnerId::new(name),
+                incarnation: 1,
+                slot: None,
+            };
             let assign = WorkCommand::AssignTasks { assignments: vec![to("a"), to("b")] };
             let mut outcome = WorkOutcome::Assigned { attempts: vec![Some(1); 2] };
             model.work(&assign, &mut outcome);

@@ -7,6 +7,7 @@
 
 use std::rc::Rc;
 
+use bessemer_model::notify::{NotifyAction, is_outbox};
 use bessemer_model::{
     Command, MessageId, Outcome, ProjectId, QueueName, Redriven, Rejection, ReservationId,
     RoutingCommand, WorkCommand,
@@ -31,6 +32,17 @@ fn starts_routing(command: &Command) -> bool {
 impl Model {
     /// Whether the outcome is taken from the log. Makes the project opaque if the command does so.
     pub(super) fn is_taken_over(&mut self, id: &ProjectId, command: &Command, told: &Told) -> bool {
+        // The simulator checks notifications at their receiver.
+        if let Command::Routing(RoutingCommand::Notify { action, .. }) = command {
+            if let (NotifyAction::Put(patch), Ok(_)) = (action, told) {
+                patch.url.iter().for_each(|url| self.security.stored(url));
+            }
+            self.counters.has_gaps = true;
+            return true;
+        }
+        if is_outbox(id) {
+            return true;
+        }
         let Some(project) = self.projects.get_mut(id) else { return false };
         if starts_routing(command) && told.is_ok() {
             (project.is_opaque, self.counters.has_gaps) = (true, true);
@@ -88,8 +100,10 @@ impl Counters {
             }
             RoutingCommand::StepMove { queue, id } => self.step_move(of, queue, *id),
             RoutingCommand::CancelMove { queue, id } => cancel_move(of, queue, *id),
-            RoutingCommand::PutRoute(_) | RoutingCommand::DeleteRoute(_) => {
-                unreachable!("routes are taken over")
+            RoutingCommand::PutRoute(_)
+            | RoutingCommand::DeleteRoute(_)
+            | RoutingCommand::Notify { .. } => {
+                unreachable!("routes and notifications are taken over")
             }
         }
     }

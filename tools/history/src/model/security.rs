@@ -131,6 +131,7 @@ impl Model {
                     Encrypted::Secret { name } => project.secrets.get_mut(name),
                     Encrypted::Login { registry } => project.logins.get_mut(registry),
                     Encrypted::AccessKey { id } => project.access_keys.get_mut(id),
+                    Encrypted::Subscription { .. } => None,
                 });
                 if let Some(stored) = stored.filter(|stored| *stored == from) {
                     stored.clone_from(to);

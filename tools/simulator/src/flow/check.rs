@@ -1,6 +1,6 @@
 //! Checks limits, rates, memory, unique tasks and retries, by replaying a history's events.
 //!
-//! Not here: task groups (`groups.rs`).
+//! Not here: task groups (`groups.rs`) and expiry (`expiry.rs`).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::history::{Event, History, Task};
 use super::{
-    QUEUED, RETRIES, RETRY_DELAY, RETRY_DELAY_MAX, RUNNER_MEMORY_MIB, groups, memory_mib, text,
+    QUEUED, RETRIES, RETRY_DELAY, RETRY_DELAY_MAX, RUNNER_MEMORY_MIB, expiry, groups, memory_mib,
+    text,
 };
 use crate::proofs::Proofs;
 
@@ -46,7 +47,9 @@ pub fn check(history: &History) -> Findings {
         replay.check_retry(*id, task);
     }
     let mut findings = replay.findings;
+    expiry::check(history, &mut findings);
     groups::check(history, &mut findings);
+    super::group_retries::check(history, &mut findings);
     findings.violations.extend(history.leftovers.iter().map(|what| format!("leaked: {what}")));
     findings
 }
@@ -126,6 +129,7 @@ impl<'a> Replay<'a> {
             Event::Unique { task, payload, replace, existed } => {
                 self.check_unique(at, *task, payload, *replace, *existed);
             }
+            Event::Cancelled { .. } | Event::Fresh { .. } | Event::Step { .. } => {}
             Event::Rejected(why) => self.findings.violations.push(format!("rejected: {why:?}")),
         }
     }
@@ -209,6 +213,8 @@ impl<'a> Replay<'a> {
         let Replay { history: History { tasks, groups, .. }, findings, first_starts, .. } = self;
         let Some((ended_at, end)) = task.ended else { return };
         if task.payload.get("unique").is_some()
+            || task.code == super::steps::CHILD
+            || super::references::CODES.contains(&&*task.code)
             || tasks.range(..=id).any(|(_, it)| it.is_manual && it.payload == task.payload)
             || groups.get(text(&task.payload, "group")).is_some_and(|group| group.is_cancelled)
         {

@@ -17,6 +17,10 @@ use super::{CALLBACK, Client, KEYED, LARGE, QUEUED, RATED, new_task, project};
 use crate::seed::Rng;
 
 const KEYS: [&str; 6] = ["a", "a", "b", "b", "c", ""];
+/// Each exceeds every delay.
+const EXPIRES_MS: [Option<u64>; 6] = [None, None, None, None, Some(750), Some(3_000)];
+/// Starts the name of a group with `callback_on_success`.
+const CONDITIONAL: &str = "if-";
 /// The newest tasks, of which one is cancelled or retried.
 const RECENT_TASKS: usize = 40;
 
@@ -24,13 +28,22 @@ const RECENT_TASKS: usize = 40;
 pub(super) fn new_group(name: &str, has_next: bool) -> NewGroup {
     let then = Destination::Code { code: CodeName::new(CALLBACK), pool: PoolName::inherited() };
     let payload = if has_next { "next" } else { "" }.into();
-    NewGroup { name: name.into(), then: Some(then), payload, seal_within: DELAY_MAX, trace: None }
+    NewGroup {
+        name: name.into(),
+        then: Some(then),
+        payload,
+        callback_on_success: name.starts_with(CONDITIONAL),
+        seal_within: DELAY_MAX,
+        trace: None,
+    }
 }
 
 /// An unnamed member, which may add another.
 pub(super) fn new_member(group: &str, id: &str, rng: &mut Rng) -> NewMember {
     let (key, spawns) = (*rng.pick(&KEYS), rng.chance(200_000));
-    let payload = json!({"id": id, "group": group, "key": key, "spawns": spawns});
+    let expires = *rng.pick(&EXPIRES_MS);
+    let payload =
+        json!({"id": id, "expires": expires, "group": group, "key": key, "spawns": spawns});
     let code = *rng.pick(&[KEYED, KEYED, RATED, LARGE]);
     NewMember { name: "".into(), task: new_task(code, &payload) }
 }
@@ -78,7 +91,9 @@ impl Client {
         let code = *self.rng.pick(&[KEYED, KEYED, RATED, RATED, QUEUED, LARGE]);
         let key = *self.rng.pick(&KEYS);
         let tasks = (0..self.rng.between(1, 5)).map(|_| {
-            let payload = json!({"id": self.id(), "key": key, "spawns": self.rng.chance(100_000)});
+            let (spawns, expires) = (self.rng.chance(100_000), *self.rng.pick(&EXPIRES_MS));
+            let payload =
+                json!({"id": self.id(), "key": key, "spawns": spawns, "expires": expires});
             let mut task = new_task(code, &payload);
             task.priority = Some(*self.rng.pick(&Priority::ALL));
             task.delay = Millis(*self.rng.pick(&[0, 0, 0, 700]));
@@ -117,7 +132,8 @@ impl Client {
     /// Creates a group with some of its members. Then cancels it, lets it expire, or twice adds all
     /// members and seals it.
     async fn build_group(&mut self) {
-        let name = self.id();
+        let prefix = *self.rng.pick(&["", "", CONDITIONAL]);
+        let name = format!("{prefix}{}", self.id());
         let members = (0..self.rng.below(4)).map(|number| {
             let id = format!("{name}.{number}");
             NewMember { name: id.as_str().into(), ..new_member(&name, &id, &mut self.rng) }
@@ -136,9 +152,13 @@ impl Client {
             _ => vec![add.clone(), add],
         };
         let create = TaskGroupCommand::Create { group, members: first, seal };
-        for command in [create].into_iter().chain(rest) {
-            self.work(WorkCommand::TaskGroup(Box::new(command))).await;
+        // Expiry and conditions are refused until the cluster is upgraded.
+        if self.work(WorkCommand::TaskGroup(Box::new(create))).await.is_none() {
+            return;
+        }
+        for command in rest {
             self.sleep(300).await;
+            self.work(WorkCommand::TaskGroup(Box::new(command))).await;
         }
     }
 
@@ -158,16 +178,23 @@ impl Client {
     }
 
     /// Retries the last try of a member. The idempotency key lets only one client do so.
+    /// Not in a conditional group: without a callback, the checker cannot tell if the retry counted.
     async fn retry(&mut self) {
         let has_failed = |task: &TaskView| {
             matches!(task.state, TaskState::Ended(End::Error | End::Cancelled))
                 && task.again.is_none()
-                && task.group.is_some()
+                && task.code_name.as_str() != super::steps::CHILD
+                && task.group.as_ref().is_some_and(|link| !link.name.starts_with(CONDITIONAL))
         };
         let Some(task) = self.pick(has_failed).await else { return };
         let retry = Some(RetryKey { key: format!("retry-{task}").into(), request_hash: [0; 16] });
-        let command =
-            Command::Work(WorkCommand::RetryTask { task, delay: Millis::ZERO, pool: None });
+        let command = Command::Work(WorkCommand::RetryTask {
+            task,
+            delay: Millis::ZERO,
+            pool: None,
+            keeps_due: false,
+            fresh: false,
+        });
         self.propose(Request { project: project(), retry, origin: None, command }).await;
     }
 }

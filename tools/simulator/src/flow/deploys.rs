@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bessemer_engine::{Fault, read_applications};
+use bessemer_engine::{Fault, read_applications, read_deployments};
 use bessemer_history::event::Applied;
 use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, ResourceKind};
+use bessemer_model::work::deployment::{DEPLOYMENTS_KEPT, DeploymentReport};
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{Command, Millis, Outcome, Rejection, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
@@ -24,6 +25,8 @@ impl Client {
         while self.workload.sim.now() < until {
             let name = *self.rng.pick(&["shop", "shop", "shop", "blog"]);
             let lock_id: Box<str> = self.workload.uid().to_string().into();
+            // Workers need the same cluster version.
+            let has_history = self.number_for_workers().await.is_some();
             for step in 0..self.rng.between(2, 4) {
                 let update = ApplicationUpdate {
                     name: name.into(),
@@ -32,6 +35,12 @@ impl Client {
                     renew: step > 0,
                     own: vec![self.resource()],
                     disown: vec![self.resource()],
+                    deployment: has_history.then(|| DeploymentReport {
+                        git_commit: lock_id.clone(),
+                        complete: step == 2,
+                        changes_omitted: 1,
+                        ..Default::default()
+                    }),
                     ..ApplicationUpdate::default()
                 };
                 if self.work(WorkCommand::UpdateApplication(update.into())).await.is_none() {
@@ -88,6 +97,8 @@ struct Model<'a> {
     locks: BTreeMap<&'a str, (&'a str, Millis)>,
     owners: BTreeMap<&'a OwnedResource, &'a str>,
     is_name_taken: bool,
+    /// The last report of each deploy, by application and oldest first.
+    histories: BTreeMap<&'a str, Vec<&'a DeploymentReport>>,
 }
 
 impl<'a> Model<'a> {
@@ -99,6 +110,7 @@ impl<'a> Model<'a> {
                 return Some("ApplicationLocked");
             }
             WorkCommand::DeleteApplication { name } => {
+                self.histories.remove(&**name);
                 let before = self.owners.len();
                 self.owners.retain(|_, owner| *owner != &**name);
                 if self.locks.remove(&**name).is_none() && self.owners.len() == before {
@@ -137,6 +149,14 @@ impl<'a> Model<'a> {
             Millis::ZERO => self.locks.remove(name),
             length => self.locks.insert(name, (id, now.after(length))),
         };
+        let history = self.histories.entry(name).or_default();
+        if let Some(report) = &update.deployment {
+            history.pop_if(|last| last.git_commit == report.git_commit && !last.complete);
+            history.push(report);
+        }
+        if !self.locks.contains_key(name) && self.owners.values().all(|owner| *owner != name) {
+            history.clear();
+        }
         "ok"
     }
 }
@@ -158,6 +178,14 @@ pub fn check(log: &[Applied], rows: &dyn KvRead, findings: &mut Findings) -> Res
         findings.count("deploys that lost their lock", got == "ApplicationLockLost");
         findings.count("resources of another application", got == "ResourceOwned");
         findings.count("schedule names in use", got == "ScheduleNameTaken");
+    }
+    for (name, expected) in &model.histories {
+        let stored =
+            read_deployments::history(rows, &own, name)?.map(|it| it.entries).unwrap_or_default();
+        // The oldest place may be that of the rollback's target.
+        let newest = stored.iter().rev().map(|entry| &entry.report).take(DEPLOYMENTS_KEPT - 1);
+        let is_equal = newest.eq(expected.iter().rev().copied().take(DEPLOYMENTS_KEPT - 1));
+        findings.require(is_equal, || format!("{name} has {stored:?} instead of {expected:?}"));
     }
     let all = read_applications::list(rows, &own)?;
     let stored = all.iter().flat_map(|app| app.resources.iter().map(|one| (one, &*app.row.name)));

@@ -1,5 +1,5 @@
 //! Checks task groups: each member is created once, and each callback once, at the moment when the
-//! group is sealed and the last try of its last member has ended.
+//! group is sealed and the last try of its last member has ended, unless it requires their success.
 
 use bessemer_model::TaskId;
 use bessemer_model::work::End;
@@ -18,7 +18,12 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         let is_same = members.iter().map(|(_, task)| &task.payload).eq(&group.members);
         findings.require(is_same, || format!("group {name} has the members {members:?}"));
 
-        let expected = usize::from(group.sealed_at.is_some() && !group.is_cancelled);
+        let is_due = group.sealed_at.is_some() && !group.is_cancelled;
+        let mut ends = members.iter().map(|(_, it)| last_try(history, it, TaskId(0)).ended);
+        let is_skipped =
+            group.callback_on_success && ends.any(|end| !matches!(end, Some((_, End::Complete))));
+        findings.count("callbacks skipped after a failure", is_due && is_skipped);
+        let expected = usize::from(is_due && !is_skipped);
         findings.count("groups without a callback", expected == 0);
         findings.require(callbacks.len() == expected, || {
             format!("group {name} has {} callbacks instead of {expected}", callbacks.len())

@@ -8,6 +8,7 @@ use bessemer_engine::Fault;
 use bessemer_engine::read_task_groups::{self, MemberQuery};
 use bessemer_engine::read_work::{self, Page};
 use bessemer_history::event::Applied;
+use bessemer_model::work::step::{Step, StepCommand};
 use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
 use bessemer_model::work::{self, End, LimitsPatch, MessageTask, NewTask, RetryHint, TaskState};
 use bessemer_model::{
@@ -16,7 +17,9 @@ use bessemer_model::{
 use bessemer_seam::kv::KvRead;
 use serde_json::Value;
 
-use super::project;
+use super::group_retries::{self, Retry};
+use super::steps::{self, AWAITED, DURABLE};
+use super::{project, text};
 
 #[derive(Clone, Debug, Default)]
 pub struct History {
@@ -24,6 +27,12 @@ pub struct History {
     pub events: Vec<(Millis, Event)>,
     pub tasks: BTreeMap<TaskId, Task>,
     pub groups: BTreeMap<String, Group>,
+    /// From the log: the groups that were retried.
+    pub retried_groups: BTreeSet<String>,
+    /// Their retries by name, which are not in `groups`.
+    pub retries: BTreeMap<String, Retry>,
+    /// The final journal of each run, by its last try.
+    pub journals: BTreeMap<TaskId, Vec<Step>>,
     /// Rows and reservations that outlasted the work.
     pub leftovers: Vec<String>,
 }
@@ -52,6 +61,17 @@ pub enum Event {
         replace: bool,
         existed: bool,
     },
+    Cancelled {
+        task: TaskId,
+    },
+    /// A user retried `task` without its journal.
+    Fresh {
+        task: TaskId,
+    },
+    Step {
+        command: StepCommand,
+        response: Result<Step, Rejection>,
+    },
     /// No request of the workload should get this rejection.
     Rejected(Rejection),
 }
@@ -66,9 +86,10 @@ pub struct Task {
     /// Number of earlier tries.
     pub retry: u32,
     pub again: Option<TaskId>,
+    pub has_expired: bool,
     /// From the log: what its worker reported.
     pub hint: Option<RetryHint>,
-    /// From the log: a user created it by a retry.
+    /// A user created it by a retry, or it belongs to the retry of a group.
     pub is_manual: bool,
     /// From the log: a user cancelled it.
     pub is_cancelled: bool,
@@ -79,6 +100,7 @@ pub struct Group {
     /// The distinct payloads that were added, in log order.
     pub members: Vec<Value>,
     pub sealed_at: Option<Millis>,
+    pub callback_on_success: bool,
     pub is_cancelled: bool,
     /// What a callback reads: each member's result, or null.
     pub results: Vec<Value>,
@@ -96,11 +118,21 @@ fn json(bytes: &[u8]) -> Value {
 
 impl History {
     pub(super) fn of(log: &[Applied], rows: &dyn KvRead) -> Result<History, Fault> {
-        let mut history = History { tasks: read_tasks(rows)?, ..History::default() };
+        let retries = group_retries::read(rows)?;
+        let mut history =
+            History { tasks: read_tasks(rows, &retries)?, retries, ..History::default() };
         let (mut keys, mut runners, own) = (BTreeSet::new(), BTreeMap::new(), project());
         for Applied { log_time, request, answer, .. } in log {
             let is_own = request.project == own;
             let events = match (&request.command, answer) {
+                (Command::Work(WorkCommand::Step(command)), _) => {
+                    let response = match answer.clone() {
+                        Ok(Outcome::Work(WorkOutcome::Step { step, .. })) => Ok(*step),
+                        Ok(other) => unreachable!("{command:?} has the outcome {other:?}"),
+                        Err(rejection) => Err(rejection),
+                    };
+                    vec![Event::Step { command: (**command).clone(), response }]
+                }
                 (_, Err(rejection)) if is_own && !is_expected(rejection) => {
                     vec![Event::Rejected(rejection.clone())]
                 }
@@ -119,6 +151,8 @@ impl History {
             };
             history.events.extend(events.into_iter().map(|event| (*log_time, event)));
         }
+        history.journals = read_journals(rows, &history.tasks)?;
+        history.groups.retain(|name, _| !name.starts_with(AWAITED));
         for (name, group) in &mut history.groups {
             group.results = read_results(rows, name)?;
         }
@@ -140,8 +174,14 @@ impl History {
                 let replace = options.unique.as_ref()?.replace;
                 return Some(Event::Unique { task, payload: json(payload), replace, existed });
             }
-            WorkCommand::CancelTask { task } => self.tasks.get_mut(task)?.is_cancelled = true,
-            WorkCommand::RetryTask { .. } => self.tasks.get_mut(&submitted?.0)?.is_manual = true,
+            WorkCommand::CancelTask { task } => {
+                self.tasks.get_mut(task)?.is_cancelled = true;
+                return Some(Event::Cancelled { task: *task });
+            }
+            WorkCommand::RetryTask { task, fresh, .. } => {
+                self.tasks.get_mut(&submitted?.0)?.is_manual = true;
+                return fresh.then_some(Event::Fresh { task: *task });
+            }
             WorkCommand::TaskGroup(command) => self.add_to_group(at, command),
             _ => {}
         }
@@ -152,12 +192,17 @@ impl History {
         let (name, seal) = match command {
             TaskGroupCommand::Create { group, seal, .. } => (&group.name, *seal),
             TaskGroupCommand::Add { group, seal, .. } => (&group.name, *seal),
+            TaskGroupCommand::Retry { group } => {
+                self.retried_groups.insert(group.name.to_string());
+                return;
+            }
             TaskGroupCommand::Cancel { group } | TaskGroupCommand::Delete { group } => {
                 (&group.name, false)
             }
         };
         let group = self.groups.entry(name.to_string()).or_default();
         group.sealed_at = group.sealed_at.or(seal.then_some(at));
+        group.callback_on_success |= command.has_condition();
         group.is_cancelled |= matches!(command, TaskGroupCommand::Cancel { .. });
         for payload in command.members().iter().map(|member| json(&member.task.payload)) {
             if !group.members.contains(&payload) {
@@ -168,13 +213,16 @@ impl History {
 
     fn add_attempts(&mut self, command: &WorkCommand, outcome: &Outcome) -> Vec<Event> {
         let Outcome::Work(outcome) = outcome else { return Vec::new() };
-        let started = |task: TaskId, runner: &RunnerId| {
-            self.tasks.contains_key(&task).then(|| Event::Started { task, runner: runner.clone() })
+        let mut started = |task: TaskId, runner: &RunnerId| {
+            // The hint of a suspended attempt has no effect.
+            self.tasks.get_mut(&task)?.hint = None;
+            Some(Event::Started { task, runner: runner.clone() })
         };
         match (command, outcome) {
             (WorkCommand::AssignTasks { assignments }, WorkOutcome::Assigned { attempts }) => {
                 let all = assignments.iter().zip(attempts);
-                all.filter_map(|(one, made)| made.and(started(one.task, &one.runner))).collect()
+                let made = all.filter(|(_, attempt)| attempt.is_some());
+                made.filter_map(|(one, _)| started(one.task, &one.runner)).collect()
             }
             (WorkCommand::AssignMessages { slots }, WorkOutcome::MessagesAssigned { tasks }) => {
                 let events = slots.iter().zip(tasks).filter_map(|(slot, task)| match task {
@@ -204,7 +252,7 @@ impl History {
 fn is_expected(rejection: &Rejection) -> bool {
     use Rejection::{AttemptEnded, TaskEnded, TaskGroupClosed};
     matches!(rejection, AttemptEnded { .. } | TaskEnded { .. } | TaskGroupClosed { .. })
-        || matches!(rejection, Rejection::PoolRestricted { .. })
+        || matches!(rejection, Rejection::PoolRestricted { .. } | Rejection::TaskGroupBusy { .. })
         || super::deploys::is_conflict(rejection)
 }
 
@@ -230,7 +278,10 @@ fn lost_runner(
     is_lost.then(|| Event::RunnerLost { runner: runner.clone() })
 }
 
-fn read_tasks(rows: &dyn KvRead) -> Result<BTreeMap<TaskId, Task>, Fault> {
+fn read_tasks(
+    rows: &dyn KvRead,
+    retries: &BTreeMap<String, Retry>,
+) -> Result<BTreeMap<TaskId, Task>, Fault> {
     let all = Page::first(usize::MAX);
     let (views, _) = read_work::list_tasks(rows, &project(), &|_| true, &all, usize::MAX)?;
     let tasks = views.into_iter().map(|view| {
@@ -243,11 +294,26 @@ fn read_tasks(rows: &dyn KvRead) -> Result<BTreeMap<TaskId, Task>, Fault> {
             ended: view.ended_at.zip(end),
             retry: view.retry,
             again: view.again,
+            has_expired: view.has_expired,
+            is_manual: view.group.as_ref().is_some_and(|link| retries.contains_key(&*link.name)),
             ..Task::default()
         };
         Ok((view.id, task))
     });
     tasks.collect()
+}
+
+fn read_journals(
+    rows: &dyn KvRead,
+    tasks: &BTreeMap<TaskId, Task>,
+) -> Result<BTreeMap<TaskId, Vec<Step>>, Fault> {
+    let (mut runs, mut journals) = (BTreeSet::new(), BTreeMap::new());
+    for (id, task) in tasks.iter().rev() {
+        if task.code == DURABLE && runs.insert(text(&task.payload, "id")) {
+            journals.insert(*id, steps::journal(rows, *id)?.map_or(Vec::new(), |(_, all)| all));
+        }
+    }
+    Ok(journals)
 }
 
 fn read_results(rows: &dyn KvRead, name: &str) -> Result<Vec<Value>, Fault> {

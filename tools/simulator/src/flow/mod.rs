@@ -7,15 +7,23 @@
 pub mod check;
 mod clients;
 pub mod deploys;
+mod expiry;
+pub mod group_retries;
 mod groups;
 pub mod history;
+pub mod journals;
+mod references;
 mod restriction;
+pub mod revisions;
 mod runners;
+pub mod shared;
+pub mod steps;
+pub mod workers;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_engine::{Fault, read, read_work};
+use bessemer_engine::{Fault, read, read_work, read_workers};
 use bessemer_history::event::Applied;
 use bessemer_model::work::{CodeSettings, NewTask, TaskOptions};
 use bessemer_model::{
@@ -26,7 +34,7 @@ use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_service::group_of;
-use futures_util::future::{join_all, join3, select};
+use futures_util::future::{join, join_all, join5, select};
 use serde_json::Value;
 
 use self::check::Findings;
@@ -82,7 +90,7 @@ fn text<'a>(payload: &'a Value, field: &str) -> &'a str {
     payload[field].as_str().unwrap_or_default()
 }
 
-/// A payload has an `id`, and repeats the task's `key`, `unique` and `group` for the checker.
+/// A payload has an `id`, and repeats the task's `key`, `unique`, `expires` and `group` for the checker.
 fn new_task(code: &str, payload: &Value) -> NewTask {
     NewTask {
         code: CodeName::new(code),
@@ -93,7 +101,11 @@ fn new_task(code: &str, payload: &Value) -> NewTask {
         pool: PoolName::inherited(),
         label: "".into(),
         trace: None,
-        options: TaskOptions { key: text(payload, "key").into(), ..TaskOptions::default() },
+        options: TaskOptions {
+            key: text(payload, "key").into(),
+            expires: payload["expires"].as_u64().map(Millis),
+            ..TaskOptions::default()
+        },
     }
 }
 
@@ -135,17 +147,23 @@ impl Client {
 
     /// Adds work until virtual time `until`, and returns when all of it has ended.
     pub(crate) async fn run(mut self, until: Duration) {
-        let runners = join_all((0..RUNNERS).map(|number| self.fork().serve(number, until)));
+        let runners = join_all((0..RUNNERS).map(|number| self.fork().serve(number, None, until)));
+        let workers =
+            join_all((0..workers::COUNT).map(|number| self.fork().serve_as_worker(number, until)));
+        let functions = join(self.fork().use_functions(until), self.fork().share_instances(until));
         let clients = join_all((0..CLIENTS).map(|_| self.fork().add_work(until)));
+        let clients = join(clients, self.fork().retry_groups(until));
         let deploys = join_all((0..CLIENTS).map(|_| self.fork().deploy(until)));
+        let deploys = join(deploys, self.fork().revise(until));
         let restrictions = self.fork().restrict(until);
+        let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let finished = async {
-            join3(clients, deploys, restrictions).await;
+            join5(clients, deploys, restrictions, functions, references).await;
             while self.read(true, is_idle).await != Some(true) {
                 self.sleep(1_000).await;
             }
         };
-        select(Box::pin(finished), runners).await;
+        select(Box::pin(finished), select(runners, workers)).await;
     }
 
     fn fork(&mut self) -> Client {
@@ -223,9 +241,20 @@ pub(crate) fn raft_group(groups: usize) -> usize {
 pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findings {
     let findings = History::of(log, rows).and_then(|history| {
         let leftovers = leftovers(MemoryKv::load(rows.dump()), group)?;
-        let mut findings = check::check(&History { leftovers, ..history });
+        let codes =
+            history.tasks.iter().map(|(id, task)| (*id, CodeName::new(&*task.code))).collect();
+        let history = History { leftovers, ..history };
+        let mut findings = check::check(&history);
         deploys::check(log, rows, &mut findings)?;
+        shared::check(&history, &shared::deaths(&history, rows)?, &mut findings);
+        journals::check(&history, &mut findings);
         restriction::check(log, &mut findings);
+        let ran = revisions::ran(&history, rows)?;
+        revisions::check(&revisions::steps(log, &history), &ran, &mut findings);
+        let number = read_workers::project_number(rows, &project())?.unwrap_or_default();
+        workers::check(log, number, &codes, &mut findings);
+        references::check(&history, (rows, number), &mut findings)?;
+        references::check_log(log, &history, &mut findings);
         Ok(findings)
     });
     findings.unwrap_or_else(|fault| Findings {
@@ -238,14 +267,17 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
 fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
     let runners = read_work::runners(&rows)?.into_iter().filter(|it| it.memory_used_mib > 0);
     let mut left: Vec<String> = runners.map(|it| format!("memory of {}", it.id)).collect();
-    for (time, has_expired) in [(REFILLED_AFTER, false), (EXPIRED_AFTER, true)] {
+    // An awaited group expires only after its journal.
+    let periods = [(REFILLED_AFTER, false), (EXPIRED_AFTER, false), (EXPIRED_AFTER, true)];
+    for (time, has_expired) in periods {
         pass_time(&rows, group, time);
         for (table, key, _) in rows.dump() {
             // The prefixes are those of `crates/engine/src/tables/mod.rs`.
             let is_left = match (table, &key[..]) {
                 (Table::Row, [b'K' | b'R' | b'=', ..]) | (Table::Index, [b'B' | b'N', ..]) => true,
                 (Table::Row, [b'O', b'u', ..]) => false,
-                (Table::Row, [b'O', ..]) | (Table::Index, [b'g', ..]) => has_expired,
+                (Table::Row, [b'O' | b'%' | b'+' | b'*', ..])
+                | (Table::Index, [b'g' | b'%', ..]) => has_expired,
                 _ => false,
             };
             left.extend(is_left.then(|| format!("{table:?} {}", key.escape_ascii())));

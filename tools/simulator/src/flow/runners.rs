@@ -26,10 +26,16 @@ const JOIN_PERIOD: Duration = Duration::from_secs(2);
 /// Longer than the default lease.
 const SILENCE: Duration = Duration::from_secs(13);
 
+pub(super) fn runner_id(number: u64, project: Option<u64>) -> RunnerId {
+    let name = format!("flow-{number}");
+    project.map_or_else(|| RunnerId::new(&*name), |project| RunnerId::of_worker(project, &name))
+}
+
 impl Client {
     /// Acts as a runner forever, with failures of its own until virtual time `until`.
-    pub(super) async fn serve(mut self, number: u64, until: Duration) {
-        let (runner, sim) = (RunnerId::new(format!("flow-{number}")), self.workload.sim.clone());
+    /// With the number of a `project`, it is a worker.
+    pub(super) async fn serve(mut self, number: u64, project: Option<u64>, until: Duration) {
+        let (runner, sim) = (runner_id(number, project), self.workload.sim.clone());
         let (mut boot, mut started) = (1, BTreeSet::new());
         loop {
             self.join(&runner, boot, false).await;
@@ -69,24 +75,31 @@ impl Client {
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
         let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
+        let concurrent_instances = self.number_for_workers().await.is_some();
         let join = WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
             seen: boot - 1,
             slots: if stopping { 0 } else { SLOTS },
-            pools: vec![pool(), PoolName::new(RESTRICTED)],
+            pools: match runner.as_worker() {
+                Some(_) => vec![pool()],
+                None => vec![pool(), PoolName::new(RESTRICTED)],
+            },
             capabilities: Some(Capabilities {
                 memory,
                 handlers: true,
+                concurrent_instances,
+                threads: runner.as_worker().map_or(0, |_| 1 + boot as u32 % 3),
                 stopping,
                 transient: true,
+                worker: super::workers::offer(runner, boot),
                 ..Capabilities::default()
             }),
         };
         self.send_as_runner(join).await;
     }
 
-    async fn send_as_runner(&mut self, command: WorkCommand) {
+    pub(super) async fn send_as_runner(&mut self, command: WorkCommand) {
         let (project, command) = (ProjectId::new(""), Command::Work(command));
         self.propose(Request { project, retry: None, origin: None, command }).await;
     }
@@ -99,6 +112,8 @@ impl Client {
             let command = Command::Work(WorkCommand::TaskGroup(Box::new(command)));
             self.send(command, Some(AttemptId { task, number: attempt })).await;
         }
+        self.handle_guarded(AttemptId { task, number: attempt }, &payload).await;
+        self.handle_durable(AttemptId { task, number: attempt }, &payload).await;
         self.sleep(300).await;
         let ended = |end, retry, result| {
             Event::Ended(Ran { end, message: "".into(), took: Took::default(), result, retry })

@@ -41,7 +41,8 @@ pub async fn run(workload: &Workload, until: Duration, mut rng: Rng) {
     let producers = [Source::Multicast, Source::Unicast, Source::Jobs].map(Client::Producer);
     let clients =
         producers.into_iter().chain([Client::Consumer, Client::Subscribers, Client::Redrive]);
-    join_all(clients.map(|client| repeat(workload, client, until, rng.fork()))).await;
+    let clients = join_all(clients.map(|client| repeat(workload, client, until, rng.fork())));
+    join(clients, super::notify::run(workload, until, &mut rng)).await;
     settle::settle(workload, &mut rng).await;
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod chain;
 pub mod check;
 mod clients;
 pub mod history;
+pub mod notify;
 pub(crate) mod receiver;
 mod settle;
 mod setup;
@@ -104,6 +105,8 @@ struct Entries {
     /// Decides what the receivers do. `None` in a run without this workload.
     seed: Option<u64>,
     history: History,
+    notifies: bool,
+    notices: Vec<notify::Notice>,
     /// The queues were emptied, so the history is complete.
     is_settled: bool,
     proofs: Proofs,

@@ -13,7 +13,7 @@ use bessemer_seam::outbound::{Outbound, OutboundRequest};
 use bessemer_service::Caller;
 
 use super::history::Request;
-use super::{Ledger, is_trace_of, push_project, uid_in_body};
+use super::{Ledger, is_trace_of, notify, push_project, uid_in_body};
 use crate::doors::Doors;
 use crate::node::PATIENCE;
 use crate::runtime::{Life, Sim};
@@ -51,6 +51,9 @@ struct Arrival {
 impl Outbound for Receivers {
     fn post(&self, request: OutboundRequest) -> BoxFuture<'_, AttemptResult> {
         Box::pin(async move {
+            if let Some(result) = notify::receive(self, &request).await {
+                return result;
+            }
             let Some(mut arrival) = self.arrive(&request) else {
                 self.ledger.blame(format!("{} got the headers {:?}", request.url, request.headers));
                 return response(400, None);
@@ -88,7 +91,7 @@ impl Outbound for Receivers {
     }
 }
 
-fn response(status: u16, retry_after: Option<Millis>) -> AttemptResult {
+pub(super) fn response(status: u16, retry_after: Option<Millis>) -> AttemptResult {
     AttemptResult::Response { status, retry_after, detail: "".into() }
 }
 

@@ -16,7 +16,6 @@ mod oneshot;
 mod sleep;
 mod state;
 mod tasks;
-mod watch;
 
 use std::fmt;
 use std::io;
@@ -39,7 +38,6 @@ pub use oneshot::Oneshot;
 pub use sleep::{Elapsed, Sleep, Timeout};
 pub(crate) use state::BLOCKING_NS;
 pub use state::{Life, Panic};
-pub use watch::Watch;
 
 use crate::seed::Rng;
 use crate::trace::TraceTo;
@@ -261,7 +259,7 @@ impl AsyncRuntime for SimRuntime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
     type ThreadLocalRng = SmallRng;
     type Mpsc = Mpsc;
-    type Watch = Watch;
+    type Watch = bessemer_replica::WatchChannel;
     type Oneshot = Oneshot;
     type Mutex<T: OptionalSend + 'static> = Mutex<T>;
 

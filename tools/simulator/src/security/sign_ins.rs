@@ -14,7 +14,7 @@ const GROUP: &str = "operators";
 /// No sign-in expires during a run, whatever happens to the clocks.
 pub fn policy() -> SignInPolicy {
     let (issuer, operator_groups) = ("simulator".to_owned(), vec![GROUP.to_owned()]);
-    SignInPolicy { issuer, operator_groups, roles: Vec::new(), life_ms: 1 << 50 }
+    SignInPolicy { issuer, operator_groups, life_ms: 1 << 50, ..SignInPolicy::default() }
 }
 
 /// `None` below cluster version 3.
@@ -22,7 +22,7 @@ pub(super) async fn cycle(workload: &Workload, rng: &mut Rng) -> Option<()> {
     let signed_in = until_known(workload, rng, |service| {
         // Each try is another person, so that delayed ones cannot displace the acknowledged one.
         let (subject, groups) = (format!("person-{}", workload.uid()), vec![GROUP.to_owned()]);
-        let identity = VerifiedIdentity { subject, name: String::new(), groups };
+        let identity = VerifiedIdentity { subject, groups, ..VerifiedIdentity::default() };
         Box::pin(async move { service.sign_in(identity, Arc::default()).await })
     });
     let (token, _) = signed_in.await?;

@@ -64,19 +64,20 @@ pub(crate) async fn run(workload: Arc<Workload>, mut rng: Rng) {
     }
 }
 
-/// Uploads a warm revision, and returns it. Refused before cluster version 3.
+/// Uploads a warm revision, and returns it. Refused before cluster version 3, or 4 if `warm_min` is 2.
 pub async fn deploy(
     workload: &Workload,
     code: CodeNumber,
     warm_min: u32,
     rng: &mut Rng,
 ) -> Option<(CodeId, u32)> {
+    let lambda_compat = warm_min == 2;
     let deployed = until_known(workload, rng, move |service| {
         Box::pin(async move {
             let (project, name) = (project_of(tenant_of(code)), code_name(code));
             let (caller, code) = (Caller::admin(), CodeRef::Name(name.clone()));
             let newest = service.code(caller, &project, &code, Freshness::Current).await?;
-            let settings = CodeSettings { warm: true, warm_min, ..newest.settings };
+            let settings = CodeSettings { warm: true, warm_min, lambda_compat, ..newest.settings };
             service.put_code(caller, &project, name, settings, PackageChange::Remove, None).await
         })
     });

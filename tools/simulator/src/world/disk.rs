@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_log::memory_disk::{MemoryDisk, MemoryFile};
+use bessemer_log::{DurableEnd, Position};
 use bessemer_model::NodeId;
 use bessemer_seam::log_disk::{LogDisk, LogFile};
 use bessemer_seam::mutants::{self, Mutant};
@@ -29,6 +30,8 @@ struct State {
     syncs_fail: bool,
     /// The present life met a fault of the device that it need not survive.
     struck: bool,
+    /// The file `durable-end`.
+    recorded_end: DurableEnd,
     counters: DiskCounters,
 }
 
@@ -77,6 +80,7 @@ impl Disk {
             power_fails_after: None,
             syncs_fail: false,
             struck: false,
+            recorded_end: DurableEnd::default(),
             counters: DiskCounters::default(),
         };
         let (sim, state) = (sim.clone(), Arc::new(Mutex::new(state)));
@@ -156,6 +160,33 @@ impl Disk {
         true
     }
 
+    pub fn recorded_end(&self) -> DurableEnd {
+        self.lock().recorded_end
+    }
+
+    pub fn record_end(&self, end: DurableEnd) {
+        self.lock().recorded_end = end;
+    }
+
+    /// Shortens the segment of the recorded end to that end, so only its size shows the loss.
+    pub fn truncate_log(&self) {
+        let Position { segment, offset } = self.recorded_end().position;
+        let name = format!("{segment:020}.log");
+        if self.memory.open(&name).is_ok() {
+            self.memory.truncate(&name, offset.into());
+        }
+    }
+
+    /// Overwrites the log with zeros, starting at `from`.
+    pub fn zero_log(&self, from: Position) {
+        for segment in from.segment.. {
+            let name = format!("{segment:020}.log");
+            let Ok(bytes) = self.memory.open(&name).and_then(|file| file.bytes()) else { return };
+            let offset = if segment == from.segment { from.offset.into() } else { 0 };
+            self.memory.zero(&name, offset, bytes - offset);
+        }
+    }
+
     /// What a copy of the disk, taken now, would hold: what was synced.
     pub fn copy(&self) -> MemoryDisk {
         let copy = self.memory.fork();
@@ -167,6 +198,7 @@ impl Disk {
     /// off.
     pub fn restore(&self, copy: Option<&MemoryDisk>) {
         let mut state = self.lock();
+        state.recorded_end = DurableEnd::default();
         match copy {
             Some(copy) => {
                 self.memory.become_copy_of(copy);
@@ -207,6 +239,10 @@ impl SimDisk {
             true => Ok(()),
             false => Err(io::Error::other("the machine is off")),
         }
+    }
+
+    pub fn device(&self) -> &Disk {
+        &self.disk
     }
 
     /// One call: refused when the life is over.

@@ -3,8 +3,10 @@
 use bessemer_model::work::{End, LimitsPatch, Rate, RetryHint};
 use bessemer_model::{Millis, RunnerId, TaskId};
 use bessemer_simulator::faults::Fault;
-use bessemer_simulator::flow::check::check;
+use bessemer_simulator::flow::check::{Findings, check};
+use bessemer_simulator::flow::group_retries::Retry;
 use bessemer_simulator::flow::history::{Event, Group, History, Task};
+use bessemer_simulator::flow::shared::{self, SHARED};
 use bessemer_simulator::flow::{CALLBACK, KEYED, LARGE};
 use bessemer_simulator::proofs::{self, Proofs};
 use bessemer_simulator::run::{Plan, run};
@@ -29,6 +31,25 @@ fn limits_hold_under_faults_and_each_check_has_a_case() {
         }
     }
     panic!("one of {:?} never happened: {all:#?}", proofs::OF_FLOW);
+}
+
+#[test]
+fn a_shared_slot_keeps_its_concurrency_its_memory_and_lost_tasks_out() {
+    // Task 1 loses its instance in its first attempt, and task 5 is large.
+    let violations = |starts: &[u64]| {
+        let code = |id| if id == 5 { LARGE } else { SHARED };
+        let task = |id| (TaskId(id), Task { code: code(id).into(), ..Task::default() });
+        let start = |id: &u64| Event::Started { task: TaskId(*id), runner: RunnerId::new("a") };
+        let events = starts.iter().map(|id| (Millis(0), start(id))).collect();
+        let history = History { tasks: (1..=5).map(task).collect(), events, ..History::default() };
+        let mut findings = Findings::default();
+        shared::check(&history, &[(TaskId(1), 1)].into(), &mut findings);
+        findings.violations.len()
+    };
+    assert_eq!(
+        [&[1, 2, 3][..], &[1, 1], &[1, 2, 3, 4], &[1, 1, 2], &[2, 5]].map(violations),
+        [0, 0, 1, 1, 1]
+    );
 }
 
 fn update(id: &str) -> Value {
@@ -90,12 +111,12 @@ fn valid() -> History {
         (1_100, start(6)),
     ];
     let (members, sealed_at) = (vec![member("1"), member("2")], Some(Millis(0)));
-    let group = Group { results: members.clone(), members, sealed_at, is_cancelled: false };
+    let group = Group { results: members.clone(), members, sealed_at, ..Group::default() };
     History {
         events: events.map(|(at, event)| (Millis(at), event)).into(),
         tasks: (1..).map(TaskId).zip(tasks).collect(),
         groups: [("g".into(), group)].into(),
-        leftovers: Vec::new(),
+        ..History::default()
     }
 }
 
@@ -152,13 +173,60 @@ fn wrong_retries_are_rejected() {
 }
 
 #[test]
+fn wrong_expiry_is_rejected() {
+    rejects("assigned after its expiry", |it| task(it, 2).payload["expires"] = json!(100));
+    rejects("waited beyond its expiry", |it| task(it, 4).payload["expires"] = json!(99));
+    rejects("expired wrongly", |it| task(it, 3).has_expired = true);
+}
+
+#[test]
 fn wrong_callbacks_and_members_are_rejected() {
     rejects("2 callbacks", |it| *task(it, 7) = task(it, 4).clone());
     rejects("0 callbacks", |it| _ = it.tasks.remove(&TaskId(4)));
     rejects("instead of 0", |it| group(it).is_cancelled = true);
     rejects("instead of 0", |it| group(it).sealed_at = None);
+    rejects("instead of 0", |it| {
+        group(it).callback_on_success = true;
+        task(it, 2).ended = Some((Millis(300), End::Cancelled));
+    });
     rejects("was created at", |it| task(it, 4).created_at = Millis(300));
     rejects("should count 0 failed", |it| task(it, 4).payload["failed"] = json!(1));
     rejects("reads the results", |it| group(it).results.reverse());
     rejects("has the members", |it| *task(it, 7) = task(it, 2).clone());
+}
+
+/// Adds `h`, a retry of `g` that reuses both members and has the callback 7.
+fn retry(history: &mut History) -> &mut Retry {
+    let mut callback = task(history, 4).clone();
+    callback.payload["group"] = "h".into();
+    *task(history, 7) = callback;
+    let before = vec![TaskId(3), TaskId(2)];
+    let after = before.iter().map(|id| (*id, history.tasks[id].payload.clone())).collect();
+    let retry = Retry { source: "g".into(), callback_on_success: false, before, after };
+    history.retried_groups.insert("g".into());
+    history.retries.entry("h".into()).or_insert(retry)
+}
+
+#[test]
+fn wrong_retries_of_groups_are_rejected() {
+    let mut history = valid();
+    retry(&mut history);
+    assert_eq!(check(&history).violations, [""; 0]);
+    rejects("has 0 retries", |it| _ = it.retried_groups.insert("g".into()));
+    rejects("has 2 retries", |it| {
+        let second = retry(it).clone();
+        it.retries.insert("i".into(), second);
+    });
+    rejects("other members", |it| _ = retry(it).after.pop());
+    rejects("in place of", |it| retry(it).after.reverse());
+    rejects("in place of", |it| retry(it).after[0].0 = TaskId(1));
+    rejects("misreports", |it| retry(it).after[0].1 = Value::Null);
+    rejects("retry h has 0 callbacks", |it| {
+        retry(it);
+        it.tasks.remove(&TaskId(7));
+    });
+    rejects("is early", |it| {
+        retry(it);
+        task(it, 7).created_at = Millis(400);
+    });
 }

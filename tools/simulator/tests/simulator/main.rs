@@ -1,10 +1,14 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
 mod deploy_locks;
+mod divergence;
+mod durable_steps;
 mod egress_addresses;
 mod flow_control;
 mod groups;
+mod moved_tasks;
 mod net;
+mod notifications;
 mod operations;
 mod ordering;
 mod pushing;
@@ -16,3 +20,4 @@ mod seeds;
 mod slots;
 mod slow_links;
 mod warm_instances;
+mod worker_placement;

@@ -18,9 +18,9 @@ use bessemer_simulator::world::links::Link;
 use bessemer_simulator::world::net::Trouble;
 use openraft_rt::AsyncRuntime;
 
-struct Stage {
-    sim: Sim,
-    cluster: Cluster,
+pub struct Stage {
+    pub sim: Sim,
+    pub cluster: Cluster,
     workload: std::sync::Arc<Workload>,
 }
 
@@ -29,14 +29,22 @@ fn on_three_nodes<F: Future<Output = ()>>(test: impl FnOnce(Stage) -> F) {
     on_three_nodes_from(1, test);
 }
 
-fn on_three_nodes_from<F: Future<Output = ()>>(seed: u64, test: impl FnOnce(Stage) -> F) {
+pub fn on_three_nodes_from<F: Future<Output = ()>>(seed: u64, test: impl FnOnce(Stage) -> F) {
+    on_three_nodes_with_log(seed, 10_000, test);
+}
+
+pub fn on_three_nodes_with_log<F: Future<Output = ()>>(
+    seed: u64,
+    log_bytes: u64,
+    test: impl FnOnce(Stage) -> F,
+) {
     let mut runtime = SimRuntime::with_seed(seed, TraceTo::Hash);
     let sim = runtime.sim();
     runtime.block_on(async move {
         let mut settings = Plan::of(1).settings;
         settings.nodes = 3;
-        settings.snapshot_every_bytes = 10_000;
-        settings.log_bytes_max = 10_000;
+        settings.snapshot_every_bytes = log_bytes;
+        settings.log_bytes_max = log_bytes;
         settings.log_bytes_keep = 0;
         let cluster = Cluster::new(&sim, settings);
         sim.spawn(Life::HARNESS, cluster.clone().supervise());
@@ -47,32 +55,32 @@ fn on_three_nodes_from<F: Future<Output = ()>>(seed: u64, test: impl FnOnce(Stag
 }
 
 impl Stage {
-    fn leader(&self) -> NodeId {
+    pub fn leader(&self) -> NodeId {
         membership::leader(&self.cluster).expect("there is a leader").me
     }
 
     /// The nodes that do not lead.
-    fn others(&self) -> Vec<NodeId> {
+    pub fn others(&self) -> Vec<NodeId> {
         let leader = self.leader();
         self.cluster.nodes().into_iter().filter(|node| *node != leader).collect()
     }
 
     /// Neither hears the other while this is held.
-    fn cut(&self, one: NodeId, other: NodeId) -> Trouble {
+    pub fn cut(&self, one: NodeId, other: NodeId) -> Trouble {
         self.cluster.net.trouble("cut", vec![(one, other), (other, one)], Link::cut())
     }
 
-    async fn post(&self, node: NodeId) -> Answer {
+    pub async fn post(&self, node: NodeId) -> Answer {
         let (uids, delay) = (vec![self.workload.uid()], Millis::ZERO);
         let op = Op::Post { queue: 0, uids, delay, key: None, keyed: false };
         self.workload.call(node, op, None, None).await
     }
 
-    async fn pause_s(&self, seconds: u64) {
+    pub async fn pause_s(&self, seconds: u64) {
         self.sim.sleep(Duration::from_secs(seconds)).await;
     }
 
-    fn last_words(&self, node: NodeId) -> Vec<String> {
+    pub fn last_words(&self, node: NodeId) -> Vec<String> {
         let ends = self.cluster.accidents().into_iter();
         ends.filter(|end| end.node == node).map(|end| end.text).collect()
     }

@@ -1,0 +1,163 @@
+//! Workers whose functions change with each start, functions that move between workers and
+//! runners, arbitrary assignments beside the placer's, and their checker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bessemer_engine::read;
+use bessemer_engine::read_workers::{self, function_id};
+use bessemer_history::event::Applied;
+use bessemer_model::work::worker::WorkerOffer;
+use bessemer_model::work::{Assignment, CodeSettings, MessageTask};
+use bessemer_model::{
+    ClusterVersion, CodeName, Command, Outcome, RunnerId, TaskId, WorkCommand, WorkOutcome,
+};
+use serde_json::json;
+
+use super::check::Findings;
+use super::runners::runner_id;
+use super::{
+    Client, KEYED, QUEUED, RETRIES, RETRY_DELAY, RETRY_DELAY_MAX, new_task, pool, project,
+};
+
+/// The last one belongs to another project.
+pub(super) const COUNT: u64 = 3;
+const FUNCTIONS: [&str; 2] = ["function-a", "function-b"];
+
+/// Worker 0 has every function, so that all tasks end. All claim code packages of runners too.
+pub(super) fn offer(runner: &RunnerId, boot: u64) -> Option<Box<WorkerOffer>> {
+    let (project, _) = runner.as_worker()?;
+    let has_all = *runner == runner_id(0, Some(project));
+    let own = if has_all { &FUNCTIONS[..] } else { &FUNCTIONS[boot as usize % 2..][..1] };
+    let names = own.iter().chain(&[KEYED, QUEUED]);
+    let ids: BTreeSet<_> = names.map(|name| function_id(&CodeName::new(*name))).collect();
+    let digest = u128::from(boot).to_be_bytes();
+    Some(Box::new(WorkerOffer { project, digest, functions: Vec::from_iter(ids) }))
+}
+
+impl Client {
+    /// The project's number, once the cluster version allows workers.
+    pub(super) async fn number_for_workers(&mut self) -> Option<u64> {
+        let found = self.read(false, |rows| {
+            let is_allowed = read::group(rows)?.cluster_version >= ClusterVersion::V4.0;
+            Ok(read_workers::project_number(rows, &project())?.filter(|_| is_allowed))
+        });
+        found.await?
+    }
+
+    pub(super) async fn serve_as_worker(mut self, number: u64, until: Duration) {
+        loop {
+            if let Some(own) = self.number_for_workers().await {
+                let project = if number + 1 == COUNT { own + 1 } else { own };
+                return self.serve(number, Some(project), until).await;
+            }
+            self.sleep(1_000).await;
+        }
+    }
+
+    /// Submits tasks of the functions until virtual time `until`.
+    pub(super) async fn use_functions(mut self, until: Duration) {
+        while self.workload.sim.now() < until {
+            self.sleep(1_500).await;
+            if self.number_for_workers().await.is_none() {
+                continue;
+            }
+            let name = *self.rng.pick(&FUNCTIONS);
+            self.put_function(name).await;
+            let tasks = vec![new_task(name, &json!({"id": self.workload.uid().to_string()}))];
+            // Races the placer with a proposal for every runner.
+            let runners = self.read(false, read_workers::with_runners).await.unwrap_or_default();
+            let submitted = self.work(WorkCommand::SubmitTasks { tasks }).await;
+            let Some(Outcome::Work(WorkOutcome::Submitted { ids })) = submitted else { continue };
+            let of_pool = runners.into_iter().filter(|it| it.pools.contains(&pool()));
+            let mut assignments = Vec::from_iter(of_pool.map(|it| Assignment {
+                task: ids[0],
+                runner: it.id,
+                incarnation: it.incarnation,
+                slot: None,
+            }));
+            if !assignments.is_empty() {
+                let first = self.rng.below(assignments.len() as u64);
+                assignments.rotate_left(first as usize);
+                self.send_as_runner(WorkCommand::AssignTasks { assignments }).await;
+            }
+        }
+    }
+
+    async fn put_function(&mut self, name: &str) {
+        let mut settings = Box::new(CodeSettings {
+            on_workers: self.rng.below(4) > 0,
+            warm: true,
+            retries: RETRIES,
+            retry_delay: RETRY_DELAY,
+            retry_delay_max: RETRY_DELAY_MAX,
+            ..CodeSettings::default()
+        });
+        settings.defaults.pool = Some(pool());
+        let name = CodeName::new(name);
+        self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+    }
+}
+
+/// A worker gets only tasks of its project's functions that it has, and no other runner gets them.
+/// `number` is that of the flow project, and `codes` names the code package of each of its tasks.
+pub fn check(
+    log: &[Applied],
+    number: u64,
+    codes: &BTreeMap<TaskId, CodeName>,
+    findings: &mut Findings,
+) {
+    let (mut on_workers, mut workers, mut keys) =
+        (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    let mut started = BTreeSet::new();
+    for Applied { request, answer, .. } in log {
+        let (Command::Work(command), Ok(Outcome::Work(outcome))) = (&request.command, answer)
+        else {
+            continue;
+        };
+        match (command, outcome) {
+            // A repeated idempotency key repeats the outcome, and changes nothing.
+            (WorkCommand::PutCode { name, settings, .. }, _)
+                if request.project == project()
+                    && keys.insert(request.retry.as_ref().map(|it| &it.key)) =>
+            {
+                on_workers.insert(name, settings.on_workers);
+            }
+            (
+                WorkCommand::JoinRunner { runner, capabilities: Some(known), .. },
+                WorkOutcome::RunnerJoined { incarnation: Some(_) },
+            ) => {
+                workers.extend(known.worker.as_deref().map(|worker| (runner, worker)));
+            }
+            (WorkCommand::AssignTasks { assignments }, WorkOutcome::Assigned { attempts }) => {
+                for (Assignment { task, runner, .. }, attempt) in assignments.iter().zip(attempts) {
+                    let function =
+                        codes.get(task).filter(|code| on_workers.get(code) == Some(&true));
+                    let fits = match (workers.get(runner), function) {
+                        (Some(worker), Some(name)) => {
+                            worker.project == number
+                                && worker.functions.contains(&function_id(name))
+                        }
+                        (worker, function) => worker.is_none() && function.is_none(),
+                    };
+                    findings.require(fits || attempt.is_none(), || {
+                        format!("task {task} was assigned to {runner}, which must not run it")
+                    });
+                    findings.count("tasks started on workers", function.and(*attempt).is_some());
+                    findings
+                        .count("tasks kept from a wrong runner", !fits && !started.contains(task));
+                    started.extend(attempt.map(|_| *task));
+                }
+            }
+            (WorkCommand::AssignMessages { slots }, WorkOutcome::MessagesAssigned { tasks }) => {
+                // No queue of any workload feeds a function.
+                for (slot, task) in slots.iter().zip(tasks) {
+                    let is_wrong =
+                        workers.contains_key(&slot.runner) && *task != MessageTask::Refused;
+                    findings.require(!is_wrong, || format!("worker {} got a message", slot.runner));
+                }
+            }
+            _ => {}
+        }
+    }
+}
