@@ -10,7 +10,7 @@ import statistics
 from typing import Any
 
 # A bar's label, and the key of its rounds in the result of jobs.py.
-JOB_BARS = {"Bessemer": "16 callers, Bessemer", "Celery on Redis": "16 callers, Celery"}
+JOB_BARS = {name: f"empty jobs, {name}" for name in ("Bessemer", "Dramatiq", "BullMQ")}
 
 
 def chart(title: str, unit: str, bars: dict[str, float]) -> str:
@@ -40,7 +40,7 @@ def jobs(result: dict[str, Any]) -> str:
         label: statistics.median(one["jobs"] / one["seconds"] for one in result[key])
         for label, key in JOB_BARS.items()
     }
-    return chart("A Python job, 16 callers", "jobs per second", bars)
+    return chart("Empty jobs, 4 processes of 8", "jobs per second", bars)
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""A Python job that imports boto3, on three nodes and on Celery with Redis, with 4 slots each.
+"""Python jobs on three nodes, and on Dramatiq, BullMQ and Celery with Redis, in 4 processes each.
 
 docs/performance.md describes the method.
 """
@@ -13,28 +13,33 @@ import os
 import statistics
 import time
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import bench
 import bessemer
 import driver
 import jobs_celery
 import jobs_cluster
+import jobs_redis
 import testkit as clusters
 from driver import positive
 from jobs_cluster import BATCH, POST_MAX, Bessemer
-from jobs_load import SLOTS, TIMEOUT_S, Call, Round, backlog, closed_loop, event, metered, processes
+from jobs_drain import Backlog, BullMq, OnBessemer, OnRedis, drain, reach, workers_mib
+from jobs_load import SLOTS, TIMEOUT_S, Call, Round, closed_loop, event, metered, processes
 from loads import Api
 from testkit import engine as containers
 from testkit import skips
 
-PARTS = ("callers", "sdk", "lone", "backlog", "fresh", "package", "containers", "memory")
+PARTS = (
+    *("empty", "waiting", "backlog", "unchanged", "callers", "sdk", "worker", "lone"),
+    *("batches", "fresh", "package", "containers", "memory", "steady"),
+)
 ROLES = ("servers", "shims", "workers", "callers", "other", "idle")
 CALLERS = 16
 # Between lone jobs, so that each finds the system idle.
 PAUSE_S = 0.01
-# Bessemer's backlog is so many times Celery's, so that both take seconds.
-BACKLOG_FACTOR = 30
+WAIT_S = 0.5
+CELERY_WORKER = f"-m celery -A drain_celery worker --pool=prefork --concurrency={SLOTS}"
 
 
 def rate(result: Round) -> float:
@@ -43,6 +48,13 @@ def rate(result: Round) -> float:
 
 def latency(result: Round) -> float:
     return result.median_ms
+
+
+def memory(result: Round) -> float:
+    return result.workers_mib
+
+
+UNITS: dict[object, str] = {rate: "jobs/s", latency: "ms", memory: "workers' MiB"}
 
 
 def number(value: float) -> str:
@@ -80,6 +92,10 @@ class Benchmark:
         closed_loop(system, system.connect, CALLERS, 1, 0)
         return system
 
+    @functools.cached_property
+    def redis(self) -> jobs_redis.Redis:
+        return self.stack.enter_context(jobs_redis.running(self.options.dir / "redis"))
+
     def note(self, label: str, result: Round) -> Round:
         self.rounds[label].append(result)
         median = f", median {number(result.median_ms)} ms" if result.median_ms else ""
@@ -91,16 +107,22 @@ class Benchmark:
         part: str,
         figure: Callable[[Round], float],
         target: str,
-        sides: dict[str, Callable[[], Round]],
+        sides: Mapping[str, Callable[[], Round]],
     ) -> None:
-        """Adds a row with the ratio of the first side to the second."""
-        values: driver.Figures = {side: [] for side in sides}
         for side in driver.alternating(sides, self.options.rounds):
-            values[side].append(figure(self.note(f"{part}, {side}", sides[side]())))
-        (side, first), (base, second) = values.items()
-        label = f"{part}, {side}, {'jobs/s' if figure is rate else 'ms'}"
-        value, base_value = (number(statistics.median(some)) for some in (first, second))
-        self.table.append([label, value, base, base_value, driver.ratio(first, second), target])
+            self.note(f"{part}, {side}", sides[side]())
+        self.add_rows(part, figure, target, *sides)
+
+    def add_rows(
+        self, part: str, figure: Callable[[Round], float], target: str, *sides: str
+    ) -> None:
+        """The ratios of the first side to each other one. `target` is that of the first ratio."""
+        ours, *others = (list(map(figure, self.rounds[f"{part}, {side}"])) for side in sides)
+        label = f"{part}, {sides[0]}, {UNITS[figure]}"
+        for base, theirs in zip(sides[1:], others, strict=True):
+            value, base_value = (number(statistics.median(some)) for some in (ours, theirs))
+            self.table.append([label, value, base, base_value, driver.ratio(ours, theirs), target])
+            target = ""
 
     def busy(self, system: Bessemer | jobs_celery.Celery) -> Callable[[], Round]:
         return lambda: closed_loop(system, system.connect, CALLERS, self.options.secs, 0)
@@ -124,24 +146,89 @@ class Benchmark:
             measure = functools.partial(closed_loop, ours, connect, CALLERS, secs, 0)
             self.compare(form, rate, "at least 80%", {"SDK": measure, "HTTP": self.busy(ours)})
 
+    def worker(self) -> None:
+        """The same function of the SDK on both sides, in two projects of one cluster."""
+        self.ours.upload_job("sdk", "--runtime", "python", "--handler", "jobs_sdk.job")
+        local = Bessemer(self.ours.cluster, None, "worker")
+        with local.worker("jobs_sdk"):
+            sides: dict[str, Callable[[], Round]] = {}
+            for side, system in ("worker", local), ("deployed", self.ours):
+                connect = functools.partial(system.connect, code="sdk")
+                load = functools.partial(closed_loop, system, connect, CALLERS, pause_s=0)
+                load(secs=1)
+                sides[side] = functools.partial(load, secs=self.options.secs)
+            self.compare(f"{CALLERS} callers", rate, "at least 100%", sides)
+
     def lone(self) -> None:
         ours, celery, secs = self.ours, self.celery, self.options.secs / 2
         sides = {
             "Bessemer": lambda: closed_loop(ours, ours.connect_all, 1, secs, PAUSE_S),
             "Celery": lambda: closed_loop(celery, celery.connect, 1, secs, PAUSE_S),
         }
-        self.compare("lone job", latency, "at most 150%", sides)
+        self.compare("lone job", latency, "at most 100%", sides)
+
+    def drains(
+        self,
+        part: str,
+        target: str,
+        systems: Mapping[str, Backlog],
+        factor: int = 1,
+        wait_s: float = 0,
+    ) -> None:
+        count = factor * self.options.backlog
+        sides = {
+            name: functools.partial(drain, one, count, wait_s) for name, one in systems.items()
+        }
+        self.compare(part, rate, target, sides)
+
+    def functions(self, *flags: object) -> OnBessemer:
+        return OnBessemer(self.ours.cluster, "drain_sdk", "drain_sdk", *flags)
+
+    def concurrent(self, threads: int) -> dict[str, Backlog]:
+        dramatiq = f"-m dramatiq drain_dramatiq --processes {SLOTS} --threads {threads}"
+        return {
+            "Bessemer": self.functions("--threads", threads),
+            "Dramatiq": OnRedis(self.redis, "drain_dramatiq", dramatiq),
+            "BullMQ": BullMq(self.redis, "drain_bullmq", f"-m drain_bullmq work {SLOTS} {threads}"),
+        }
+
+    def empty(self) -> None:
+        self.drains("empty jobs", "at least 125%", self.concurrent(8), 3)
+
+    def waiting(self) -> None:
+        systems = self.concurrent(100)
+        self.drains("waiting jobs", "at least 100%", systems, 2, WAIT_S)
+        self.add_rows("waiting jobs", memory, "at most 200%", *systems)
 
     def backlog(self) -> None:
-        ours, celery, count = self.ours, self.celery, self.options.backlog
+        celery = OnRedis(self.redis, "drain_celery", CELERY_WORKER)
+        self.drains("backlog", "at least 200%", {"Bessemer": self.functions(), "Celery": celery})
+
+    def unchanged(self) -> None:
+        """One Celery application on both systems."""
+        ours = OnBessemer(self.ours.cluster, "drain_celery", "--celery", "drain_celery:app")
+        theirs = OnRedis(self.redis, "drain_celery", CELERY_WORKER)
+        self.drains("Celery's backlog", "at least 100%", {"on Bessemer": ours, "on Redis": theirs})
+
+    def steady(self) -> None:
+        """The memory of one worker over many waiting jobs."""
+        system, chunk, sizes = self.functions("--threads", 100), self.options.waiting_jobs // 10, []
+        with system.working():
+            for _ in range(10):
+                system.fill(chunk, WAIT_S)
+                reach(system, chunk)
+                sizes.append(workers_mib(system))
+        label, early, late = f"workers' MiB after {10 * chunk:,} waiting jobs", sizes[1], sizes[-1]
+        row = [label, number(late), f"after {2 * chunk:,}", number(early), f"{late / early:.0%}"]
+        self.table.append([*row, "flat"])
+
+    def batches(self) -> None:
+        ours, label = self.ours, f"messages in batches of {BATCH}"
         ours.upload_job("batch", "--runtime", "python", "--handler", "jobs_task.batch")
         ours.cli("queue", "create", "backlog", "--worker", "batch", "--batch", BATCH)
-        backlog(ours, 2 * SLOTS * BATCH)
-        sides = {
-            f"batches of {BATCH}": lambda: backlog(ours, count * BACKLOG_FACTOR),
-            "Celery": lambda: backlog(celery, count),
-        }
-        self.compare("backlog", rate, "at least 1000%", sides)
+        ours.drain_batches(2 * SLOTS * BATCH)
+        result = self.note(label, ours.drain_batches(15 * self.options.backlog))
+        self.table.append([f"{label}, jobs/s", number(rate(result)), "", "", "", ""])
 
     def fresh(self) -> None:
         self.ours.upload_job("fresh", "--", jobs_cluster.PYTHON, "jobs_task.py")
@@ -219,7 +306,7 @@ class Benchmark:
 
     def sample_memory(self, jobs: int) -> None:
         sample = dict.fromkeys(ROLES[:3], 0.0)
-        for process in processes(self.ours).values():
+        for process in processes(self.ours.roots()).values():
             sample[process.role] += process.resident_mib
         self.memory_mib.append({"jobs": jobs, **sample})
         sizes = ", ".join(f"{role} {mib:.0f}" for role, mib in sample.items())
@@ -242,9 +329,10 @@ def main() -> None:
     add = parser.add_argument
     add("--parts", nargs="+", choices=PARTS, default=PARTS, help="what to measure (default: all)")
     add("--skip", nargs="+", choices=PARTS, default=(), help="parts to leave out")
-    add("--backlog", type=positive, default=1500, help=f"of Celery; ours is {BACKLOG_FACTOR}x")
+    add("--backlog", type=positive, default=3000, help="jobs of the smallest backlog")
     add("--package-mb", type=positive, default=50, help="size of the large package")
     add("--jobs", type=positive, default=500_000, help="of the memory part")
+    add("--waiting-jobs", type=positive, default=200_000, help="of the steady part")
     add("--set", action="append", default=[], metavar="KEY=VALUE", help="a node setting, in TOML")
     options = parser.parse_args()
     options.dir = options.dir.absolute()

@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import functools
 import importlib.metadata
 import io
 import json
@@ -17,7 +18,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import testkit as clusters
-from jobs_load import Call, event
+from jobs_load import SLOTS, TIMEOUT_S, Call, Round, event, metered
 from loads import Api, connect, create_project
 from testkit import engine as containers
 
@@ -63,9 +64,15 @@ def python_image() -> bytes:
 
 
 class Bessemer:
-    def __init__(self, cluster: clusters.ConfiguredCluster, engine: containers.Engine | None):
+    def __init__(
+        self,
+        cluster: clusters.ConfiguredCluster,
+        engine: containers.Engine | None,
+        project: str = "jobs",
+    ):
         self.cluster, self.engine = cluster, engine
-        self.project = create_project(cluster, "jobs")
+        self.project = create_project(cluster, project)
+        self.worker_pids: list[int] = []
 
     def cli(self, *words: object) -> None:
         self.cluster.cli(*words, project=self.project.id)
@@ -79,7 +86,8 @@ class Bessemer:
     def roots(self) -> dict[int, str]:
         parents = self.engine.parents() if self.engine else []
         nodes: list[Any] = self.cluster.nodes
-        return {n.process.pid: "servers" for n in nodes} | {int(pid): "shims" for pid in parents}
+        servers = dict.fromkeys((node.process.pid for node in nodes), "servers")
+        return servers | {int(pid): "shims" for pid in [*parents, *self.worker_pids]}
 
     def entries(self) -> float:
         return float(self.cluster.nodes[0].metric("bessemer_applied_index"))
@@ -91,7 +99,7 @@ class Bessemer:
     def connect_all(self, _caller: int) -> list[Call]:
         return [call for node in range(3) for call in self.connect(node)]
 
-    def fill(self, count: int) -> None:
+    def drain_batches(self, count: int) -> Round:
         self.cli("code", "pause", "batch")
         with self.api() as api:
             for first in range(0, count, POST_MAX):
@@ -99,14 +107,46 @@ class Bessemer:
                 messages = [{"body": json.dumps(event(number))} for number in numbers]
                 api.call("POST", "/queues/backlog/messages", {"messages": messages})
 
-    def drain(self, count: int) -> None:
-        with self.api() as api:
-
             def is_empty() -> bool:
                 return not api.call("GET", "/queues/backlog")["size"]
 
-            api.call("POST", "/codes/batch/resume")
-            clusters.wait_until(f"{count} messages are acked", 600, is_empty, 0.02)
+            with metered(self) as result:
+                api.call("POST", "/codes/batch/resume")
+                clusters.wait_until(f"{count} messages are acked", 600, is_empty, 0.02)
+        result.jobs = count
+        return result
+
+    @functools.cached_property
+    def worker_env(self) -> dict[str, str]:
+        created = self.cluster.cli("token", "create", "--worker", "--json", project=self.project.id)
+        return {
+            "BESSEMER_URL": ",".join(self.cluster.urls),
+            "BESSEMER_PROJECT": self.project.id,
+            "BESSEMER_TOKEN": json.loads(created.stdout)["token"],
+            "PYTHONPATH": str(clusters.ROOT / "sdk/python/src"),
+        }
+
+    @contextlib.contextmanager
+    def worker(self, *flags: object) -> Iterator[None]:
+        """Runs `bessemer worker` in the directory of the benchmarks."""
+        log, env = self.cluster.directory / f"{self.project.id}.log", self.worker_env
+        log.unlink(missing_ok=True)
+        command = [os.path.abspath(self.cluster.binary), "worker", "--processes", SLOTS, *flags]
+        with contextlib.chdir(pathlib.Path(__file__).parent):
+            worker = clusters.spawn(*command, "--python", sys.executable, log=log, env=env)
+        self.worker_pids = [worker.pid]
+
+        def is_ready() -> bool:
+            if worker.poll() is not None:
+                raise clusters.Failed(f"the worker exited: {log.read_text()}")
+            return " is ready: " in log.read_text()
+
+        try:
+            clusters.wait_until("the worker is ready", TIMEOUT_S, is_ready)
+            yield
+        finally:
+            worker.terminate()
+            worker.wait(90)
 
 
 @contextlib.contextmanager

@@ -30,12 +30,6 @@ class System(Protocol):
     def entries(self) -> float:
         """Raft log entries so far."""
 
-    def fill(self, count: int) -> None:
-        """Queues jobs that do not start yet."""
-
-    def drain(self, count: int) -> None:
-        """Lets them start, and waits until all have ended."""
-
 
 @dataclasses.dataclass
 class Process:
@@ -50,6 +44,7 @@ class Round:
     seconds: float = 0
     median_ms: float = 0
     entries: float = 0
+    workers_mib: float = 0
     cpu_s: dict[str, float] = dataclasses.field(default_factory=dict)
 
 
@@ -57,7 +52,7 @@ def event(number: int) -> Event:
     return {"number": number, "text": "x" * 200}
 
 
-def processes(system: System) -> dict[int, Process]:
+def processes(roots: dict[int, str]) -> dict[int, Process]:
     """The roots and their descendants, which are workers if they run Python, and else shims."""
     found, children = {}, collections.defaultdict(list)
     for path in pathlib.Path("/proc").glob("[0-9]*"):
@@ -70,7 +65,6 @@ def processes(system: System) -> dict[int, Process]:
                 (int(fields[11]) + int(fields[12])) * TICK_S,
                 int(fields[21]) * os.sysconf("SC_PAGE_SIZE") / (1 << 20),
             )
-    roots = system.roots()
     family = [pid for pid in roots if pid in found]
     for pid in family:
         family += children[pid]
@@ -86,11 +80,11 @@ def idle_s() -> float:
 @contextlib.contextmanager
 def metered(system: System) -> Iterator[Round]:
     """Measures a block, which sets the number of jobs."""
-    result, entries, before = Round(), system.entries(), processes(system)
+    result, entries, before = Round(), system.entries(), processes(system.roots())
     idle, began = idle_s(), time.monotonic()
     yield result
     result.seconds, result.cpu_s["idle"] = time.monotonic() - began, idle_s() - idle
-    for pid, process in processes(system).items():
+    for pid, process in processes(system.roots()).items():
         spent = process.cpu_s - (before[pid].cpu_s if pid in before else 0)
         result.cpu_s[process.role] = result.cpu_s.get(process.role, 0) + spent
     available = result.seconds * (os.cpu_count() or 1)
@@ -154,12 +148,4 @@ def closed_loop(
             child.join()
     latencies = [ms for some, _ in reports for ms in some]
     result.jobs, result.median_ms = len(latencies), statistics.median(latencies)
-    return result
-
-
-def backlog(system: System, count: int) -> Round:
-    system.fill(count)
-    with metered(system) as result:
-        system.drain(count)
-    result.jobs = count
     return result

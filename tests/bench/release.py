@@ -1,4 +1,4 @@
-"""Throughput and tenant isolation of this checkout relative to a release.
+"""Throughput, CPU per entry and tenant isolation of this checkout relative to a release.
 
 Each binary runs three nodes and its own load generator, in alternating rounds.
 """
@@ -12,7 +12,7 @@ import statistics
 import subprocess
 import threading
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import bench
 import driver
@@ -21,6 +21,7 @@ from driver import Figures, ratio
 from loads import (
     BATCHED,
     LOADS,
+    SINGLE,
     Project,
     command,
     create_project,
@@ -29,11 +30,16 @@ from loads import (
     run_load,
 )
 
-THROUGHPUT_TARGET = 0.90
+# Relative to 0.3.0.
+SINGLE_TARGET = 1.30
+BATCHED_TARGET = 1.00
+ENTRY_CPU_TARGET = 0.60
 BESIDE_SMALL_TARGET = 0.85
 PACKAGE_BYTES = 60 << 20
 # Enough clients that a post never waits for its own client.
 SMALL = "--clients 16 --rate 50"
+# Each request is an entry of its own.
+LONE = "--clients 1 --batch 1 --queues 1"
 
 
 @contextlib.contextmanager
@@ -84,19 +90,47 @@ def measure_projects(
     return figures
 
 
+def measure_entries(cluster: clusters.Cluster, secs: int) -> dict[str, float]:
+    """CPU time of all nodes per entry in ms, with one client on the leader, then on a follower."""
+    project = create_project(cluster, "lone")
+    leader = cluster.wait_leader() - 1
+    words = f"bench queue --json {LONE} --secs {secs} --warmup-secs 0".split()
+    without_urls = command(cluster, project, *words)[: -len(cluster.urls)]
+
+    def used() -> tuple[float, float]:
+        cpu_s = sum(bench.processor_s(node["pid"]) for node in cluster.info["nodes"])
+        return cpu_s, bench.counted(cluster, "bessemer_log_entries_total")
+
+    figures = {}
+    for role, node in {"leader": leader, "follower": leader - 1}.items():
+        bench.calm(cluster, 0.25)
+        before = used()
+        bench.run([*without_urls, f"--url={cluster.urls[node]}"], secs + 90)
+        cpu_s, entries = (new - old for new, old in zip(used(), before, strict=True))
+        figures[f"entry through {role}"] = cpu_s * 1000 / entries
+    return figures
+
+
 def measure(options: argparse.Namespace) -> dict[str, Figures]:
     binaries = {"released": options.released, "current": options.binary}
     rounds = measure_throughput(binaries, options)
+
+    def on_new_clusters(one_round: Callable[[clusters.Cluster], dict[str, float]]) -> None:
+        for name in driver.alternating(binaries, options.rounds):
+            with new_cluster(binaries[name], options.dir / name) as cluster:
+                figures = one_round(cluster)
+            print(f"    {name}: {figures}", flush=True)
+            for label, value in figures.items():
+                rounds[name][label].append(value)
+
+    on_new_clusters(lambda cluster: measure_entries(cluster, options.secs))
+    if options.no_isolation:
+        return rounds
     # Already an archive, or the client would spend the measured time compressing it.
     package = options.dir / "package.zip"
     with zipfile.ZipFile(package, "w") as archive:
         archive.writestr("data", os.urandom(PACKAGE_BYTES))
-    for name in driver.alternating(binaries, options.rounds):
-        with new_cluster(binaries[name], options.dir / name) as cluster:
-            figures = measure_projects(cluster, package, options.secs)
-        print(f"    {name}: {figures}", flush=True)
-        for label, value in figures.items():
-            rounds[name][label].append(value)
+    on_new_clusters(lambda cluster: measure_projects(cluster, package, options.secs))
     package.unlink()
     return rounds
 
@@ -108,9 +142,15 @@ def table(rounds: dict[str, Figures]) -> driver.Table:
         return [format(statistics.median(side[label]), form) for side in (old, new)]
 
     rows = [["measurement", "released", "current", "current / released", "target"]]
-    for label in LOADS:
+    for label, load in LOADS.items():
         cells = [*medians(label, ",.0f"), ratio(new[label], old[label])]
-        rows.append([f"{label}, messages/s", *cells, f"{THROUGHPUT_TARGET:.0%}"])
+        share = SINGLE_TARGET if load.startswith(SINGLE) else BATCHED_TARGET
+        rows.append([f"{label}, messages/s", *cells, f"{share:.0%}"])
+    for label in ("entry through leader", "entry through follower"):
+        cells = [*medians(label, ".2f"), ratio(new[label], old[label])]
+        rows.append([f"CPU per small {label}, ms", *cells, f"at most {ENTRY_CPU_TARGET:.0%}"])
+    if "busy alone" not in new:
+        return rows
     kept = [ratio(side["busy beside small"], side["busy alone"]) for side in (old, new)]
     target = f"{BESIDE_SMALL_TARGET:.0%}"
     rows.append(["busy project beside a small one, share of its rate alone", *kept, "", target])
@@ -126,6 +166,7 @@ def table(rounds: dict[str, Figures]) -> driver.Table:
 def main() -> None:
     parser = driver.arguments(__doc__, secs=3, rounds=3)
     parser.add_argument("--released", required=True, type=pathlib.Path, help="the base binary")
+    parser.add_argument("--no-isolation", action="store_true", help="skip tenant isolation")
     options = parser.parse_args()
     bench.share_machine()
     rounds = measure(options)

@@ -1,0 +1,17 @@
+"""The SDK's application of `jobs_drain.py`. As a script, it submits COUNT jobs of SECONDS each."""
+
+import sys
+import time
+
+import bessemer
+
+
+@bessemer.task
+def job(number: int, seconds: float) -> int:
+    if seconds:
+        time.sleep(seconds)
+    return number
+
+
+if __name__ == "__main__":
+    bessemer.submit_all(job.call(number, float(sys.argv[2])) for number in range(int(sys.argv[1])))
