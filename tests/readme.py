@@ -5,6 +5,8 @@ Every shell or Python block says after its language how it is tested:
     ```sh run                          executed as it stands, by bash or by this Python
     ```sh no-run: needs three machines not executed, for that reason
     ```python file: tasks.py           written to that file; in any language
+    ```sh background: ready            runs until the next such block or the end of the page, which
+                                       continues when the block has printed that text
 
 A block without either mark fails the test. A block marked `output` must be the whole standard
 output of the `run` block before it; `…` in it stands for any text within one line.
@@ -15,6 +17,7 @@ reuse its names.
 """
 
 import argparse
+import contextlib
 import dataclasses
 import pathlib
 import re
@@ -23,6 +26,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 
 import testkit as clusters
 
@@ -44,6 +48,7 @@ class Example:
     language: str
     code: str
     expected: str | None = None
+    ready: str | None = None
 
 
 def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
@@ -59,6 +64,8 @@ def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
         is_run = mark == "run" and language in INTERPRETERS
         if is_run:
             examples.append(Example(place, language, body))
+        elif mark.startswith("background: ") and language == "sh":
+            examples.append(Example(place, language, body, ready=mark.removeprefix("background: ")))
         elif mark.startswith("file: "):
             path = shlex.quote(mark.removeprefix("file: "))
             examples.append(Example(place, "sh", f"printf %s {shlex.quote(body)} > {path}"))
@@ -99,18 +106,57 @@ def environment(cluster: clusters.Cluster) -> dict[str, str]:
 
 def failure(example: Example, env: dict[str, str], directory: str) -> str | None:
     """Runs the example, and says what is wrong with its result."""
-    # Examples must neither read nor change the user's CLI contexts, and leave no files behind.
-    own = {"HOME": directory, "XDG_CONFIG_HOME": f"{directory}/.config", "TMPDIR": directory}
     # `timeout` signals the whole process group, so no child of the shell outlives the limit.
     command = ["timeout", "--kill-after=5", str(BLOCK_S), *INTERPRETERS[example.language]]
     done = subprocess.run(
-        [*command, example.code], env=env | own, cwd=directory, stdin=subprocess.DEVNULL,
+        [*command, example.code], env=env, cwd=directory, stdin=subprocess.DEVNULL,
         capture_output=True, text=True, check=False,
     )
     is_expected = example.expected is None or matches(example.expected, done.stdout)
     if done.returncode == 0 and is_expected:
         return None
     return f"status {done.returncode}\n{done.stdout}{done.stderr}expected:\n{example.expected}"
+
+
+def start(
+    example: Example, env: dict[str, str], directory: str, stack: contextlib.ExitStack
+) -> str | None:
+    """As `failure`, for one command that runs until `stack` closes."""
+    log = stack.enter_context(tempfile.NamedTemporaryFile("ab"))
+    process = subprocess.Popen(
+        [*INTERPRETERS["sh"], f"exec {example.code}"], env=env, cwd=directory,
+        stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=clusters.die_with_parent,
+    )
+    stack.callback(process.kill)
+    stack.callback(process.wait, BLOCK_S)
+    stack.callback(process.terminate)
+    output = pathlib.Path(log.name).read_text
+    ready = re.compile(rf"\b{re.escape(example.ready)}")
+    with contextlib.suppress(clusters.Failed):
+        clusters.wait_until(
+            example.place, BLOCK_S, lambda: process.poll() is not None or ready.search(output())
+        )
+    if process.poll() is None and ready.search(output()):
+        return None
+    return f"status {process.poll()}\n{output()}expected:\n{example.ready}"
+
+
+def follow(
+    page: list[Example], env: dict[str, str], directory: str
+) -> Iterator[tuple[Example, str | None]]:
+    """Runs the examples in order, and yields each with what is wrong with it."""
+    # Examples must neither read nor change the user's CLI contexts, and leave no files behind.
+    env = env | {"HOME": directory, "XDG_CONFIG_HOME": f"{directory}/.config", "TMPDIR": directory}
+    if any("--celery" in example.code for example in page):
+        # The worker needs the environment that has Celery.
+        env["PATH"] = f"{pathlib.Path(sys.executable).parent}:{env['PATH']}"
+    with contextlib.ExitStack() as background:
+        for example in page:
+            if example.ready:
+                background.close()
+                yield example, start(example, env, directory, background)
+            else:
+                yield example, failure(example, env, directory)
 
 
 def run(pages: list[list[Example]], binary: str, cluster_dir: str) -> list[bool]:
@@ -129,8 +175,7 @@ def run(pages: list[list[Example]], binary: str, cluster_dir: str) -> list[bool]
                 if any(".mjs" in example.code for example in page):
                     # ES modules ignore NODE_PATH.
                     shutil.copytree(modules, f"{directory}/node_modules")
-                for example in page:
-                    wrong = failure(example, env, directory)
+                for example, wrong in follow(page, env, directory):
                     results.append(not wrong)
                     if wrong:
                         print(f"    FAILED {example.place}: {wrong}", flush=True)

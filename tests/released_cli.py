@@ -140,6 +140,9 @@ def run_all(cli, server, directory):
             options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
             done = subprocess.run(words, capture_output=True, errors="replace", **options)
             output = json.loads(done.stdout) if done.stdout.startswith("{") else done.stdout
+            if command == "token list":
+                # Ids are random, and a scoped token, such as that for workers, has no role.
+                output["tokens"].sort(key=lambda token: token["name"])
             for name, path in (pair.split("=") for pair in kept.split()):
                 values[name] = output
                 for key in path.split("."):

@@ -36,8 +36,7 @@ class User(unittest.TestCase):
     def follow_tutorial(self, adapt=str):
         examples, _ = readme.parse(TUTORIAL, adapt((ROOT / TUTORIAL).read_text()))
         self.assertIn("failover.py", examples[-1].code)
-        for example in examples:
-            wrong = readme.failure(example, self.env, str(self.home / "app"))
+        for example, wrong in list(readme.follow(examples, self.env, str(self.home / "app"))):
             self.assertIsNone(wrong, example.place)
 
 
@@ -95,6 +94,7 @@ class ClusterInDocker(User, support.DockerTest):
 
         def adapt(text):
             text = text.replace('sys.platform == "darwin"', "True")
+            text = text.replace("background: ready\nbessemer worker", "run\nbessemer deploy")
             return pattern.sub(lambda found: replacements[found[0]], text)
 
         self.remove_later("rmi", name)

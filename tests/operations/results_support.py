@@ -4,7 +4,7 @@ import json
 
 from testkit.http import Reply, fetch
 
-RESULT_BYTES_MAX = 256 << 10
+RESULT_BYTES_MAX = 1 << 20
 ECHO = 'cat > "$RESULT_FILE"'
 
 
@@ -46,7 +46,8 @@ class RunnerCases:
         self.assertEqual((reply.status, reply.body), (200, payload))
         self.assertEqual(reply.headers["Content-Type"], "a/b")
         self.assertEqual(reply.headers["Bessemer-Result-Status"], "201")
-        reply = self.invoke("full", payload + b"x")
+        self.deploy("over", f'{ECHO}; echo >> "$RESULT_FILE"')
+        reply = self.invoke("over", payload)
         self.assertEqual(reply.status, 502)
         self.assertIn("$RESULT_FILE is larger than", reply.json()["detail"])
 

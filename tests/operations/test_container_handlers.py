@@ -8,9 +8,10 @@ import tarfile
 import pytest
 
 from task_support import SECRET, OwnNode
-from testkit import ProjectTest, wait_until
+from testkit import ROOT, ProjectTest, wait_until
 from testkit import engine as containers
 from testkit.http import Reply, fetch
+from workers_support import package
 
 IMAGE = "handlers:1"
 # Runs its event as a shell command.
@@ -92,6 +93,7 @@ class ContainerHandlers(OwnNode, ProjectTest):
 
         late = self.invoke("app", "sleep 100", "&timeout_ms=1000", status=502)
         self.assertEqual(self.iron_task(late.task)["status"], "timeout")
+        self.assertRegex(self.run_cli("task", "logs", late.task).stdout, r"line \d+ in handler")
         self.assertEqual(self.invoke("app", command).json()["output"], "1")
         self.assert_stop_leaves_nothing()
 
@@ -104,6 +106,21 @@ class ContainerHandlers(OwnNode, ProjectTest):
         wait_until("no instance", 60, lambda: not self.instances())
         self.assert_stop_leaves_nothing()
 
+    def test_lambda_compat_and_the_import_hook(self) -> None:
+        hook = ROOT / "crates/cli/src/commands/deploy/build/sitecustomize.py"
+        files = {
+            "app.py": HANDLER,
+            "dataclasses.py": "raise SyntaxError",
+            "gauge.py": "import dataclasses; print('gauge')",
+            ".bessemer-imports/sitecustomize.py": hook.read_text(),
+            ".bessemer-imports/dependencies.txt": "dataclasses.py\ngauge.py",
+        }
+        (self.work / "app.zip").write_bytes(package(files))
+        options = ["--image", IMAGE, "--handler", "app.handler", "--lambda-compat"]
+        self.bessemer("code", "upload", "app", "app.zip", *options)
+        command = "python3 -m gauge > /tmp/a && cd / && python3 -m gauge && cat $TMPDIR/a"
+        self.assertEqual(self.invoke("app", command).json()["output"], "gauge\ngauge")
+
     def test_only_the_instance_reaches_its_runtime_api(self) -> None:
         self.deploy("app")
         self.deploy("other", "--env", "A=1")
@@ -112,6 +129,23 @@ class ContainerHandlers(OwnNode, ProjectTest):
         self.assertIn("404 Not Found", self.invoke("app", probe).json()["output"])
         self.assertIn("Connection refused", self.invoke("other", probe).json()["output"])
         self.assertIn("Connection refused", self.run_task(probe, "--image", IMAGE))
+        self.assert_stop_leaves_nothing()
+
+    def test_concurrent_tasks_share_a_container_across_a_restart(self) -> None:
+        self.deploy("app", "--instance-concurrency", "3")
+        command = "echo waiting >&2; until [ -e $TMPDIR/go ]; do sleep 0.05; done"
+        tasks = []
+        for _ in range(3):
+            tasks.append(self.output("task", "submit", "app", command).strip())
+            self.wait_for_log(tasks[-1], "[instance] waiting\n")
+        (directory,) = self.data.glob("runner/*/attempts/warm.*/mnt/tmp")
+        self.node.kill()
+        self.node.start()
+        self.wait_ready()
+        (directory / "go").touch()
+        ends = [(found["state"], len(found["attempts"])) for found in map(self.ended, tasks)]
+        self.assertEqual(ends, [("complete", 1)] * 3)
+        wait_until("no instance", 60, lambda: not self.instances())
         self.assert_stop_leaves_nothing()
 
     def test_a_restarted_node_finishes_the_task_of_a_busy_instance(self) -> None:

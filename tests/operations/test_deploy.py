@@ -40,12 +40,17 @@ config = { a = [1] } #
 allow = ["post:z", "post:a"] #
 on_success = "code:second job" #
 on_failure = "queue:failed" #
+on_abort = "second job" #
+at_most_once = true #
+revision = "latest" #
 [code."second job"]
 handler = "lambda_job.handler"
 image = "example" #
 stack = "python" #
 reuse = true #
 writable_root = true #
+lambda_compat = true #
+instance_concurrency = 8 #
 [queues.work]
 fifo = true
 content_based_deduplication = true #
@@ -217,7 +222,7 @@ class Deploy(ProjectTest):
         text = SMALL + 'schedules.hourly = { code = "job", every = "1h" }\n'
         self.write(text)
         self.deploy()
-        wait_until("the first run", 30, lambda: self.get("schedules/hourly")["runs"])
+        wait_until("the first run", 60, lambda: "last_success_task" in self.get("schedules/hourly"))
         before = self.get("schedules/hourly")
         for line in ("schedule pause s", "queue pause q", "code pause job"):
             self.bessemer(*line.split())

@@ -95,6 +95,12 @@ class Applications(ClusterTest):
         self.assertEqual(len(self.tasks("code=publish")), 1)
 
     @pytest.mark.slow
+    def test_order_approval(self) -> None:
+        self.start(1)
+        self.follow("order-approval", blocks("order-approval", "sh run"))
+        self.assertEqual(len(self.tasks("code=ship")), 2)
+
+    @pytest.mark.slow
     def test_notifications(self) -> None:
         self.start(1)
         self.follow("notifications", blocks("notifications", "sh run"))

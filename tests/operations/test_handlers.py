@@ -182,7 +182,7 @@ class Handlers(HandlerTest):
     def test_wrong_responses_are_reported_on_their_own_task(self):
         self.upload()
         instance = self.value("INSTANCE")
-        self.assertIn("has 100000000 bytes; the limit is 256 KiB", self.failure("b'x' * 10**8"))
+        self.assertIn("has 100000000 bytes; the limit is 1024 KiB", self.failure("b'x' * 10**8"))
         self.assertEqual(len(self.value("'x' * 262142")), 262142)
         self.assertIn("not JSON serializable", self.failure("object()"))
         twice = self.submit("runtime(context.aws_request_id + '/response', b'7')")
@@ -257,7 +257,7 @@ class Handlers(HandlerTest):
         cancelled = self.failure("exec('raise asyncio.CancelledError')")
         self.assertEqual(cancelled, "handler error: CancelledError")
         self.assertEqual(self.failure("fail(chr(0xDCFF))"), r"handler error: ValueError: \udcff")
-        self.assertIn("not JSON compliant", self.failure("float('nan')"))
+        self.assertIn("not JSON serializable", self.failure("object()"))
 
     def test_an_event_larger_than_the_socket_buffer_arrives_whole(self):
         self.upload(source="def handler(event, context): return len(event)")

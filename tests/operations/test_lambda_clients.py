@@ -55,6 +55,27 @@ def handler(event, context):
     return batch.process_partial_response(event, process, processor, context)
 """
 
+RESOLVERS = """
+from aws_lambda_powertools.event_handler import APIGatewayHttpResolver, LambdaFunctionUrlResolver
+from aws_lambda_powertools.utilities.parser import models
+
+api, url = APIGatewayHttpResolver(), LambdaFunctionUrlResolver()
+
+@api.post("/items/<item>")
+def of_api(item):
+    event = api.current_event
+    models.APIGatewayProxyEventV2Model(**event.raw_event)
+    return [item, event.route_key, event.path_parameters, event.decoded_body]
+
+@url.post("/url/<item>")
+def of_url(item):
+    models.LambdaFunctionUrlModel(**url.current_event.raw_event)
+    return [item, url.current_event.decoded_body]
+
+def handler(event, context):
+    return (url if event["routeKey"] == "$default" else api).resolve(event, context)
+"""
+
 WEB = """
 from fastapi import Body, FastAPI, Query, Request, Response
 from fastapi.middleware.cors import CORSMiddleware
@@ -179,6 +200,27 @@ class PythonClients(ClientCases, ProjectTest):
         # FastAPI removes the slash with a redirect to a full URL.
         self.assertEqual(request("GET", "/old/?a=1").headers["Location"], "../../api/old?a=1")
         self.assertEqual(request("GET", "/absent").json(), {"detail": "Not Found"})
+
+        for name in ("http-api", "function-url"):
+            self.bessemer(*"route add ANY /api/{proxy+} --code app --event-format".split(), name)
+            reply = request("PUT", "/users/Ren%C3%A9?tag=a%20b&tag=c", b'{"age": 7}', headers)
+            self.assertEqual((reply.status, reply.json()), (201, user))
+            self.assertEqual(request("POST", "/reverse", b"a=1").body, b"1=a")
+            self.assertEqual(request("GET", "/old/").headers["Location"], "../../api/old")
+
+    @pytest.mark.slow
+    def test_powertools_resolvers(self) -> None:
+        self.deploy(RESOLVERS, LOADER)
+        form = {"Content-Type": "application/x-www-form-urlencoded"}
+        for route, name, path, expected in [
+            ("/items/{id}", "http-api", "items/7", ["7", "POST /items/{id}", {"id": "7"}, "a=1"]),
+            ("/url/*", "function-url", "url/7", ["7", "a=1"]),
+        ]:
+            add = f"route add POST {route} --code app --wait-ms 60000 --event-format {name}"
+            self.bessemer(*add.split())
+            url = f"/r/{self.project}/{path}"
+            reply = fetch(self.node.url, "POST", url, b"a=1", form, self.token)
+            self.assertEqual((reply.status, reply.json()), (200, expected))
 
 
 @pytest.mark.slow

@@ -82,7 +82,8 @@ class LineageTest(ProjectTest):
         self.put_code("charge", "true")
         self.output("queue", "redrive", "dead")
         found = self.lineage(f"queues/dead/messages/{letter}", "payments processed")
-        self.assertEqual(outline(found)[3:], [*expected[3:5], "2 delivery charge complete"])
+        redriven = ["1 dead_letter dead redriven", "1 moved payments processed"]
+        self.assertEqual(outline(found), [*expected[:5], *redriven, "2 delivery charge complete"])
         self.assertFalse(any(step.get("failed") for step in found["steps"]))
 
         self.use_project("another")

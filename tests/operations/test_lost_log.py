@@ -4,7 +4,7 @@ import shutil
 
 from recovery_support import RecoveryTest
 
-REASON = "when this node last started"
+REASON = "the log is missing or truncated"
 
 
 def zero_from(log, offset):

@@ -204,6 +204,8 @@ class MetricsTest(ClusterTest):
                 f'code_tasks{{{held},state="waiting"}}': 2,
                 f'code_tasks{{{held},state="delayed"}}': 1,
                 f'code_tasks{{{good},state="running"}}': 0,
+                f"task_final_failures_total{{{bad}}}": 1,
+                f"code_unresolved_failures{{{bad}}}": 1,
                 f"code_paused{{{held}}}": 1,
                 f"code_oldest_waiting_task_age_seconds{{{good}}}": 0,
                 f"task_run_seconds_count{{{good}}}": 2,
@@ -233,6 +235,7 @@ class MetricsTest(ClusterTest):
             ("tasks_failing", "bad", 1),
             ("schedule_missed", self.schedule, 1),
             ("code_paused", "held", 2),
+            ("tasks_failed", "bad", 1),
         ]
         self.assertEqual(items(self.call("GET", "/attention")), expected)
         shown = self.cli("attention", "--project", "p").stdout

@@ -1,7 +1,7 @@
 """schemathesis checks a real server against its OpenAPI document, with valid and invalid requests.
 
-The node runs no tasks, so generated commands and images are only stored. Join and Replace are left
-out: the node would connect to the generated addresses.
+The node runs no tasks, so generated commands and images are only stored. The operations in
+`LEFT_OUT` would make it connect to generated addresses.
 """
 
 import os
@@ -19,7 +19,7 @@ from schemathesis.specs.openapi import checks
 from testkit import ADMIN_TOKEN, ProjectTest
 
 EXAMPLES = int(os.environ.get("OPENAPI_EXAMPLES", "6"))
-LEFT_OUT = {"Join", "Replace"}
+LEFT_OUT = {"Join", "Replace", "PutNotification", "PutClusterNotification"}
 # These go last and in this order, since the other operations need what they take away.
 LAST = [
     "CancelSchedule",

@@ -198,6 +198,11 @@ class Revisions(PackageTest):
             "handler": "job.handler",
             "warm": True,
             "warm_min": 1,
+            "instance_concurrency": 8,
+            "lambda_compat": True,
+            "at_most_once": True,
+            "revision_policy": "latest",
+            "on_abort": "cleanup",
             "pool": "gpu",
             "timeout_ms": 5000,
             "memory_mib": 64,
@@ -328,6 +333,26 @@ class Sizes(PackageTest):
             status, body = self.upload_to_iron(package.read_bytes())
             self.assertEqual((status, "64 MiB" in body["msg"]), (413, True), body)
         self.bessemer("code", "info", "job", status=3)
+
+    @pytest.mark.nightly
+    def test_revisions_of_ended_tasks_make_room(self) -> None:
+        def upload(status: int = 0) -> str:
+            self.large_zip(60)
+            return self.upload("large.zip", "--", "true", status=status).stderr
+
+        tasks, delayed = [], {"tasks": [{"code": "job", "delay_ms": 3_600_000}]}
+        for _ in range(17):
+            upload()
+            tasks += self.ok(self.call("POST", f"{self.v1}/tasks", delayed))["ids"]
+        self.assertRegex(upload(status=6), "1 GiB .* cancel the tasks")
+        self.bessemer("task", "cancel", tasks[3])
+        upload()
+        self.output_of("job")
+
+    def test_a_large_request_names_the_setting(self) -> None:
+        body = {"messages": [{"body": "x" * 300_000}]}
+        refused = self.call("POST", f"{self.v1}/queues/q/messages", body)
+        self.assertRegex(refused.body["detail"], "256 KiB .* request_bytes_max")
 
     def peak_kib(self, *arguments, **options):
         """Runs the CLI and returns its peak resident memory."""

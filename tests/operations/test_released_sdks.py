@@ -225,3 +225,10 @@ class EmbeddedSdks(BuildTest):
             reports.append(json.loads(messages[0]["body"]))
         expected = [["task", 21, sdk], ["group", [2, "failed", 6], sdk], ["message", 21, sdk]]
         self.assertCountEqual(reports, expected)
+
+        (group,) = self.ok(self.call("GET", f"{self.v1}/task-groups"))["groups"]
+        self.ended(group["callback"]["task"])
+        self.put_code("double", 'echo 4 > "$RESULT_FILE"')
+        self.bessemer("task", "group", "retry", group["name"], "--wait")
+        messages = self.ok(self.call("POST", path, {"count": 9, "wait_ms": 25_000}))["messages"]
+        self.assertIn(["group", [2, 4, 6], sdk], [json.loads(one["body"]) for one in messages])

@@ -10,6 +10,7 @@ import pytest
 import sdk_support
 from testkit import ProjectTest
 from testkit.cli import ROOT, execute
+from worker_command_support import WorkerTest
 
 SDK = ROOT / "sdk/node"
 
@@ -18,8 +19,17 @@ class WithoutCluster(unittest.TestCase):
     def test_input(self):
         execute("node", SDK / "test/input.test.mjs")
 
+    def test_eager(self):
+        execute("node", SDK / "test/eager.test.mjs")
+
     def test_failover(self):
         execute("node", SDK / "test/failover.test.mjs")
+
+    def test_steps(self):
+        execute("node", SDK / "test/steps.test.mjs")
+
+    def test_transport(self):
+        execute("node", SDK / "test/transport.test.mjs")
 
     def test_it_has_the_version_of_the_server(self):
         workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
@@ -48,6 +58,29 @@ class Deployed(ProjectTest):
         self.assertEqual(
             execute("node", "-e", program, cwd=self.work, env=development).stdout, "4\n"
         )
+
+
+class Steps(WorkerTest):
+    config = {"runner_slots": 1}
+
+    def prepare(self) -> None:
+        self.use_node()
+        shutil.copytree(SDK / "test/steps", self.work, dirs_exist_ok=True)
+        self.write_manifest()
+
+    def test_in_a_worker(self) -> None:
+        self.prepare()
+        self.start().ready()
+        self.execute("node", "cluster.mjs")
+
+    @pytest.mark.slow
+    def test_deployed(self) -> None:
+        self.prepare()
+        (self.work / "node_modules/bessemer").unlink()
+        (self.work / "package.json").write_text("{}")
+        self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)
+        self.bessemer("deploy")
+        self.execute("node", "cluster.mjs")
 
 
 @pytest.mark.slow

@@ -174,7 +174,7 @@ class Senders(ProjectTest):
     def test_the_size_limit_says_that_headers_count(self) -> None:
         reply = self.post(f"{self.route('/in', queue='q')}?token={self.token}", bytes(1 << 20))
         self.assertEqual((reply.status, reply.json()["code"]), (400, "LengthOutOfRange"))
-        self.assertRegex(reply.json()["detail"], "at most 1048576 .* headers count too")
+        self.assertRegex(reply.json()["detail"], "at most 1 MiB .* headers count too")
 
     def test_a_json_type_error_names_its_field(self) -> None:
         v1, v2, v3 = self.v1, self.v2, self.v3

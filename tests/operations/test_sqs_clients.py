@@ -47,8 +47,10 @@ class AwsCliTest(ClusterTest):
         message = ("--message-body", TEXT, "--message-attributes", json.dumps(attributes))
         sent = self.aws("send-message", *queue, *message)
 
+        worker_token = dev.info["worker_token"]
         dev.stop()
         self.assertEqual(dev.start().info["sqs"], sqs)
+        self.assertEqual(dev.info["worker_token"], worker_token)
         (got,) = self.aws("receive-message", *queue, "--message-attribute-names", "All")["Messages"]
         self.assertEqual((got["MessageId"], got["Body"]), (sent["MessageId"], TEXT))
         self.assertEqual(got["MessageAttributes"], attributes)

@@ -250,6 +250,74 @@ class OneNode(SigningIn, ClusterTest):
             self.refused(self.attempt(), "unavailable", 502)
         self.assertIn("not an https:// URL", self.node.log())
 
+    @pytest.mark.slow
+    def test_verified_emails_and_subjects_give_roles(self) -> None:
+        self.enterContext(self.provider.serving())
+        self.configure()
+        self.run_node(
+            oidc_roles=[],
+            oidc_operator_groups=[],
+            oidc_email_roles=["nia@shop.example=p:reader"],
+            oidc_operator_emails=["root@shop.example"],
+            oidc_subject_roles=["uma=p:member"],
+            oidc_operator_subjects=["lou"],
+        )
+        self.create_project()
+        verified = {"email": "Nia@Shop.example", "email_verified": True}
+        with self.provider.faults(claims=verified):
+            nia, uma = cookie_of(self.attempt("nia")), cookie_of(self.attempt("uma"))
+        writes = [send(self.node, "PUT", f"{QUEUES}/a", it, {}).status < 300 for it in (nia, uma)]
+        self.assertEqual((self.statuses(nia), writes), ({200}, [False, True]))
+        self.assertTrue(self.attempt("lou").json()["operator"])
+        root = {"email": "root@shop.example"}
+        with self.provider.faults(responses={"/userinfo": verified | root}):
+            self.assertTrue(self.attempt("lea").json()["operator"])
+        for claims, info, why in [
+            (root, {}, "no verified email"),
+            (root | {"email_verified": False}, verified | root, "no verified email"),
+            (root, verified | {"email": "other@shop.example"}, "address to oidc_email_roles"),
+            ({"groups": ["root@shop.example", " root@shop.example", "lou"]}, {}, 'subject "nia"'),
+        ]:
+            with self.provider.faults(claims=claims, responses={"/userinfo": info}):
+                self.refused(self.attempt("nia"), why)
+        self.run_node(oidc_email_roles=[])
+        self.assertEqual((self.statuses(nia), self.statuses(uma)), ({401}, {200}))
+        self.run_node(oidc_issuer=self.provider.url + "/other")
+        self.assertEqual(self.statuses(uma), {401})
+
+    def test_an_extra_audience_needs_our_client_in_aud_and_azp(self) -> None:
+        self.enterContext(self.provider.serving())
+        self.configure()
+        self.run_node(oidc_extra_audiences=["project"])
+        valid = {"aud": ["project", CLIENT_ID], "azp": CLIENT_ID}
+        with self.provider.faults(claims=valid):
+            cookie_of(self.attempt("olga"))
+        unlisted = {"aud": ["project", CLIENT_ID, "other"]}
+        for change in [{"azp": "project"}, {"azp": None}, {"aud": "project"}, unlisted]:
+            with self.subTest(str(change)), self.provider.faults(claims=valid | change):
+                self.refused(self.attempt("olga"), "wrong audience")
+
+    @pytest.mark.slow
+    def test_the_errors_of_entra_are_named(self) -> None:
+        self.enterContext(self.provider.serving())
+        self.configure()
+        self.run_node()
+        # The node only compares these issuers with its own.
+        v1 = "https://sts.windows.net/tenant/"
+        for issuer, why in [(v1, "v1 endpoint"), ("https://id.invalid/{tenantid}", "multi-tenant")]:
+            with self.provider.faults(responses={DISCOVERY: {"issuer": issuer}}):
+                self.refused(send(self.node, "POST", "sso"), why)
+            self.run_node()
+        strings = {"expires_in": "3599", "ext_expires_in": "3599"}
+        for faults, why in [
+            ({"claims": {"iss": v1}}, "v1 endpoint"),
+            ({"responses": {"/oauth2/token": strings}}, "v1 endpoint"),
+            ({"claims": {"_claim_names": {"groups": "src1"}}}, "group overage"),
+            ({"claims": {"hasgroups": True}}, "group overage"),
+        ]:
+            with self.subTest(str(faults)), self.provider.faults(**faults):
+                self.refused(self.attempt("nia"), why)
+
     def test_a_profile_claim_is_never_a_group(self) -> None:
         self.enterContext(self.provider.serving())
         self.configure()
@@ -269,6 +337,10 @@ class OneNode(SigningIn, ClusterTest):
             ("oidc_roles", '["dev=p:admin"]'),
             ("oidc_roles", '["dev=:owner"]'),
             ("oidc_operator_groups", '[""]'),
+            ("oidc_email_roles", '["*@shop.example=p:owner"]'),
+            ("oidc_operator_emails", '["@shop.example"]'),
+            ("oidc_subject_roles", '["uma"]'),
+            ("oidc_extra_audiences", '[""]'),
             ("oidc_session_ms", "0"),
         ]:
             flag = f"--{key.replace('_', '-')}={value}"

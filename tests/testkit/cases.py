@@ -35,6 +35,8 @@ class ClusterTest(unittest.TestCase):
         """Configures the members of a new cluster without starting them."""
         self.directory = self.enterContext(temporary_directory())
         config = STABLE_LEADER | config if count > 1 else config
+        # With the default, all tasks together get a tenth of the CPU of each other test's process.
+        config = {"task_cpu_weight": 100} | config
         self.launcher = ConfiguredCluster(binary(), self.directory, count, **config)
         self.addCleanup(self.launcher.stop)
         self.nodes = self.launcher.nodes

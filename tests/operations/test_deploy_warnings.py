@@ -1,0 +1,102 @@
+"""What `bessemer deploy` and the readers of `.env` files report about a project that is wrong."""
+
+import json
+import re
+
+from package_build_support import BuildTest
+
+KEY = "-----BEGIN PRIVATE KEY-----\nbm90IGEga2V5\n-----END PRIVATE KEY-----\n"
+TASK = "import bessemer\n@bessemer.task\ndef {}():\n    pass\n"
+
+
+class Warnings(BuildTest):
+    @classmethod
+    def launch(cls, owner):
+        key = owner.directory / "encryption.key"
+        key.touch(0o600)
+        key.write_text("0a" * 32)
+        return owner.start_cluster(1, encryption_key_file=str(key))
+
+    def warnings(self, manifest: str) -> list[str]:
+        self.write({"bessemer.app.toml": f'name = "app"\n{manifest}'})
+        return re.findall("warning: (.*)", self.bessemer("deploy").stderr)
+
+    def test_handlers_that_cannot_start(self):
+        wrong = {
+            "a.py": f'"A handler"\nopen("{self.outside}/ran", "w")\ndef lambda_handler(): pass',
+            "b.py": "def handler(:",
+            "c.js": "// The handler.\nexports.lambdaHandler = () => {}",
+            "d.mjs": "function handler() {}",
+            "hello/app.py": "def handler(): pass",
+            "web/app.js": "exports.handler = 1",
+        }
+        right = {
+            "e.py": "from a import lambda_handler as handler",
+            "f.py": "from e import *",
+            "g.js": "module.exports = require('./web/app')",
+            "h.mjs": "export * from './g.js'",
+            "vendored/app.py": "handler = print",
+        }
+        self.write(wrong | right | {"web/package.json": '{"dependencies": {"gauge": "1"}}'})
+        self.write({"hello/requirements.txt": "gauge", "vendored/requirements.txt": "My.Lib"})
+        self.write({"vendored/my_lib-1.dist-info/METADATA": ""})
+        modules = enumerate(file.split(".")[0] for file in wrong | right)
+        found = self.warnings("".join(f'code.c{n}.handler = "{it}.handler"\n' for n, it in modules))
+        expected = [f"{name}.handler cannot start" for name in "abcd"]
+        expected += ["hello/requirements.txt lists gauge", "web/package.json lists gauge"]
+        for warning, text in zip(found, expected, strict=True):
+            self.assertIn(text, warning)
+        self.assertFalse((self.outside / "ran").exists())
+
+    def test_functions_that_are_left_out(self):
+        define = "exports.{0} = require('bessemer').task('{0}', () => 1);".format
+        self.write({"tasks/__init__.py": TASK.format("hello") + "from . import mail"})
+        self.write({"tasks/mail.py": TASK.format("send"), "mail.js": define("send")})
+        self.write({"index.js": define("hello") + "require('./mail')"})
+        for first, second in (("tasks", "tasks.mail"), ("index.js", "mail.js")):
+            [warning] = self.warnings(f"package.modules = {[first]}")
+            self.assertRegex(warning, f"send is not deployed.* {second} in package.modules")
+            self.assertEqual(self.warnings(f"package.modules = {[first, second]}"), [])
+
+    def test_private_keys(self):
+        self.write({"deploy.pem": KEY, "account.json": json.dumps({"key": KEY}), "test.pem": KEY})
+        self.write({".gitignore": "*.pem\ndist", "dist/a.js": repr(KEY.splitlines()[0])})
+        self.write({"ca.pem": KEY.replace("PRIVATE KEY", "CERTIFICATE")})
+        found = self.warnings('package.exclude = ["!test.pem"]\ncode.hello.command = "true"')
+        self.assertEqual([text.split()[0] for text in found], ["account.json", "deploy.pem"])
+        self.assertIn("deploy.pem", self.deployed())
+
+    def test_prune_keeps_the_destinations_of_unfinished_work(self):
+        first = 'code.first.command = "true"\n'
+        rest = 'code.done.command = "true"\ncode.next.command = "true"\n'
+        self.warnings(first + rest + 'code.first.on_success = "code:next"')
+        self.bessemer("task", "group", "create", "batch", "--then", "code:done")
+        task = self.output("task", "submit", "first", "--group", "batch", "--pool", "idle").strip()
+        # Now only the task's own revision leads to `next`.
+        self.warnings(first)
+        for _ in ("open", "sealed"):
+            report = self.bessemer("deploy", "--prune", status=2).stderr
+            self.assertRegex(report, "code done .*group batch; --force")
+            self.assertRegex(report, f"code next .*task {task} of first; --force")
+            self.bessemer("task", "group", "seal", "batch")
+        self.assertIn("2 to delete", self.output("deploy", "--prune", "--force", "--dry-run"))
+        self.bessemer("task", "cancel", task)
+        self.assertIn("2 deleted", self.output("deploy", "--prune"))
+
+    def test_env_values_are_exact_and_ambiguous_ones_are_named(self):
+        ambiguous = {"`tin kettle`": "`tin kettle`", "a#b": "a#b", r"'a\\b'": r"a\\b"}
+        clear = {r"'C:\data\'": "C:\\data\\", r"'it\'s \\tin'": r"it's \tin", "'`#`'": "`#`"}
+        cases = ambiguous | clear
+        self.write({".env": "".join(f"V{n}={text}\n" for n, text in enumerate(cases))})
+        command = f"printenv {' '.join(f'V{n}' for n in range(len(cases)))} | od -An -tx1"
+        ran = self.bessemer("run", "--env-file", ".env", "--command", command)
+        self.assertEqual(bytes.fromhex(ran.stdout).decode().splitlines(), list(cases.values()))
+        for report in (ran.stderr, self.bessemer("secret", "set", "--env-file", ".env").stderr):
+            self.assertEqual(re.findall(r"warning: (V\d) ", report), ["V0", "V1", "V2"])
+            self.assertIn("backticks", report)
+            self.assertNotIn("kettle", report)
+
+    def test_an_unreadable_env_file_is_named(self):
+        self.write({".env": "PORT=2525\nDEBUG\n", "tasks.py": "import os; int(os.environ['PORT'])"})
+        self.write({"bessemer.app.toml": 'name="a"\nsecrets=["PORT"]\npackage.modules=["tasks"]'})
+        self.assertIn(".env:2: ", self.bessemer("deploy", status=2).stderr)

@@ -1,0 +1,62 @@
+"""The manual's table of contents, and the parts of `./dev docs` that need no mdBook."""
+
+import runpy
+import shutil
+import subprocess
+import tempfile
+import types
+import unittest
+from pathlib import Path
+
+from testkit import ROOT
+
+manual = types.SimpleNamespace(**runpy.run_path(str(ROOT / ".ci/manual.py")))
+DOCS = manual.SUMMARY.parent
+
+
+def linked(page):
+    return manual.links(page, page.read_text())
+
+
+class ManualTest(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def test_the_summary_lists_every_page_once(self):
+        listed = linked(manual.SUMMARY)
+        self.assertEqual([page for page in listed if listed.count(page) > 1], [])
+        for folder in (DOCS / "errors", DOCS / "decisions"):
+            listed += [page for page in linked(folder / "README.md") if page.parent == folder]
+        missing = set(DOCS.rglob("*.md")) - {manual.SUMMARY, *listed}
+        self.assertFalse(missing, "list it in docs/SUMMARY.md, or the index of errors or decisions")
+
+    def test_the_sidebar_has_every_linked_page_once(self):
+        manual.stage(self.directory)
+        sidebar = (self.directory / "SUMMARY.md").read_text()
+        for page in ("index.md", "docs/errors/DiskFull.md", "deploy/helm/index.md", "LICENSE.md"):
+            self.assertEqual(sidebar.count(f"]({page})"), 1, page)
+            self.assertTrue((self.directory / page).exists(), page)
+
+    def test_links_are_adapted_and_code_is_kept(self):
+        for text, expected in [
+            ("[`a`](../deploy/README.md#b)", "[`a`](../deploy/index.md#b)"),
+            ("[a](errors)", "[a](errors/index.md)"),
+            ("[a](#b) `f[0](x)`", "[a](#b) `f[0](x)`"),
+            ("```python no-run: a reason\nf[0](x)\n```", "```python\nf[0](x)\n```"),
+        ]:
+            self.assertEqual(manual.adapt(DOCS / "page.md", text, Path("docs")), expected)
+
+    def test_missing_files_and_anchors_are_reported(self):
+        links = "".join(f'<a href="{to}">' for to in ("a.html#here", "#gone", "b.html"))
+        (self.directory / "a.html").write_text(f'<h1 id="here">{links}')
+        self.assertEqual(
+            manual.broken_links(self.directory),
+            ["a.html: broken link to #gone", "a.html: broken link to b.html"],
+        )
+
+    def test_without_mdbook_the_error_says_how_to_install_it(self):
+        script = 'source "$1/dev"; DOCS=$2 PATH=$2; cmd_docs'
+        command = [shutil.which("bash"), "-c", script, "test", ROOT, self.directory]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual(result.returncode, 3, result.stderr)
+        self.assertIn("cargo install --locked mdbook@", result.stderr)
