@@ -19,8 +19,10 @@ scale       300 latency while many long polls wake, reservations expire or messa
 strain     1800 slow followers, many queues, and a short log
 soak       2760 whether resources level off under all protocols, tasks, pushes and backups
 recovery   3000 failover time for each kind of leader fault; needs root
-jobs       1200 a Python job relative to Celery on Redis; its containers need root and Docker
+jobs       1200 Python jobs relative to Dramatiq, BullMQ and Celery; its containers need root and Docker
 flow        300 many keys, a new key beside a backlog, and a large task group
+moves        60 another project's throughput while 100,000 tasks move to new revisions
+steps       170 a durable step relative to a post; job rate and memory with 100,000 sleeping tasks
 tasks       240 task start latency and throughput
 starts      200 task start latency in containers; needs root and Docker
 egress      150 warm container starts with egress relative to those without; needs root and Docker

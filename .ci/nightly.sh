@@ -14,6 +14,7 @@ long-python       900 optimized python_long
 openapi           400 optimized openapi_long
 backups            90 optimized backups_long
 beanstalkd        300 optimized beanstalkd_long
+celery           1500 optimized celery_long
 model             600 none      model_long
 simulator        4500 none      simulator_long
 schedules         120 none      slots_long
@@ -200,6 +201,14 @@ python_long() { run_pytest 3600 -n "$TEST_WORKERS" -m nightly; }
 backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
 beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
 openapi_long() { OPENAPI_EXAMPLES=200 run_pytest 3600 "$ROOT/tests/operations/test_openapi.py"; }
+
+# Celery's own integration tests, on Redis and on Bessemer.
+celery_long() {
+  setup redis
+  add_redis
+  python_run 5400 "$ROOT/tests/celery_suite/run.py" --binary "$BINARY" --cache "$CACHE/celery" \
+    --dir "$WORK/celery" --result "$FIGURES/celery.json"
+}
 
 # The commit, and a mark of what was changed since.
 version() {

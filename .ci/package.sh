@@ -78,6 +78,7 @@ test_vm() {
 # Debian 12 has only Compose 1, so without a newer one it comes from conda-forge.
 test_compose() {
   local prefix=$CACHE/compose
+  require_packages debootstrap
   if ! docker compose version >/dev/null 2>&1 && [ ! -x "$prefix/bin/docker-compose" ] && have micromamba; then
     micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge docker-compose
   fi

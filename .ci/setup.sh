@@ -74,6 +74,10 @@ missing_packages() {
       have chromium-headless-shell || echo chromium-headless-shell
     fi
   fi
+  # Only in CI, because the package starts a service. Without it, its test is skipped.
+  if [ "$1" = test ] && [ "${CI:-}" = true ]; then
+    compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
+  fi
   # What brings faults about on real machines.
   if [ "$1" = test ] && [ "$(id -u)" -eq 0 ]; then
     missing_for_egress
