@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from testkit.cli import bessemer, binary, execute, own_environment, spawn
 from testkit.cluster import ConfiguredCluster, dev_cluster
 from testkit.http import Unknown, Unsent
-from testkit.node import ADMIN_TOKEN, STABLE_LEADER, DevNode, Node
+from testkit.node import ADMIN_TOKEN, FAIR_CPU, FAIR_CPU_ENV, STABLE_LEADER, DevNode, Node
 from testkit.wait import wait_until
 
 
@@ -35,8 +35,7 @@ class ClusterTest(unittest.TestCase):
         """Configures the members of a new cluster without starting them."""
         self.directory = self.enterContext(temporary_directory())
         config = STABLE_LEADER | config if count > 1 else config
-        # With the default, all tasks together get a tenth of the CPU of each other test's process.
-        config = {"task_cpu_weight": 100} | config
+        config = FAIR_CPU | config
         self.launcher = ConfiguredCluster(binary(), self.directory, count, **config)
         self.addCleanup(self.launcher.stop)
         self.nodes = self.launcher.nodes
@@ -83,6 +82,7 @@ class ClusterTest(unittest.TestCase):
     def spawn_runner(self, env=None, **flags: object) -> subprocess.Popen[bytes]:
         """Runs `bessemer runner` until the test ends. It logs to `runner.log` in `directory`."""
         words = (f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())
+        env = {**FAIR_CPU_ENV, **(env or {})}
         runner = spawn(binary(), "runner", *words, log=self.directory / "runner.log", env=env)
         self.addCleanup(runner.wait, 60)
         self.addCleanup(runner.terminate)

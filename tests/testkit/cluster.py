@@ -14,7 +14,7 @@ import subprocess
 
 from testkit.cli import binary, die_with_parent, execute, own_environment, process_is
 from testkit.http import TRUST, Unknown, Unsent, request
-from testkit.node import ADMIN_TOKEN, STABLE_LEADER_ENV, DevNode, Node
+from testkit.node import ADMIN_TOKEN, FAIR_CPU_ENV, STABLE_LEADER_ENV, DevNode, Node
 from testkit.ports import free_ports
 from testkit.wait import Failed, wait_recovered, wait_until
 
@@ -26,7 +26,8 @@ class Cluster:
     """`bessemer dev` as a child, and what its `cluster.json` says.
 
     `restart=False` starts it with `--no-restart`: a killed node stays down until `start_nodes`.
-    A new cluster serves from port `first_port` on, if it is free. `stable` lengthens its election timeout.
+    A new cluster serves from port `first_port` on, if it is free.
+    `stable` is for a busy machine: it raises the election timeout and the CPU weight of tasks.
     """
 
     def __init__(self, binary, directory, nodes=3, fresh=False, restart=True, first_port=None, tls=False, stable=False):
@@ -36,7 +37,7 @@ class Cluster:
         self.restart = restart
         self.first_port = first_port
         self.tls = tls
-        self.timing = STABLE_LEADER_ENV if stable and nodes > 1 else {}
+        self.timing = (FAIR_CPU_ENV | (STABLE_LEADER_ENV if nodes > 1 else {})) if stable else {}
         self.supervisor = None
         self.children = {}  # by id, the nodes that this process starts itself
         self.down = set()  # ids of the killed nodes that nothing restarts

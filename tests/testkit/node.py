@@ -18,6 +18,9 @@ ADMIN_TOKEN = "operations-test-admin-token"
 # the disk, and the default timeout of 300 ms would take that for a failed leader.
 STABLE_LEADER = {"election_ms_min": 1000, "election_ms_max": 2000}
 STABLE_LEADER_ENV = {f"BESSEMER_{key.upper()}": str(value) for key, value in STABLE_LEADER.items()}
+# With the default, all tasks together get a tenth of the CPU of each other test's process.
+FAIR_CPU = {"task_cpu_weight": 100}
+FAIR_CPU_ENV = {f"BESSEMER_{key.upper()}": str(value) for key, value in FAIR_CPU.items()}
 WRONG_CLOCK = pathlib.Path(__file__).with_name("wrong_clock.c")
 
 
