@@ -45,6 +45,8 @@ NOT_IN_THIS_CLUSTER = {
     "bessemer_runner_joins_total",
 }
 SERVER_ERRORS = 'bessemer_http_requests_total{status=~"500|503"}'
+# The rule tests are CPU-bound, and take minutes on a busy machine.
+RULE_TESTS_S = 600
 
 
 def require(tool):
@@ -57,7 +59,8 @@ class Files(unittest.TestCase):
     def test_promtool_accepts_the_example_and_passes_the_rule_tests(self):
         require("promtool")
         execute("promtool", "check", "config", FOLDER / "prometheus.yml")
-        execute("promtool", "test", "rules", *sorted(FOLDER.glob("tests/*.yml")))
+        suites = sorted(FOLDER.glob("tests/*.yml"))
+        execute("promtool", "test", "rules", *suites, timeout=RULE_TESTS_S)
 
     @pytest.mark.slow
     def test_alerts_are_right_when_recorded_series_are_one_interval_old(self):
@@ -77,7 +80,7 @@ class Files(unittest.TestCase):
             ):
                 with self.subTest(order=order):
                     file.write_text(yaml.safe_dump(suite | {"group_eval_order": order}))
-                    execute("promtool", "test", "rules", file)
+                    execute("promtool", "test", "rules", file, timeout=RULE_TESTS_S)
 
     def test_each_alert_has_a_test_in_which_it_fires_and_one_in_which_it_does_not(self):
         tested = {
@@ -155,7 +158,14 @@ class RealCluster(unittest.TestCase):
     @classmethod
     def call(cls, method, path, body=None):
         url, token = cls.cluster.urls[0], cls.cluster.info["admin_token" if not path else "token"]
-        response = request(url, method, f"/v1/projects/{cls.project}{path}", token, body, None, 60)
+        path = f"/v1/projects/{cls.project}{path}"
+
+        def applied():
+            response = request(url, method, path, token, body, None, 60)
+            # A busy machine can cause an election, and a 503 was not applied.
+            return response if response.status != 503 else None
+
+        response = wait_until(f"{method} {path}", 60, applied)
         if response.status >= 300:
             raise Failed(f"{method} {path}: {response}")
         return response.body
