@@ -11,7 +11,7 @@ import time
 
 import testkit
 from workloads.handlers import ATTEMPTS_MAX
-from workloads.machines import SETTLE_S, Machines
+from workloads.machines import FAIR_CPU, SETTLE_S, Machines
 
 CODE, CONCURRENCY, KEYS, BURST = "concurrent", 4, 6, 8
 HANDLER = """
@@ -29,14 +29,17 @@ def lock(file):
 def handler(event, context):
     task = context.task_id
     with open(f"{directory}/{task}", "w") as own, open(f"{directory}/{event['key']}", "w") as key:
-        running.add(task)
-        call = {"task": task, "attempt": context.attempt, "together": len(running)}
-        with open(f"{directory}/calls", "a") as calls:
-            calls.write(json.dumps({**call, "own": lock(own), "key": lock(key)}) + "\\n")
-        time.sleep(0.1 + os.urandom(1)[0] / 1000)
-        if event["is_fatal"]:
-            os._exit(1)
-        running.remove(task)
+        try:
+            running.add(task)
+            call = {"task": task, "attempt": context.attempt, "together": len(running)}
+            with open(f"{directory}/calls", "a") as calls:
+                calls.write(json.dumps({**call, "own": lock(own), "key": lock(key)}) + "\\n")
+            time.sleep(0.1 + os.urandom(1)[0] / 1000)
+            if event["is_fatal"]:
+                os._exit(1)
+        finally:
+            # The instance outlives a call that the runner interrupts.
+            running.discard(task)
     return [task, context.attempt]
 """
 
@@ -51,7 +54,7 @@ class Concurrent(Machines):
     def set_up(self):
         (self.dir / "calls").touch()
         (self.dir / "app.py").write_text(HANDLER)
-        self.start_machines(1)
+        self.start_machines(1, FAIR_CPU)
         options = f"--instance-concurrency {CONCURRENCY} --key-concurrency 1".split()
         options += ["--handler", "app.handler", "--env", f"RECORDS={self.dir}"]
         self.command("code", "upload", CODE, self.dir / "app.py", *options)

@@ -7,6 +7,8 @@ from clients import clusters
 from workloads import Workload
 
 SETTLE_S = 120
+# With the default weight, a cold start on a busy machine can outlast the runner.
+FAIR_CPU = "--task-cpu-weight=100"
 
 
 class Machines(Workload):

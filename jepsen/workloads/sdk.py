@@ -12,7 +12,7 @@ import sys
 
 import testkit
 from workloads.handlers import ATTEMPTS_MAX
-from workloads.machines import SETTLE_S, Machines
+from workloads.machines import FAIR_CPU, SETTLE_S, Machines
 
 QUEUE, OPEN_MAX = "sdk-posts", 3
 PYTHON = """
@@ -82,7 +82,7 @@ class Sdk(Machines):
         return {**super().env(), **python}
 
     def set_up(self):
-        self.start_machines(2)
+        self.start_machines(2, FAIR_CPU)
         self.request("PUT", f"queues/{QUEUE}", {})
         shutil.copytree(testkit.ROOT / "sdk/node", self.dir / "node/node_modules/bessemer")
         for language, (file, source) in APPLICATIONS.items():

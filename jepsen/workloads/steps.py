@@ -13,7 +13,7 @@ import json
 import sys
 
 import testkit
-from workloads.machines import SETTLE_S, Machines
+from workloads.machines import FAIR_CPU, SETTLE_S, Machines
 
 CODE, OPEN_MAX, TIMED_OUT = "steps_order", 4, "timed_out"
 NAMES = {"charge", "approved", "pause", "ship", "receipt"}
@@ -64,8 +64,7 @@ class Steps(Machines):
     name, pool, lives_s = "steps", "steps", (8, 20)
 
     def set_up(self):
-        # With the default weight, a cold start on a busy machine can outlast the runner.
-        self.start_machines(1, "--task-cpu-weight=100")
+        self.start_machines(1, FAIR_CPU)
         self.records, app = self.dir / "records", self.dir / "app"
         self.records.touch()
         app.mkdir()
