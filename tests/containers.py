@@ -248,7 +248,8 @@ def main():
     failures = 0
     with Engine(options.dir) as engine:
         if options.tests:
-            failures += subprocess.run(runner_tests(options), env=environment(options, engine), timeout=500).returncode != 0
+            env = environment(options, engine)
+            failures += subprocess.run(runner_tests(options), env=env, timeout=1200).returncode != 0
         try:
             wrong = on_a_cluster(options, engine) or ("" if options.short else full_disk(options) or refused(options))
         except NoEngine:

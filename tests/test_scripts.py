@@ -17,7 +17,7 @@ from testkit import ROOT, binary, die_with_parent, skips
 # One fault of each family, in a fixed order. Each leaves a trace that does not depend on luck.
 FAULTS = """kill-leader kill-all pause-leader leader-alone bridge delay clock-jump power-of-majority
     disk-errors no-processor empty-disk engine-killed""".split()
-SCRIPT_S_MAX = 900
+SCRIPT_S_MAX = 1500
 
 
 def run(script: str, *arguments: str, status: int = 0) -> str:

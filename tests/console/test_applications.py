@@ -38,7 +38,10 @@ class Incident(ApplicationTest):
 
         def submit() -> None:
             while not stop.wait(0.3) and len(tasks) < LOAD_TASKS_MAX:
-                tasks.extend(self.submit("charge"))
+                # A backlog on the good revision would use up the bad one's burst without failing.
+                code = self.api("GET", "codes/charge")
+                if code["revision"] > 1 or not code["waiting"]:
+                    tasks.extend(self.submit("charge"))
 
         with ThreadPoolExecutor(1) as pool:
             submitting = pool.submit(submit)

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { describe, test } from "node:test";
+import timers from "node:timers/promises";
 import { Client, remote, TaskHandle } from "bessemer";
 
 /** Starts a node for each behavior. `keys` collects the idempotency keys that they receive. */
@@ -28,6 +29,16 @@ async function cluster(t, behaviors, timeoutMs = 30_000) {
   return { keys, client: new Client({ url, project: "p", token: "t", timeoutMs }) };
 }
 
+/** The client's clock advances only in its backoff, so a stalled process times out no request. */
+function simulateClock(t) {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  t.mock.method(timers, "setTimeout", async () => {
+    nowMs += 10_000;
+    return true;
+  });
+}
+
 const OUTCOMES = [
   [["no TLS", "lost", "truncated", "503 NoLeader", "429 RateLimited", "502", "ok"], "1"],
   [["hangs", "ok"], "1"],
@@ -47,11 +58,12 @@ const OUTCOMES = [
   [["no TLS", "401 Unauthorized"], "Rejected"],
 ];
 
-describe("failover", { concurrency: true }, () => {
+describe("failover", () => {
   for (const [behaviors, expected] of OUTCOMES) {
     test(`${behaviors.join(", ")}: ${expected}`, async (t) => {
-      const awaitsTimeout = behaviors.includes("hangs") || !["1", "Rejected"].includes(expected);
-      const { client, keys } = await cluster(t, behaviors, awaitsTimeout ? 3000 : undefined);
+      const hangs = behaviors.includes("hangs");
+      if (!hangs) simulateClock(t);
+      const { client, keys } = await cluster(t, behaviors, hangs ? 6000 : undefined);
       const outcome = await remote("a")
         .options({ client })
         .submit()
