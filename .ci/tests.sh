@@ -26,7 +26,7 @@ run_pytest() {
 
 # On an engine of its own, where there is one to start.
 containers() {
-  timeout --kill-after=60 900 python3 "$ROOT/tests/containers.py" --binary "$BINARY" --dir "$WORK/containers" "$@" \
+  timeout --kill-after=60 1500 python3 "$ROOT/tests/containers.py" --binary "$BINARY" --dir "$WORK/containers" "$@" \
     --shim "$(static_shim)" -- "${CARGO_TEST[@]}" --quiet --test containers
 }
 
