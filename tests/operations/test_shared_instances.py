@@ -71,8 +71,10 @@ class OneSlot(SharedTest):
         self.assertLess(len(log), 2_000_000)
         self.release()
         self.assertEqual(self.log_of(medium), f"started\n{'x' * 50_000} ***\n")
-        # The instance's pipe and the task's stream have no common order.
-        self.assertCountEqual(self.log_of(quiet).splitlines(), ["[instance] imported", "started"])
+        # The instance's pipe and the task's stream have no common order. `print` writes its line
+        # end separately, which becomes an empty line if the other source comes in between.
+        lines = [one for one in self.log_of(quiet).splitlines() if one not in ("", "[instance] ")]
+        self.assertCountEqual(lines, ["[instance] imported", "started"])
 
     def test_a_failed_import_fails_every_task(self):
         self.upload(*SHARED, source="import absent")

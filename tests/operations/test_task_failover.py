@@ -17,6 +17,7 @@ from test_container_handlers import IMAGE, python_image
 from test_released_sdks import NODE_SDK, PYTHON_SDK, unpack
 from testkit import ClusterTest, Node, ProjectTest, execute, wait_until
 from testkit import engine as containers
+from testkit.http import Answer
 
 PYTHON = """
 import os, time
@@ -63,8 +64,19 @@ class Failover:
         cls.token_file = owner.directory / "runner.token"
         cls.token_file.write_text(RUNNER_TOKEN)
         nodes = owner.start_cluster(runner_slots=0, runner_tokens_file=str(cls.token_file))
+        # Finding a hung node and electing a leader can outlast the default on a busy machine.
+        owner.cli("cluster", "settings", "--lease-ms", "60000", status=0)
         leader = owner.leader()
         return sorted(nodes, key=lambda node: node is not leader)
+
+    def call(self, method: str, path: str, body: object = None) -> Answer:
+        """Repeats what was not applied: with one node down, a stall of another costs the quorum."""
+
+        def applied() -> Answer | None:
+            response = self.node.call(method, path, body, self.token)
+            return response if response.status != 503 else None
+
+        return wait_until(f"{method} {path}", 60, applied)
 
     def upload(self, language: str, release: str, *options: str) -> str:
         code = f"{language}-{release}"
