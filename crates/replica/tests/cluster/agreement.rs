@@ -12,7 +12,7 @@ use bessemer_seam::consensus::{Consensus, Effects};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::runtime::Runtime;
 
-use crate::nodes::{Cluster, PATIENCE, drain, eventually, post, propose, request};
+use crate::nodes::{Cluster, PATIENCE, drain, eventually, insist, post, propose, request};
 use crate::workload::{Callers, check};
 
 pub fn plain(_: &mut ReplicaOptions) {}
@@ -22,7 +22,7 @@ async fn one_node_alone_is_a_cluster() {
     let mut cluster = Cluster::start(1, plain).await;
     assert_eq!(cluster.leader().await, 1);
     cluster.project(1).await;
-    propose(cluster.replica(1), post("q", "a")).await.unwrap();
+    insist(cluster.replica(1), post("q", "a")).await.unwrap();
     cluster.replica(1).barrier(PATIENCE).await.unwrap();
     assert_eq!(drain(cluster.replica(1), "q").await, ["a"]);
     cluster.stop(1).await;
@@ -46,7 +46,7 @@ async fn three_nodes_elect_and_each_may_be_asked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outcomes_are_right_and_in_order_for_every_caller() {
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let callers = Callers::start(&cluster, &[1, 2, 3], 8);
@@ -64,7 +64,7 @@ async fn a_rejection_comes_back_as_one() {
     cluster.leader().await;
     let project = ProjectId::new("p");
     for node in 1..=3 {
-        let outcome = propose(cluster.replica(node), Command::DeleteProject).await;
+        let outcome = insist(cluster.replica(node), Command::DeleteProject).await;
         let missing = Rejection::ProjectMissing { project: project.clone() };
         assert_eq!(outcome, Err(Failure::Rejected(missing)));
     }
@@ -72,13 +72,13 @@ async fn a_rejection_comes_back_as_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_after_a_barrier_sees_what_another_node_was_told() {
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let (project, queue) = (ProjectId::new("p"), QueueName::new("q"));
     for round in 1..=30u64 {
         let (writer, reader) = (1 + round % 3, 1 + (round + 1) % 3);
-        propose(cluster.replica(writer), post("q", "x")).await.unwrap();
+        insist(cluster.replica(writer), post("q", "x")).await.unwrap();
         cluster.replica(reader).barrier(PATIENCE).await.unwrap();
         let view = cluster.replica(reader).view(PATIENCE).await.unwrap();
         let info = read::queue_info(&*view, &project, &queue).unwrap().unwrap();
@@ -97,7 +97,7 @@ async fn effects_are_seen_on_every_node() {
             cluster.replica(node).effects(|effect| matches!(effect, Effect::MessagesReady { .. }))
         })
         .collect();
-    propose(cluster.replica(2), post("q", "x")).await.unwrap();
+    insist(cluster.replica(2), post("q", "x")).await.unwrap();
     for stream in &mut streams {
         let ready =
             Effect::MessagesReady { project: ProjectId::new("p"), queue: QueueName::new("q") };
@@ -113,7 +113,7 @@ async fn a_restart_finds_everything_again() {
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     for number in 0..20 {
-        propose(cluster.replica(1), post("q", number.to_string())).await.unwrap();
+        insist(cluster.replica(1), post("q", number.to_string())).await.unwrap();
     }
     for node in 1..=3 {
         cluster.stop(node).await;
@@ -186,12 +186,12 @@ async fn a_stopping_node_refuses_and_the_others_go_on() {
     assert_eq!(refused, Err(Failure::NotDone(NotDone::ShuttingDown)));
     let next = cluster.leader().await;
     assert_ne!(next, leader);
-    propose(cluster.replica(next), post("q", "y")).await.unwrap();
+    insist(cluster.replica(next), post("q", "y")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_time_passes_when_nobody_asks() {
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let mut delayed = post("q", "later");
@@ -199,10 +199,13 @@ async fn log_time_passes_when_nobody_asks() {
         messages[0].delay = Millis(300);
     }
     let before = cluster.replica(leader).log_time();
-    propose(cluster.replica(leader), delayed).await.unwrap();
-    assert!(drain(cluster.replica(leader), "q").await.is_empty());
-    let mut effects =
-        cluster.replica(leader).effects(|effect| matches!(effect, Effect::MessagesReady { .. }));
+    let replica = cluster.replica(leader);
+    let mut effects = replica.effects(|effect| matches!(effect, Effect::MessagesReady { .. }));
+    // Queued together and in this order, because a commit can take longer than the delay.
+    let (posted, early) =
+        futures_util::future::join(propose(replica, delayed), drain(replica, "q")).await;
+    posted.unwrap();
+    assert!(early.is_empty(), "{early:?}");
     let ready = tokio::time::timeout(PATIENCE, effects.next()).await.unwrap();
     assert!(matches!(ready, Some(Effects::Some(_))), "{ready:?}");
     let passed = cluster.replica(leader).log_time().0 - before.0;
@@ -219,7 +222,7 @@ async fn garbage_is_swept_without_being_asked() {
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     for number in 0..50 {
-        propose(cluster.replica(leader), post("q", number.to_string())).await.unwrap();
+        insist(cluster.replica(leader), post("q", number.to_string())).await.unwrap();
     }
     let bodies_in = |rows: &dyn KvRead| {
         let mut bodies = 0;
@@ -233,7 +236,7 @@ async fn garbage_is_swept_without_being_asked() {
     let replica = cluster.replica(leader);
     assert_eq!(bodies_in(&*replica.view(PATIENCE).await.unwrap()), 50);
     let clear = Command::ClearQueue { queue: QueueName::new("q") };
-    propose(cluster.replica(leader), clear).await.unwrap();
+    insist(cluster.replica(leader), clear).await.unwrap();
     eventually("the sweep", || {
         let mut bodies = 0;
         replica.look(&mut |rows| bodies = bodies_in(rows));
@@ -252,7 +255,7 @@ async fn nodes_of_different_clusters_refuse_each_other() {
     let stranger = (1..=3).find(|node| *node != leader).expect("there are three");
     cluster.stop(stranger).await;
     cluster.boot_as(stranger, None, "another cluster").await;
-    propose(cluster.replica(leader), post("q", "x")).await.unwrap();
+    insist(cluster.replica(leader), post("q", "x")).await.unwrap();
     let before = cluster.status(stranger).applied;
     cluster.tries(10).await;
     assert_eq!(cluster.status(stranger).applied, before);

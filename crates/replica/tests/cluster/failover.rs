@@ -7,9 +7,10 @@ use bessemer_model::{Failure, NodeId, NotDone};
 use bessemer_seam::consensus::{Consensus, MembershipChange};
 use bessemer_seam::net::Channel;
 use bessemer_seam::runtime::Runtime;
+use futures_util::FutureExt;
 
 use crate::agreement::plain;
-use crate::nodes::{Cluster, PATIENCE, eventually, insist, member, post, propose, request};
+use crate::nodes::{Cluster, PATIENCE, eventually, insist, member, post, request};
 use crate::workload::{Callers, check};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,7 +120,7 @@ async fn a_node_that_lost_its_disk_is_refused_under_its_old_id() {
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     for number in 0..10 {
-        propose(cluster.replica(leader), post("q", number.to_string())).await.unwrap();
+        insist(cluster.replica(leader), post("q", number.to_string())).await.unwrap();
     }
     cluster.converge().await;
     let wiped = (1..=3).find(|node| *node != leader).expect("there are three");
@@ -132,7 +133,7 @@ async fn a_node_that_lost_its_disk_is_refused_under_its_old_id() {
     cluster.tries(20).await;
     assert_eq!(cluster.status(wiped).applied.0, 0, "it took part again with an empty disk");
     // The others go on without it.
-    propose(cluster.replica(leader), post("q", "more")).await.unwrap();
+    insist(cluster.replica(leader), post("q", "more")).await.unwrap();
 }
 
 /// Nodes that never led remember it, too: a wiped node would vote with a forgotten log.
@@ -141,7 +142,7 @@ async fn a_wiped_node_is_refused_by_whoever_leads() {
     let mut cluster = Cluster::start(3, plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
-    propose(cluster.replica(leader), post("q", "kept")).await.unwrap();
+    insist(cluster.replica(leader), post("q", "kept")).await.unwrap();
     let mut others = (1..=3).filter(|node| *node != leader);
     let (wiped, other) = (others.next().unwrap(), others.next().unwrap());
     let told = || (cluster.replica(other).remembered(NodeId(wiped)).0 > 0).then_some(());
@@ -153,7 +154,7 @@ async fn a_wiped_node_is_refused_by_whoever_leads() {
     cluster.boot(wiped, Some(members)).await;
     let transfer = MembershipChange::Transfer { to: NodeId(other) };
     cluster.replica(leader).change_membership(transfer, PATIENCE).await.unwrap();
-    propose(cluster.replica(other), post("q", "more")).await.unwrap();
+    insist(cluster.replica(other), post("q", "more")).await.unwrap();
     cluster.stop(leader).await;
     cluster.tries(20).await;
     assert_eq!(cluster.status(wiped).applied.0, 0, "it took part again with an empty disk");
@@ -180,7 +181,7 @@ async fn a_copy_from_when_a_node_was_alone_ends_when_its_peers_ask_it() {
         };
         cluster.replica(1).change_membership(join, PATIENCE).await.unwrap();
     }
-    propose(cluster.replica(1), post("q", "kept")).await.unwrap();
+    insist(cluster.replica(1), post("q", "kept")).await.unwrap();
     let told = |node: u64| (cluster.replica(node).remembered(NodeId(1)).0 > 0).then_some(());
     for node in [2, 3] {
         eventually("a follower to hear what the leader holds", || told(node)).await;
@@ -206,7 +207,7 @@ async fn a_leader_on_an_older_copy_is_refused() {
     cluster.project(leader).await;
     let disks = &cluster.disks[&leader];
     let (log, state) = (disks.log.fork(), disks.state.crash());
-    propose(cluster.replica(leader), post("q", "kept")).await.unwrap();
+    insist(cluster.replica(leader), post("q", "kept")).await.unwrap();
     let committed = cluster.status(leader).committed;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     for node in &others {
@@ -263,7 +264,7 @@ async fn a_leader_whose_clock_is_off_gives_way_and_log_time_does_not_jump() {
     let moved = || cluster.status(leader).leader.filter(|now| now.0 != leader);
     let next = eventually("leadership to move", moved).await;
     assert!(cluster.replica(leader).metrics().clock_off);
-    propose(cluster.replica(next.0), post("q", "x")).await.unwrap();
+    insist(cluster.replica(next.0), post("q", "x")).await.unwrap();
     let wall = cluster.nodes[&next.0].runtime.wall_ms();
     let off = wall.abs_diff(cluster.replica(next.0).log_time().0);
     assert!(off < 2_000, "log time is {off} ms off");
@@ -283,4 +284,20 @@ async fn a_restarted_leader_never_resumes_its_term() {
         cluster.leader().await;
         assert!(cluster.status(1).term > before);
     }
+}
+
+/// The nodes share the test's one thread, so they reconnect only if the retry loop yields.
+#[tokio::test]
+async fn retries_of_an_immediate_refusal_succeed_once_the_partition_is_healed() {
+    let cluster = Cluster::start(3, plain).await;
+    cluster.project(cluster.leader().await).await;
+    cluster.converge().await;
+    let follower = 1 + cluster.leader().await % 3;
+    let replica = cluster.replica(follower);
+    cluster.hub.isolate(NodeId(follower), true);
+    let refused = || replica.propose(request(post("q", "probe")), PATIENCE).now_or_never();
+    let refusal = eventually("leaderless_ms_max to pass", refused).await;
+    assert_eq!(refusal, Err(Failure::NotDone(NotDone::NoLeader)));
+    cluster.hub.isolate(NodeId(follower), false);
+    insist(replica, post("q", "healed")).await.unwrap();
 }

@@ -46,7 +46,7 @@ async fn on_a_nearly_full_disk_only_growing_commands_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_short_of_disk_is_spared_at_every_door() {
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let follower = 1 + leader % 3;
@@ -60,7 +60,7 @@ async fn a_leader_short_of_disk_is_spared_at_every_door() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_follower_short_of_disk_stops_nobody_else_and_two_stop_all() {
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let (one, two) = (1 + leader % 3, 1 + (leader + 1) % 3);

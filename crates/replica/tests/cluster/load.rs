@@ -8,7 +8,8 @@ use crate::workload::{Callers, check};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_with_64_callers_hold_one_stream_each_to_the_leader() {
-    let cluster = Cluster::start(3, plain).await;
+    // An election or a resend would open more streams.
+    let cluster = Cluster::start_stable(|options| options.lane_silence_ms = 600_000).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let followers: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();

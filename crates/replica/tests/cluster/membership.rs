@@ -7,7 +7,7 @@ use bessemer_seam::consensus::{Consensus, MembershipChange, MembershipError};
 use bessemer_seam::net::Channel;
 
 use crate::agreement::plain;
-use crate::nodes::{Cluster, PATIENCE, eventually, post, propose};
+use crate::nodes::{Cluster, PATIENCE, eventually, insist, post};
 use crate::workload::{Callers, check};
 
 fn join(node: u64) -> MembershipChange {
@@ -33,7 +33,7 @@ fn voters(cluster: &Cluster, node: u64) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_joins_and_serves() {
-    let mut cluster = Cluster::start(3, plain).await;
+    let mut cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let callers = Callers::start(&cluster, &[1, 2, 3], 2);
@@ -41,7 +41,7 @@ async fn a_node_joins_and_serves() {
     change(&cluster, leader, join(4)).await.unwrap();
     assert_eq!(voters(&cluster, leader), [1, 2, 3, 4]);
     eventually("the new node to know", || (voters(&cluster, 4).len() == 4).then_some(())).await;
-    propose(cluster.replica(4), post("q", "from 4")).await.unwrap();
+    insist(cluster.replica(4), post("q", "from 4")).await.unwrap();
     let known = callers.stop().await;
     check(cluster.replica(4), known).await;
     cluster.converge().await;
@@ -95,7 +95,7 @@ async fn the_leader_leaves_and_another_takes_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_node_is_replaced() {
-    let mut cluster = Cluster::start(3, plain).await;
+    let mut cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     let dead = (1..=3).find(|node| *node != leader).expect("there are three");
@@ -110,18 +110,23 @@ async fn a_dead_node_is_replaced() {
     change(&cluster, leader, replace).await.unwrap();
     let expected: Vec<u64> = (1..=4).filter(|node| *node != dead).collect();
     assert_eq!(voters(&cluster, leader), expected);
-    propose(cluster.replica(4), post("q", "from 4")).await.unwrap();
+    insist(cluster.replica(4), post("q", "from 4")).await.unwrap();
     cluster.converge().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replacement_of_a_learner_that_ended_half_way_is_repeated() {
-    let mut cluster = Cluster::start(3, plain).await;
+    let mut cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     cluster.project(leader).await;
     // Node 5 does not run: it stays a learner.
-    let stuck = change(&cluster, leader, join(5));
-    assert!(tokio::time::timeout(Duration::from_millis(300), stuck).await.is_err());
+    let learning = || (cluster.status(leader).members.len() == 4).then_some(());
+    tokio::select! {
+        result = change(&cluster, leader, join(5)) => panic!("{result:?}"),
+        () = eventually("node 5 to be a learner", learning) => {}
+    }
+    // The next change is refused until that one is committed.
+    insist(cluster.replica(leader), post("q", "later")).await.unwrap();
     cluster.boot(4, None).await;
     // What the first of the two changes leaves.
     change(&cluster, leader, join(4)).await.unwrap();
@@ -162,17 +167,21 @@ async fn leadership_moves_while_callers_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_change_waits_for_the_first_to_end() {
-    let mut cluster = Cluster::start(3, plain).await;
+    let mut cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     let replica = cluster.replica(leader).clone();
     // Node 4 is not started: it never catches up.
-    let first = tokio::spawn(async move {
-        replica.change_membership(join(4), Duration::from_millis(500)).await
-    });
+    let first = tokio::spawn(async move { replica.change_membership(join(4), 6 * PATIENCE).await });
     let learning = || (cluster.status(leader).members.len() == 4).then_some(());
     eventually("node 4 to be fed", learning).await;
     assert_eq!(change(&cluster, leader, join(5)).await, Err(MembershipError::InProgress));
-    assert_eq!(first.await.expect("it does not panic"), Err(MembershipError::Unknown));
+    // Commits the learner's entry too.
+    cluster.project(leader).await;
+    first.abort();
+    assert!(first.await.expect_err("it still waits").is_cancelled());
+    let timed_out =
+        cluster.replica(leader).change_membership(join(4), Duration::from_millis(100)).await;
+    assert_eq!(timed_out, Err(MembershipError::Unknown));
     cluster.boot(4, None).await;
     assert_eq!(change(&cluster, leader, join(4)).await, Ok(()));
 }
@@ -212,7 +221,7 @@ async fn changes_that_make_no_sense_are_refused() {
     assert_eq!(leave, Err(MembershipError::LastVoter));
     let transfer = change(&cluster, 1, MembershipChange::Transfer { to: NodeId(7) }).await;
     assert_eq!(transfer, Err(MembershipError::UnknownNode { node: NodeId(7) }));
-    let cluster = Cluster::start(3, plain).await;
+    let cluster = Cluster::start_stable(plain).await;
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|node| *node != leader).expect("there are three");
     let elsewhere = change(&cluster, follower, join(9)).await;

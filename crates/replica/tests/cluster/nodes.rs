@@ -13,7 +13,7 @@ use bessemer_model::{
     QueueName, Quota, Rejection, Request,
 };
 use bessemer_replica::{Replica, ReplicaOptions};
-use bessemer_seam::consensus::{ClusterStatus, Consensus, Member};
+use bessemer_seam::consensus::{ClusterStatus, Consensus, Member, MembershipChange};
 use bessemer_seam::net::Channel;
 
 use crate::net::MemoryHub;
@@ -46,6 +46,8 @@ pub struct Cluster {
     pub nodes: BTreeMap<u64, Node>,
     options: fn(&mut ReplicaOptions),
     segment_bytes: u64,
+    /// No election timeout expires within a test.
+    is_stable: bool,
     /// How many were made: each has its own name.
     directories: u64,
 }
@@ -114,12 +116,30 @@ impl Cluster {
             nodes: BTreeMap::new(),
             options,
             segment_bytes,
+            is_stable: false,
             directories: 0,
         };
         for node in 1..=nodes {
             let members = (1..=nodes).map(member).collect();
             cluster.boot(node, Some(members)).await;
         }
+        cluster
+    }
+
+    /// Starts three voters, of which node 1 leads however slow the machine is. The others join, so
+    /// that no election is contested. Not for tests that need another leader.
+    pub async fn start_stable(options: fn(&mut ReplicaOptions)) -> Cluster {
+        let mut cluster = Cluster::start(0, options).await;
+        cluster.is_stable = true;
+        cluster.boot(1, Some(vec![member(1)])).await;
+        cluster.leader().await;
+        for id in [2, 3] {
+            cluster.boot(id, None).await;
+            let Member { node, peer_address, http_address, .. } = member(id);
+            let join = MembershipChange::Join { node, peer_address, http_address };
+            cluster.replica(1).change_membership(join, 6 * PATIENCE).await.expect("a join");
+        }
+        cluster.converge().await;
         cluster
     }
 
@@ -146,6 +166,11 @@ impl Cluster {
         options.heartbeat_interval_ms = 50;
         options.ping_interval_ms = 100;
         options.snapshot_check_ms = 50;
+        if self.is_stable {
+            options.election_timeout_ms_min = 600_000;
+            options.election_timeout_ms_max = 1_200_000;
+            options.leaderless_ms_max = 600_000;
+        }
         (self.options)(&mut options);
         let log_options = LogOptions {
             segment_bytes: self.segment_bytes,
@@ -229,7 +254,7 @@ impl Cluster {
     /// Makes the project the tests work in.
     pub async fn project(&self, node: u64) {
         let command = Command::CreateProject { name: "test".into(), quota: Quota::default() };
-        let outcome = propose(self.replica(node), command).await;
+        let outcome = insist(self.replica(node), command).await;
         assert!(matches!(outcome, Ok(Outcome::ProjectCreated { .. })), "{outcome:?}");
     }
 }
@@ -251,7 +276,13 @@ pub fn request(command: Command) -> Request {
 }
 
 pub async fn propose(replica: &Replica<TestWorld>, command: Command) -> Result<Outcome, Failure> {
-    replica.propose(request(command), PATIENCE).await
+    let result = replica.propose(request(command), PATIENCE).await;
+    if matches!(result, Err(Failure::NotDone(_))) {
+        // A refusal can be immediate. A caller's retry loop would then never yield the one thread
+        // on which the nodes find their leader.
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    result
 }
 
 /// Proposes until there is a leader to take it.

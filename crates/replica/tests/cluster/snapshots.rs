@@ -1,5 +1,7 @@
 //! Snapshots: taken, kept, sent to nodes that are far behind, found again after a restart.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bessemer_engine::read;
@@ -10,7 +12,7 @@ use bessemer_seam::kv::KvRead;
 use bessemer_seam::net::Channel;
 use bessemer_seam::state_store::StateStore;
 
-use crate::nodes::{Cluster, PATIENCE, eventually, post, propose};
+use crate::nodes::{Cluster, PATIENCE, eventually, insist, post};
 use crate::state::Moment;
 use crate::workload::{Callers, check};
 
@@ -29,7 +31,7 @@ const HELD_BYTES_MAX: u64 = 41_000;
 async fn fill(cluster: &Cluster, node: u64, queue: &str, messages: u64) {
     for number in 1..=messages {
         let body = format!("{number:0>1000}");
-        propose(cluster.replica(node), post(queue, body)).await.expect("the post is applied");
+        insist(cluster.replica(node), post(queue, body)).await.expect("the post is applied");
     }
 }
 
@@ -140,7 +142,7 @@ async fn an_old_snapshot_is_replaced_though_the_log_hardly_grows() {
         let taken = || (cluster.replica(node).metrics().snapshot > LogIndex(0)).then_some(());
         eventually("a first snapshot", taken).await;
     }
-    propose(cluster.replica(leader), post("q", "one more")).await.expect("applied");
+    insist(cluster.replica(leader), post("q", "one more")).await.expect("applied");
     let last = cluster.replica(leader).status().applied;
     for node in 1..=3 {
         let taken = || (cluster.replica(node).metrics().snapshot >= last).then_some(());
@@ -182,15 +184,18 @@ async fn a_broken_transfer_goes_on_where_it_was() {
     cluster.stop(behind).await;
     fill(&cluster, leader, "q", 400).await;
     until_purged(&cluster, leader, 100).await;
-    cluster.boot(behind, None).await;
     let state = cluster.disks[&behind].state.clone();
-    let mut cuts = 0;
-    while state.installs() == 0 {
-        if state.staged_bytes() > 20_000 && cuts < 3 {
-            cuts += cluster.hub.cut(|_, _, channel| channel == Channel::Snapshot);
+    let cuts = Arc::new(AtomicUsize::new(0));
+    let (hub, count) = (cluster.hub.clone(), cuts.clone());
+    state.on_chunk(move |staged_bytes| {
+        if staged_bytes > 20_000 && count.load(Ordering::SeqCst) < 3 {
+            let cut = hub.cut(|_, _, channel| channel == Channel::Snapshot);
+            count.fetch_add(cut, Ordering::SeqCst);
         }
-        tokio::task::yield_now().await;
-    }
+    });
+    cluster.boot(behind, None).await;
+    eventually("a snapshot to be installed", || (state.installs() > 0).then_some(())).await;
+    let cuts = cuts.load(Ordering::SeqCst);
     assert!(cuts > 0, "no transfer was cut");
     assert!(state.resumed_bytes() > 0, "the transfer began anew after {cuts} cuts");
     cluster.converge().await;

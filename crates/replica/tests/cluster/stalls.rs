@@ -6,7 +6,7 @@ use bessemer_model::{NodeId, Outcome, ProjectId, QueueName};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Consensus;
 
-use crate::nodes::{Cluster, PATIENCE, eventually, insist, post, propose};
+use crate::nodes::{Cluster, PATIENCE, eventually, insist, post};
 use crate::state::Moment;
 
 /// Flushes, and so writes, the state all the time.
@@ -104,6 +104,6 @@ async fn a_leader_whose_stall_lasts_hands_over() {
     let new = eventually("another leader", moved).await;
     assert!(cluster.disks[&leader].state.is_held());
     cluster.leader().await;
-    propose(cluster.replica(new.0), post("q", "after")).await.expect("posted");
+    insist(cluster.replica(new.0), post("q", "after")).await.expect("posted");
     cluster.disks[&leader].state.hold_at(None);
 }

@@ -13,6 +13,7 @@ use bessemer_seam::state_store::{Checkpoint, Prepare, SnapshotFile, Staging, Sta
 const HELD_MAX: Duration = Duration::from_secs(60);
 
 type Files = BTreeMap<String, Vec<u8>>;
+type OnChunk = Box<dyn FnMut(u64) + Send>;
 
 #[derive(Default)]
 struct Inner {
@@ -21,6 +22,7 @@ struct Inner {
     staging: Option<(String, Vec<SnapshotFile>, Files)>,
     installs: usize,
     resumed_bytes: u64,
+    on_chunk: Option<OnChunk>,
     /// A snapshot goes no further until this is taken back.
     holds_at: Option<Moment>,
     is_held: bool,
@@ -140,11 +142,10 @@ impl MemoryState {
         self.inner.lock().unwrap().installs
     }
 
-    /// Bytes received of a snapshot that is not installed yet.
-    pub fn staged_bytes(&self) -> u64 {
-        let inner = self.inner.lock().unwrap();
-        let files = inner.staging.iter().flat_map(|(_, _, files)| files.values());
-        files.map(|content| content.len() as u64).sum()
+    /// Calls `hook` after each received chunk of a snapshot, with the bytes staged so far. The
+    /// state is locked meanwhile.
+    pub fn on_chunk(&self, hook: impl FnMut(u64) + Send + 'static) {
+        self.inner.lock().unwrap().on_chunk = Some(Box::new(hook));
     }
 
     /// Bytes that were held already when a staging was resumed.
@@ -299,6 +300,10 @@ impl Staging for MemoryStaging {
         let content = files.entry(file.to_owned()).or_default();
         assert_eq!(content.len() as u64, offset);
         content.extend_from_slice(data);
+        let staged_bytes: u64 = files.values().map(|content| content.len() as u64).sum();
+        if let Some(hook) = &mut inner.on_chunk {
+            hook(staged_bytes);
+        }
         Ok(())
     }
 
