@@ -21,6 +21,25 @@ fn post_until_done(cluster: &Cluster, queue: &str, first: u64, body: &str) {
     });
 }
 
+/// Repeats a request that gets a 503, as during an election: it was not applied.
+fn when_available(send: impl Fn() -> Option<(u16, Value)>) -> (u16, Value) {
+    let mut response = (503, Value::Null);
+    wait_for(LONG, "a status other than 503", || {
+        response = send().expect("a response");
+        response.0 != 503
+    });
+    response
+}
+
+fn await_leader(cluster: &Cluster) -> u64 {
+    let mut leader = None;
+    wait_for(LONG, "a leader", || {
+        leader = cluster.leader(1);
+        leader.is_some()
+    });
+    leader.expect("the wait ended with a leader")
+}
+
 /// Reserves and deletes until the queue is empty; gives the bodies in order.
 fn take_all(cluster: &Cluster, queue: &str) -> Vec<String> {
     let mut bodies = Vec::new();
@@ -28,7 +47,7 @@ fn take_all(cluster: &Cluster, queue: &str) -> Vec<String> {
     loop {
         let node = bodies.len() as u64 % 3 + 1;
         let (status, answer) =
-            cluster.ask(node, "POST", &reserve, r#"{"n":100}"#).expect("an answer");
+            when_available(|| cluster.ask(node, "POST", &reserve, r#"{"n":100}"#));
         assert_eq!(status, 200, "{answer}");
         let messages = answer["messages"].as_array().expect("messages");
         if messages.is_empty() {
@@ -45,7 +64,7 @@ fn ack(cluster: &Cluster, queue: &str, node: u64, message: &Value) {
     let path =
         format!("{}/messages/{}", cluster.queue(queue), message["id"].as_str().expect("an id"));
     let body = format!(r#"{{"reservation_id":{}}}"#, message["reservation_id"]);
-    let (status, answer) = cluster.ask(node, "DELETE", &path, &body).expect("an answer");
+    let (status, answer) = when_available(|| cluster.ask(node, "DELETE", &path, &body));
     assert_eq!(status, 200, "{answer}");
 }
 
@@ -85,7 +104,7 @@ fn a_killed_leader_is_started_again_and_nothing_is_lost_or_doubled() {
     let mut killed = None;
     for i in 0..60u64 {
         if i == 20 {
-            let leader = cluster.leader(1).expect("a leader");
+            let leader = await_leader(&cluster);
             let pid = cluster.pid(leader).expect("the leader runs");
             signal(pid, Signal::KILL);
             killed = Some((leader, pid));
@@ -107,7 +126,7 @@ fn a_killed_leader_is_started_again_and_nothing_is_lost_or_doubled() {
 fn a_node_drains_within_ten_seconds_and_hangup_starts_it_again() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &["--no-restart", "--http-port", &free_base()]);
-    let leader = cluster.leader(1).expect("a leader");
+    let leader = await_leader(&cluster);
     let begun = Instant::now();
     signal(cluster.pid(leader).expect("it runs"), Signal::TERM);
     wait_for(LONG, "the node to end", || cluster.pid(leader).is_none());
@@ -238,7 +257,7 @@ fn the_comparison_with_other_queues_says_what_it_lacks() {
 fn leadership_moves_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &["--http-port", &free_base()]);
-    let leader = cluster.leader(1).expect("a leader");
+    let leader = await_leader(&cluster);
     let next = leader % 3 + 1;
     cluster.run_json(&["cluster", "transfer", &next.to_string()]);
     wait_for(LONG, "the transfer", || cluster.leader(next) == Some(next));
@@ -283,8 +302,7 @@ fn a_node_joins_and_another_takes_the_place_of_a_lost_one() {
     assert!(!cluster.run(&again).status.success(), "an id is never used twice");
     post_until_done(&cluster, "q", 1, "m-5");
     let reserve = format!("{}/reservations", cluster.queue("q"));
-    let (status, answer) =
-        fifth.ask(&cluster, "POST", &reserve, r#"{"n":10}"#).expect("the new node answers");
+    let (status, answer) = when_available(|| fifth.ask(&cluster, "POST", &reserve, r#"{"n":10}"#));
     assert_eq!(status, 200, "{answer}");
     let bodies: Vec<&str> =
         answer["messages"].as_array().unwrap().iter().filter_map(|m| m["body"].as_str()).collect();

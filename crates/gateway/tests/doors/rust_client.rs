@@ -236,7 +236,7 @@ async fn a_reserve_may_wait_longer_than_a_call_may_take() {
     let endpoint = format!("http://{}", server.http);
     let client = Client::with_patience([endpoint], ADMIN, Duration::from_millis(300));
     let queue = client.expect("a client").queue("p", "q");
-    queue.put(Default::default()).await.expect("made");
+    server.iron("PUT", "/q", "").await;
     let held = queue.reserve(1, Duration::from_millis(600)).await.expect("nothing came");
     assert!(held.is_empty());
 }

@@ -163,8 +163,10 @@ async fn a_worker_ends_with_its_lease_and_is_not_found() {
     let beats = machine.dir("beats");
     let command = format!("while :; do echo >> {beats:?}; sleep 0.01; done");
     let (processes, ..) = machine.start(1).await;
-    let place = begin(&processes, 7, &command, SECOND).await;
+    let mut place = begin(&processes, 7, &command, 60 * SECOND).await;
     written(&beats).await;
+    // Shortened only now, because a start can take longer.
+    place.prolong(now() + SECOND / 2).await;
     drop((processes, place));
     tokio::time::sleep(2 * SECOND).await;
     let before = fs::metadata(&beats).unwrap().len();

@@ -33,12 +33,17 @@ fn appends_become_durable_without_anyone_asking() {
     let group = log.group(GroupId(0));
     // Enough to fill several segments, with pauses in which the driver goes to sleep.
     for index in 1..=40 {
-        let (told, result) = done();
+        let (sender, result) = mpsc::channel();
+        let written = log.clone();
+        // Counted on the driver's thread, before it can seal.
+        let told: Done = Box::new(move |result| {
+            let _gone = sender.send(result.map(|()| written.stats().records));
+        });
         group.append(vec![(index, vec![index as u8; 400].into())], told);
-        result.recv_timeout(WAIT).expect("the driver woke up").unwrap();
+        let records = result.recv_timeout(WAIT).expect("the driver woke up").unwrap();
         if index % 20 == 0 {
             // Idle: the driver seals, which writes a record, and goes to sleep.
-            let (records, end) = (log.stats().records, Instant::now() + WAIT);
+            let end = Instant::now() + WAIT;
             while log.stats().records == records {
                 assert!(Instant::now() < end, "the idle log was not sealed");
                 std::thread::yield_now();
