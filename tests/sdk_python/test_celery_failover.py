@@ -12,6 +12,8 @@ from testkit.celery import CeleryTest
 
 MODULE = "celery_failover_app"
 CHORDS, MEMBERS, DELAYED = 40, 24, 1000
+# For waits behind the backlog. The whole test has taken 330 s on a busy machine.
+SECONDS = 900
 
 
 @pytest.mark.slow
@@ -19,6 +21,14 @@ class Failover(CeleryTest):
     @classmethod
     def launch(cls, owner):
         return owner.start_cluster(3)
+
+    def call(self, method, path, body=None):
+        def served():
+            response = self.node.call(method, path, body, self.token, timeout_s=60)
+            # The load can cause an election, and a 503 was not applied.
+            return response if response.status != 503 else None
+
+        return wait_until(f"{method} {path}", 120, served)
 
     def completed(self, code):
         return self.ok(self.call("GET", f"{self.v1}/codes/{code}/stats"))["complete"]
@@ -41,16 +51,16 @@ class Failover(CeleryTest):
         delayed = celery.group([tasks.square.s(n).set(eta=eta) for n, eta in enumerate(etas)])()
         self.bessemer("code", "resume", "square")
 
-        wait_until("the first results", 120, lambda: self.completed("square") >= 100)
+        wait_until("the first results", SECONDS, lambda: self.completed("square") >= 100)
         doomed.kill()
-        wait_until("more results", 120, lambda: self.completed("square") >= 300)
+        wait_until("more results", SECONDS, lambda: self.completed("square") >= 300)
         leader = self.leader()
         leader.kill()
         self.node = next(node for node in self.nodes if node is not leader)
 
         sums = [sum(number * number for number in some) for some in ranges]
-        self.assertEqual([body.get(timeout=300) for body in [held, *bodies]], [10, *sums])
-        values, starts = zip(*delayed.get(timeout=300), strict=True)
+        self.assertEqual([body.get(SECONDS) for body in [held, *bodies]], [10, *sums])
+        values, starts = zip(*delayed.get(SECONDS), strict=True)
         self.assertEqual(values, tuple(number * number for number in range(DELAYED)))
         for start, eta in zip(starts, etas, strict=True):
             # The cluster's clock may differ a little from this one after an election.

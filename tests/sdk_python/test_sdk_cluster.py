@@ -9,12 +9,14 @@ import pathlib
 import signal
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
 
 import bessemer
+from bessemer._consumer import Consumer
 from sdk_support import LeaderKill
 from sdk_tasks import echo, flaky, forward, notify, parent, post_from_threads, publish, thumbnail
 from testkit import ProjectTest, execute, wait_until
@@ -190,7 +192,21 @@ class Queues(SdkTest):
 
     def test_a_consumer_extends_retries_and_stops_on_a_signal(self):
         self.queue.post_all(["later", "never", "error"])
-        competing = []
+        competing, periods, deadlines = [], [], set()
+        extend_until = Consumer.extend_until
+
+        # A short reservation would expire under load, so the consumer's timer runs faster instead.
+        def extend_sooner(consumer, finished):
+            def wait(seconds):
+                periods.append(seconds)
+                return finished.wait(0.1)
+
+            extend_until(consumer, mock.Mock(wait=wait))
+
+        def is_extended_twice():
+            path = f"{self.v1}/queues/jobs%20%C3%A9/search?state=reserved"
+            deadlines.update(one["until_ms"] for one in self.ok(self.call("GET", path))["messages"])
+            return len(deadlines) >= 3
 
         def handle(message):
             if message.body == "later":
@@ -200,12 +216,17 @@ class Queues(SdkTest):
             if message.deliveries == 1:
                 raise ValueError()
             signal.raise_signal(signal.SIGTERM)
-            competing.append(self.queue.reserve(wait=3))
+            wait_until("two extensions", 60, is_extended_twice)
+            competing.append(self.queue.reserve(wait=0))
             self.queue.post("left")
 
         previous = signal.getsignal(signal.SIGTERM)
-        self.queue.consume(handle, reservation=2)
+        started = time.time()
+        with mock.patch.object(Consumer, "extend_until", extend_sooner):
+            self.queue.consume(handle, reservation=600)
         self.assertEqual((competing, self.counts()), ([[]], [1, 0, 1, 1]))
+        self.assertLessEqual(max(periods), 300)
+        self.assertGreater(min(deadlines) / 1000, started + 590)
         self.assertEqual(signal.getsignal(signal.SIGTERM), previous)
 
     def test_handlers_run_concurrently(self):
