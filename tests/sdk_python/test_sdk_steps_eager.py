@@ -1,6 +1,7 @@
 """Durable steps in the Python SDK, without a cluster."""
 
 import asyncio
+import time
 from decimal import Decimal
 from unittest import mock
 
@@ -123,6 +124,25 @@ def test_a_failure_under_gather_lets_the_other_steps_save():
         return await asyncio.gather(astep("slow", slow), flaky)
 
     assert (run(job), calls) == ([None, 1], [1])
+
+
+@pytest.mark.parametrize("iterations", range(5))
+def test_a_wait_does_not_hide_the_failure_of_a_step_beside_it(iterations):
+    async def fail():
+        await asyncio.sleep(0.005)
+        time.sleep(0.06)  # The wait's next poll becomes due.
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        raise ValueError("declined")
+
+    @bessemer.task(name="stepping")
+    async def job():
+        await asyncio.gather(bessemer.asleep("nap", "1d"), astep("charge", fail))
+
+    with testing.eager():
+        handle = job.submit()
+        pytest.raises(bessemer.TaskFailed, handle.result).match("declined")
+        assert handle.steps() == []
 
 
 def test_a_blocking_wait_beside_an_async_step_is_refused():

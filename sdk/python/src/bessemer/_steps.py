@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 VALUE_BYTES_MAX = 64 << 10
 WAIT_DAYS_MAX = 366
+# Event loop iterations in which a step's error ends the function: about two per nested `gather`.
+UNWIND_ITERATIONS = 16
 # The step whose function is running. In eager mode, it may be that of the submitting task.
 RUNNING: ContextVar[tuple[Journal, str] | None] = ContextVar("bessemer_step", default=None)
 
@@ -221,6 +223,9 @@ async def wait(
         try:
             await io.sleep(0)  # The other steps of a `gather` go first.
             await journal.until(io, lambda: not journal.issued and journal.acquire(owner))
+            for _ in range(UNWIND_ITERATIONS if io is ASYNCIO else 0):
+                await io.sleep(0)
+            await journal.until(io, lambda: True)  # Raises if the function has failed meanwhile.
             if calls is not None:
                 known = row and row["group"]
                 body["group"] = known or await submit_children(io, journal, name, calls)
