@@ -25,13 +25,10 @@ use rustix::stdio::dup2_stderr;
 
 use crate::launch::Launch;
 use crate::protocol::{How, Isolation, Order, Said, Spec, boot_time, tell};
-use crate::{boxed, descendants, isolation, private_tmp, python_path, script};
+use crate::{boxed, descendants, isolation, private_tmp, python_path, script, stack_wait};
 
 /// Where a worker finds its files, in a name space of its own. Source: ironworker-v2.md section 7.
 pub(crate) const HOME: &str = "/mnt";
-
-/// For a loader to print its stack, between SIGURG and SIGTERM. Other programs ignore SIGURG.
-const STACK_TIME: Duration = Duration::from_millis(250);
 
 /// One in this program's life: a container that is used again runs the program anew.
 static WORKER: OnceLock<Pid> = OnceLock::new();
@@ -134,10 +131,11 @@ fn obey(is_boxed: bool, contained: bool, grace: Duration) {
         if is_boxed && matches!(serde_json::from_str(&line), Ok(Order::Rest)) {
             boxed::rest();
         }
+        // Programs other than the loaders ignore SIGURG.
         if matches!(serde_json::from_str(&line), Ok(Order::StopWithStack))
             && kill_process(worker, Signal::URG).is_ok()
         {
-            thread::sleep(STACK_TIME);
+            stack_wait::wait(grace);
         }
         descendants::terminate(worker, grace / 2);
     }
