@@ -1,6 +1,6 @@
 //! Merges the reports of a runner's attempts into few commands, and resends each until it is answered.
 //!
-//! A command takes what arrived while the previous one was in flight; there is no timer.
+//! A command takes what arrived while the previous ones were in flight; there is no timer.
 //! Invariants: the reports of one `post` stay together and in order; one that is rejected does not
 //! take others with it. An attempt waits for its reports, so the queue is bounded by the slots.
 
@@ -22,7 +22,9 @@ use futures_util::task::AtomicWaker;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Bytes that a merged command carries, or makes the engine copy. A costlier post goes alone.
 pub(crate) const COST_MAX: usize = ENTRY_BYTES_MAX;
-/// Commands in flight. All but one of them are started because a full command waits.
+/// Commands in flight before a report waits to be merged. Its slot is idle while it waits.
+const PROMPT_SENDERS: usize = 4;
+/// Commands in flight. Those beyond `PROMPT_SENDERS` are started because a full command waits.
 const SENDERS_MAX: usize = 16;
 
 pub(crate) struct Outbox {
@@ -88,7 +90,7 @@ impl Outbox {
         let mut state = self.state();
         state.queue.push_back(Post { reports, cost, receipt: receipt.clone() });
         let is_full = state.fitting() < state.queue.len();
-        if state.senders == 0 || is_full && state.senders < SENDERS_MAX {
+        if state.senders < PROMPT_SENDERS || is_full && state.senders < SENDERS_MAX {
             state.senders += 1;
             drop(state);
             self.runtime.spawn(Box::pin(self.clone().drain()));

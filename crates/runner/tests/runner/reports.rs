@@ -21,6 +21,8 @@ use tokio::time::sleep;
 struct Scene {
     tasks: u64,
     run_ms: u64,
+    /// Each task runs so much longer than the one before.
+    stagger_ms: u64,
     payload_bytes: usize,
     needs_prompt_start: bool,
     /// The response to any command with a report of task 2.
@@ -51,7 +53,7 @@ impl Dispatcher for Scene {
 
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
         Box::pin(async move {
-            sleep(Duration::from_millis(2)).await;
+            sleep(Duration::from_millis(10)).await;
             let is_refused = reports.iter().any(|report| report.task == TaskId(2));
             self.refusal.clone().filter(|_| is_refused).unwrap_or_else(|| {
                 self.applied.lock().unwrap().push(reports.clone());
@@ -82,10 +84,11 @@ impl Backend for Scene {
     fn prepare<'a>(
         &'a self,
         _: u32,
-        _: Job,
+        job: Job,
         _: Option<Package<'a>>,
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>> {
-        Box::pin(ready(Ok(Box::new(self.clone()) as Box<dyn Place>)))
+        let run_ms = self.run_ms + job.task.0 * self.stagger_ms;
+        Box::pin(ready(Ok(Box::new(Scene { run_ms, ..self.clone() }) as Box<dyn Place>)))
     }
 
     fn tidy(&self) -> BoxFuture<'_, ()> {
@@ -184,6 +187,11 @@ async fn a_merged_command_is_bounded_by_count_and_by_what_the_engine_may_copy() 
     assert_eq!(ends(short(120)).await, [20, 50, 50]);
     assert_eq!(ends(Scene { payload_bytes: 100 << 10, ..short(5) }).await, [1, 2, 2]);
     assert_eq!(ends(Scene { payload_bytes: 3 << 20, ..short(3) }).await, [1, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reports_wait_to_be_merged_only_while_four_commands_are_in_flight() {
+    assert_eq!(ends(Scene { stagger_ms: 1, ..short(7) }).await, [1, 1, 1, 1, 3]);
 }
 
 #[tokio::test(start_paused = true)]
