@@ -6,6 +6,8 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 
+use bessemer_seam::kv::Table;
+
 const SLOTS: u64 = 1024;
 /// Larger rows are not cached, which bounds the cache at about 4 MiB.
 const VALUE_BYTES_MAX: usize = 4 << 10;
@@ -20,8 +22,8 @@ pub(super) struct RowCache {
 
 #[derive(Default)]
 struct Slot {
-    /// The slot is valid while this is the cache's generation.
-    generation: Option<u64>,
+    /// The slot is valid for this table, in this generation of the cache.
+    valid_for: Option<(Table, u64)>,
     key: Vec<u8>,
     value: Vec<u8>,
     exists: bool,
@@ -35,6 +37,7 @@ impl RowCache {
     /// As `KvRead::show`. Calls `read` on a miss.
     pub fn show(
         &mut self,
+        table: Table,
         key: &[u8],
         see: See<'_>,
         read: impl FnOnce(See<'_>) -> io::Result<bool>,
@@ -42,13 +45,13 @@ impl RowCache {
         self.slots.resize_with(SLOTS as usize, Slot::default);
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
         let slot = &mut self.slots[(hash % SLOTS) as usize];
-        if slot.generation == Some(self.generation) && slot.key == key {
+        if slot.valid_for == Some((table, self.generation)) && slot.key == key {
             if slot.exists {
                 see(&slot.value);
             }
             return Ok(slot.exists);
         }
-        slot.generation = None;
+        slot.valid_for = None;
         let mut fits = true;
         slot.exists = read(&mut |value| {
             fits = value.len() <= VALUE_BYTES_MAX;
@@ -58,7 +61,7 @@ impl RowCache {
             see(value);
         })?;
         key.clone_into(&mut slot.key);
-        slot.generation = fits.then_some(self.generation);
+        slot.valid_for = fits.then_some((table, self.generation));
         Ok(slot.exists)
     }
 }
@@ -70,10 +73,11 @@ mod tests {
     /// Whether the store was read.
     fn misses(cache: &mut RowCache, key: &[u8], stored: Option<&[u8]>) -> bool {
         let (mut shown, mut is_read) = (None, false);
-        let exists = cache.show(key, &mut |value| shown = Some(value.to_vec()), |see| {
-            is_read = true;
-            Ok(stored.map(see).is_some())
-        });
+        let exists =
+            cache.show(Table::Row, key, &mut |value| shown = Some(value.to_vec()), |see| {
+                is_read = true;
+                Ok(stored.map(see).is_some())
+            });
         assert_eq!((exists.unwrap(), shown.as_deref()), (stored.is_some(), stored));
         is_read
     }
@@ -83,10 +87,21 @@ mod tests {
         let (mut cache, large) = (RowCache::default(), vec![0; VALUE_BYTES_MAX + 1]);
         for (stored, again) in [(Some(&b"v"[..]), false), (None, false), (Some(&large[..]), true)] {
             cache.clear();
-            assert!(cache.show(b"k", &mut |_| (), |_| Err(io::Error::other("disk"))).is_err());
+            assert!(
+                cache
+                    .show(Table::Row, b"k", &mut |_| (), |_| Err(io::Error::other("disk")))
+                    .is_err()
+            );
             assert!(misses(&mut cache, b"k", stored));
             assert_eq!(misses(&mut cache, b"k", stored), again);
         }
+    }
+
+    #[test]
+    fn a_key_of_one_table_says_nothing_about_another() {
+        let mut cache = RowCache::default();
+        assert!(!cache.show(Table::Index, b"k", &mut |_| (), |_| Ok(false)).unwrap());
+        assert!(misses(&mut cache, b"k", Some(b"v")));
     }
 
     #[test]

@@ -31,7 +31,7 @@ type Layers = Option<Arc<Layer>>;
 pub(crate) struct StagedKv<K> {
     store: K,
     staged: Arc<Mutex<Layers>>,
-    /// Of `Table::Row`, since the last staged batch.
+    /// Of `Table::Row` and `Table::Index`, since the last staged batch.
     cache: Arc<Mutex<RowCache>>,
 }
 
@@ -104,8 +104,8 @@ impl<K: Kv> KvRead for StagedKv<K> {
     fn show(&self, table: Table, key: &[u8], see: &mut dyn FnMut(&[u8])) -> io::Result<bool> {
         let read = |see: &mut dyn FnMut(&[u8])| show(&self.layers(), &self.store, table, key, see);
         // The cache is locked if this is a read from within another's `see`.
-        match (table == Table::Row).then(|| self.cache.try_lock()) {
-            Some(Ok(mut cache)) => cache.show(key, see, read),
+        match matches!(table, Table::Row | Table::Index).then(|| self.cache.try_lock()) {
+            Some(Ok(mut cache)) => cache.show(table, key, see, read),
             Some(Err(_)) | None => read(see),
         }
     }
