@@ -116,6 +116,7 @@ cmd_bench() {
       egress | pools | recovery | starts) setup egress ;;
       jobs) setup jobs; add_redis ;;
       peers) setup test ;;
+      soak) setup jobs ;;
     esac
   done
   if [ -n "$build" ]; then setup build; "$build"; fi

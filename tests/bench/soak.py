@@ -1,5 +1,5 @@
-"""Runs all protocols, handlers, task groups, pushes and backups together on three nodes, and fails
-unless memory, disk, open files, threads and processes level off.
+"""Runs all protocols, handlers, task groups, pushes, backups and the loads of `soak_jobs.py` on
+three nodes, and fails unless memory, disk, open files, threads and processes level off.
 
 A failed request, lost work or a stalled load also fails the run. Whatever is retained must reach
 its limit in the first third: the Raft log, push statuses, backups, and the task history, whose
@@ -11,6 +11,7 @@ Exit status: 0 valid, 1 violation, 2 the harness failed, 77 too short to reach t
 
 import collections
 import concurrent.futures
+import contextlib
 import functools
 import json
 import os
@@ -19,12 +20,13 @@ import threading
 import time
 import uuid
 import zipfile
-from collections.abc import Callable
 
 import driver
+import soak_jobs
 import soak_resources
 import testkit as clusters
 from loads import Api, Project, command, connect
+from soak_jobs import BATCH, Load, expect, new_bodies
 from testkit import skips
 from testkit.node import DevNode
 from testkit.receiver import Receiver
@@ -35,24 +37,11 @@ SAMPLE_S = 2
 MESSAGES_PER_S, MESSAGE_BYTES = 25, 8192
 # Few enough that connections last for minutes, and that all queues fit on one page.
 BENCH_ROUNDS = 7
-BATCH = 5
 HISTORY_TASKS_MAX = 1000
 BACKUP_INTERVAL_S = 30
 # Defaults of the server.
 BACKUP_KEEP, PUSH_STATUSES_KEPT = 7, 1000
 WAIT_MS = 30_000
-
-# Does one round of work, checks it, and returns the number of messages or tasks.
-Load = Callable[[Api], int]
-
-
-def expect(what: str, found: object, expected: object) -> None:
-    if found != expected:
-        raise clusters.Failed(f"{what}: {found} instead of {expected}")
-
-
-def new_bodies() -> list[str]:
-    return sorted(uuid.uuid4().hex for _ in range(BATCH))
 
 
 def consume(api: Api, queue: str) -> list[str]:
@@ -96,6 +85,7 @@ class Soak:
         self.cluster, self.receiver, self.seconds = cluster, receiver, seconds
         self.project = Project(cluster.info["project_id"], cluster.info["token"])
         self.nodes = [DevNode(cluster, node["id"]) for node in cluster.info["nodes"]]
+        self.jobs = soak_jobs.Jobs(cluster, receiver)
         self.stopping = threading.Event()
         self.done: collections.Counter[str] = collections.Counter()
         self.unconsumed: list[int] = []
@@ -130,6 +120,7 @@ class Soak:
             "groups": group,
             "pushes": self.push,
             "backups": self.new_backups,
+            **self.jobs.loads(),
         }
 
     def bench(self, protocol: str, _: Api) -> int:
@@ -171,11 +162,11 @@ class Soak:
         try:
             with connect(self.cluster, self.project, node) as api:
                 while not self.stopping.is_set():
-                    next_at = time.monotonic() + 1
+                    next_at = time.monotonic() + soak_jobs.INTERVALS_S.get(name, 1)
                     self.done[name] += load(api)
                     self.stopping.wait(next_at - time.monotonic())
-        except clusters.Failed as failure:
-            self.violations.append(f"{name}: {failure}")
+        except Exception as failure:  # Celery raises whatever its task raised.
+            self.violations.append(f"{name}: {failure!r}")
         finally:
             self.stopping.set()
 
@@ -193,14 +184,15 @@ class Soak:
         return {node["pid"]: f"node-{node['id']}" for node in self.cluster.reload()["nodes"]}
 
     def watch(self) -> None:
-        pids, started = self.pids(), time.monotonic()
+        pids, workers, started = self.pids(), self.jobs.pids(), time.monotonic()
         for third in (1, 2, 3):
             before = self.done.copy()
             while time.monotonic() < started + self.seconds * third / 3:
                 if self.stopping.wait(SAMPLE_S):
                     return
                 expect("node processes", self.pids(), pids)
-                self.samples.append(soak_resources.sample(self.cluster.directory, pids))
+                expect("worker processes", self.jobs.pids(), workers)
+                self.samples.append(soak_resources.sample(self.cluster.directory, pids, workers))
             progress = self.done.copy() - before
             print(f"    part {third} of 3: {dict(progress)}", flush=True)
             expect("stalled loads", [name for name in self.loads() if not progress[name]], [])
@@ -246,10 +238,12 @@ def main() -> None:
         "BESSEMER_BACKUP_TARGET": str(cluster.directory / "backups"),
         "BESSEMER_BACKUP_INTERVAL_S": str(min(BACKUP_INTERVAL_S, seconds // 10)),
         "BESSEMER_RUNNER_STACKS": f"python={os.path.realpath(sys.executable)}",
+        **soak_jobs.NODE_ENVIRONMENT,
     }
-    with Receiver() as receiver, cluster:
+    with Receiver() as receiver, cluster, contextlib.ExitStack() as at_end:
         soak = Soak(cluster, receiver, seconds)
         soak.set_up()
+        soak.jobs.set_up(at_end)
         soak.run()
     violations, is_long = soak.violations, options.minutes >= MINUTES_MIN
     levels = {} if violations else soak_resources.levels(soak.samples)

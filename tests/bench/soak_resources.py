@@ -11,7 +11,7 @@ Sample = dict[str, float]
 SAMPLES_MIN = 30
 GROWTH_MAX = 0.05
 # About 12 warm instances run, and one or two of them may be stopped for being idle.
-GROWTH_MAX_BY_OWNER = {"shims": 0.2, "workers": 0.2}
+GROWTH_MAX_BY_OWNER = {"shims": 0.2, "node-tasks": 0.2}
 # Allowed in addition. The log grows and shrinks by whole segments.
 SLACK = {"memory_mib": 8, "disk_mib": 8, "log_mib": 32, "files": 8, "threads": 4, "processes": 2}
 
@@ -26,29 +26,34 @@ def disk_mib(directory: pathlib.Path) -> float:
     return sum(blocks.values()) / 2048
 
 
-def sample(directory: pathlib.Path, nodes: dict[int, str]) -> Sample:
-    """`nodes` maps pids to names. Other processes count if they descend from a node, or refer to
-    its directory, as orphans do."""
+def sample(directory: pathlib.Path, nodes: dict[int, str], workers: dict[int, str]) -> Sample:
+    """`nodes` and `workers` map pids to names. Other processes count as tasks of those if they
+    descend from one, or refer to its directory, as orphans do."""
     found: Sample = collections.defaultdict(
         float, {"backups disk_mib": disk_mib(directory / "backups")}
     )
     for name in nodes.values():
         found[f"{name} log_mib"] = log = disk_mib(directory / name / "data/log")
         found[f"{name} disk_mib"] = disk_mib(directory / name) - log
-    statuses, members = {}, set(nodes)
+    for name in workers.values():
+        found[f"{name} disk_mib"] = disk_mib(directory / name)
+    statuses, members = {}, dict.fromkeys(nodes, "node") | workers
     for path in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             lines = (path / "status").read_text().splitlines()
             statuses[int(path.name)] = dict(line.split(":", 1) for line in lines)
             places = (path / "cmdline").read_bytes() + bytes((path / "cwd").readlink())
-            if bytes(directory / "node-") in places:
-                members.add(int(path.name))
-    while children := {pid for pid in statuses if int(statuses[pid]["PPid"]) in members} - members:
-        members |= children
-    for pid in members & statuses.keys():
-        owner, status = nodes.get(pid, "workers"), statuses[pid]
+            for name in ("node", *workers.values()):
+                if bytes(directory / name) in places:
+                    members[int(path.name)] = name
+    parents = {pid: int(status["PPid"]) for pid, status in statuses.items()}
+    while children := {pid for pid in parents if parents[pid] in members} - members.keys():
+        members |= {pid: members[parents[pid]] for pid in children}
+    for pid in members.keys() & statuses.keys():
+        owner, status = (nodes | workers).get(pid, f"{members[pid]}-tasks"), statuses[pid]
         with contextlib.suppress(OSError):  # It may have exited.
-            if b"shim\0" in pathlib.Path(f"/proc/{pid}/cmdline").read_bytes():
+            command = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()
+            if owner == "node-tasks" and b"shim\0" in command:
                 owner = "shims"
             found[f"{owner} files"] += len(os.listdir(f"/proc/{pid}/fd"))
         # Without mapped files, which the kernel loads and drops as it likes.

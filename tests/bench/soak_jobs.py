@@ -1,0 +1,173 @@
+"""The soak's loads on workers, Celery, concurrent instances, durable steps and notifications."""
+
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import uuid
+import zipfile
+from collections.abc import Callable
+
+import bessemer
+import celery
+import soak_celery
+import soak_tasks
+import testkit as clusters
+from loads import Api
+from testkit.receiver import Receiver
+
+BATCH = 5
+WAIT_S = 60
+# Seconds between the starts of two rounds.
+INTERVALS_S = {"worker": 5, "Celery": 5, "concurrent": 5, "steps": 5, "notifications": 10}
+NODE_ENVIRONMENT = {"BESSEMER_NOTIFY_INTERVAL_MS": "1000", "BESSEMER_NOTIFY_CLEAR_AFTER_MS": "1000"}
+# No process is recycled, because that would hide a leak.
+WORKERS = {
+    "sdk-worker": "soak_tasks --app soak --processes 2 --threads 4",
+    "celery-worker": "--celery soak_celery:app -c 2",
+}
+CONCURRENT = """import time
+running = set()
+
+def run(event, _):
+    running.add(event["id"])
+    print(event)
+    time.sleep(0.5)
+    running.remove(event["id"])
+    return {**event, "shared": bool(running)}
+"""
+
+# Does one round of work, checks it, and returns the number of messages or tasks.
+Load = Callable[[Api], int]
+
+
+def expect(what: str, found: object, expected: object) -> None:
+    if found != expected:
+        raise clusters.Failed(f"{what}: {found} instead of {expected}")
+
+
+def new_bodies() -> list[str]:
+    return sorted(uuid.uuid4().hex for _ in range(BATCH))
+
+
+def functions(_: Api) -> int:
+    bodies = new_bodies()
+    handles = bessemer.submit_all([soak_tasks.upper.call(body) for body in bodies])
+    expect("results", [one.result(WAIT_S) for one in handles], [body.upper() for body in bodies])
+    return BATCH
+
+
+def chord(_: Api) -> int:
+    bodies = new_bodies()[:2]
+    result = celery.chord([soak_celery.upper.s(body) for body in bodies])(soak_celery.join.s())
+    expect("result", result.get(timeout=WAIT_S), "".join(bodies).upper())
+    return len(bodies) + 1
+
+
+def concurrent(api: Api) -> int:
+    """Counts only tasks that ended beside another in their process, so serial runs are a stall."""
+    bodies = new_bodies()
+    tasks = [{"code": "concurrent", "payload": json.dumps({"id": body})} for body in bodies]
+    ids = api.call("POST", "/tasks", {"tasks": tasks})["ids"]
+    results: list[dict[str, object]] = [bessemer.TaskHandle(one).result(WAIT_S) for one in ids]
+    expect("results", [one["id"] for one in results], bodies)
+    return sum(bool(one["shared"]) for one in results)
+
+
+def steps(api: Api) -> int:
+    """A step that runs again after a wait posts a second receipt."""
+    text, handle = uuid.uuid4().hex, soak_tasks.durable.submit()
+    path = f"/tasks/{handle.id}"
+
+    def awaits_signal() -> bool:
+        return bool(api.call("GET", path).get("wait", {}).get("name") == "text")
+
+    clusters.wait_until("the task waits for its signal", WAIT_S, awaits_signal, 0.3)
+    handle.signal("text", text)
+    result = handle.result(WAIT_S)
+    receipts = bessemer.Queue("receipts").reserve(BATCH)
+    expect("result", result, [*(one.body for one in receipts), text.upper()])
+    receipts[0].ack()
+    journal = {step["name"]: step for step in api.call("GET", f"{path}/steps")["steps"]}
+    expect("journal", sorted(journal), ["child", "pause", "receipt", "text"])
+    api.call("DELETE", f"/task-groups/{journal['child']['group']}")
+    return 1
+
+
+class Jobs:
+    def __init__(self, cluster: clusters.Cluster, receiver: Receiver) -> None:
+        self.cluster, self.receiver = cluster, receiver
+        self.workers: dict[str, subprocess.Popen[bytes]] = {}
+        self.notified = 0
+
+    def set_up(self, at_end: contextlib.ExitStack) -> None:
+        cli, info = self.cluster.cli, self.cluster.info
+        access = {"BESSEMER_URL": ",".join(self.cluster.urls)}
+        access |= {"BESSEMER_PROJECT": info["project_id"], "BESSEMER_TOKEN": info["token"]}
+        os.environ.update(access)  # For the SDK and Celery in this process.
+        soak_celery.app.set_default()
+        package = self.cluster.directory / "overlap.zip"
+        with zipfile.ZipFile(package, "w") as archive:
+            archive.writestr("overlap.py", CONCURRENT)
+        flags = f"--runtime python --handler overlap.run --instance-concurrency {BATCH}"
+        cli("code", "upload", "concurrent", package, *flags.split())
+        cli("notify", "add", "soak", "--kind=queue_paused", "--url", self.receiver.url("/notify"))
+        token = json.loads(cli("token", "create", "--worker", "--json").stdout)["token"]
+        for name in WORKERS:
+            self.start_worker(name, access | {"BESSEMER_TOKEN": token}, at_end)
+
+    def start_worker(self, name: str, env: dict[str, str], at_end: contextlib.ExitStack) -> None:
+        """Its temporary files go to its own directory, whose size is sampled."""
+        directory, log = self.cluster.directory / name, self.cluster.directory / f"{name}.log"
+        directory.mkdir()
+        modules = f"{pathlib.Path(__file__).resolve().parent}:{clusters.ROOT}/sdk/python/src"
+        env = env | {"PYTHONPATH": modules, "TMPDIR": str(directory)}
+        command = [os.path.abspath(self.cluster.binary), "worker", *WORKERS[name].split()]
+        with contextlib.chdir(directory):
+            worker = clusters.spawn(*command, "--python", sys.executable, log=log, env=env)
+        self.workers[name] = worker
+        at_end.callback(worker.wait, 90)
+        at_end.callback(worker.terminate)
+
+        def is_ready() -> bool:
+            if worker.poll() is not None:
+                raise clusters.Failed(f"{name} exited: {log.read_text()}")
+            return " is ready: " in log.read_text()
+
+        clusters.wait_until(f"{name} is ready", 120, is_ready)
+
+    def pids(self) -> dict[int, str]:
+        return {one.pid: name for name, one in self.workers.items() if one.poll() is None}
+
+    def loads(self) -> dict[str, Load]:
+        return {
+            "worker": functions,
+            "Celery": chord,
+            "concurrent": concurrent,
+            "steps": steps,
+            "notifications": self.notify,
+        }
+
+    def new_notifications(self) -> list[str]:
+        """Delivery is at least once, and a repeat has the same id."""
+        unique = {one.headers["webhook-id"]: one.text for one in self.receiver.requests("/notify")}
+        return list(unique.values())[self.notified :]
+
+    def notify(self, api: Api) -> int:
+        queue = f"paused-{self.notified}"
+        api.call("PUT", f"/queues/{queue}", {})
+        for action, change in (("pause", "appeared"), ("resume", "cleared")):
+            api.call("POST", f"/queues/{queue}/{action}", {})
+            messages = clusters.wait_until(f"{queue} {change}", WAIT_S, self.new_notifications, 0.5)
+            items = [
+                (field, item["kind"], item["subject"])
+                for message in map(json.loads, messages)
+                for field in ("appeared", "cleared")
+                for item in message[field]
+            ]
+            expect("items", items, [(change, "queue_paused", queue)])
+            self.notified += len(messages)
+        api.call("DELETE", f"/queues/{queue}")
+        return 2
