@@ -2,11 +2,11 @@
 
 Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues,
 chains, warm handlers, task limits and groups all the time, and `check.py` checks their history. The
-CLI and the dedicated runners stay on the release.
-At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
+CLI and the dedicated runners stay on the release. An application that the release deployed runs
+on the nodes. At every stage, all nodes must have the same hash chain. `cluster upgrade` must be
 refused while a member runs the release, and succeed at the end. After that the release must refuse
 a data directory and leave it usable. Finally, this checkout restores a backup that the release took
-under load.
+under load. Both clusters must still run the application, and accept its next version.
 
 Exit status: 0 valid, 1 violation, 2 the harness itself failed, 4 a check proved nothing.
 """
@@ -29,6 +29,8 @@ import harness
 import history as histories
 import testkit as clusters
 import workloads
+from testkit.node import FAIR_CPU
+from workloads.application import ReleasedApplication
 from workloads.released import ReleasedRunner
 
 WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams", "fifo", "priorities", "push")
@@ -49,6 +51,7 @@ class MixedCluster(clusters.ConfiguredCluster):
         clusters.Cluster(options.released, options.dir, fresh=True).claim()
         key = options.dir.absolute() / "encryption.key"
         config = {"encryption_key_file": str(key), "push_allow_networks": ["127.0.0.1/32"]}
+        config |= FAIR_CPU
         super().__init__(options.released, options.dir, runner_slots=2, **config)
         key.touch(0o600)
         key.write_text("5a" * 32)
@@ -108,7 +111,8 @@ class MixedCluster(clusters.ConfiguredCluster):
 class Rollout:
     """The operator."""
 
-    def __init__(self, run, options):
+    def __init__(self, run, options, application):
+        self.application = application
         self.run, self.cluster, self.options = run, run.cluster, options
         self.released, self.current = options.released, options.binary
         self.keyed = []  # idempotency key and response of one post per stage
@@ -138,6 +142,7 @@ class Rollout:
             self.stage(f"{name}: node {node.id} follows")
             self.cluster.make_leader(node)
             self.stage(f"{name}: node {node.id} leads")
+            self.application.wait_for_order()
             if any(one.program != node.program for one in self.cluster.nodes):
                 self.expect_upgrade_refused()
             self.expect_version(self.released_version)
@@ -282,9 +287,13 @@ class Rollout:
                 if again.body != posted:
                     raise Violation(f"after the restore, the retry of {key!r} returned {again}")
             urls = [f"--url={url}" for url in copy.urls]
-            clusters.execute(
-                self.current, "cluster", "upgrade", "--token", clusters.ADMIN_TOKEN, *urls
-            )
+            target = ["--token", clusters.ADMIN_TOKEN, *urls]
+            # Pushes stay paused, because their receivers record the first cluster's history.
+            clusters.execute(self.current, "cluster", "resume", "--tasks", *target)
+            self.application.lab = copy
+            self.application.check_unchanged()
+            clusters.execute(self.current, "cluster", "upgrade", *target)
+            self.application.check_update(self.current)
         print("    restored and upgraded the backup of the release", flush=True)
 
 
@@ -313,7 +322,9 @@ def run_under_load(run, options, at_end):
     run.recorder.add(op="config", dead=dead, seed=options.seed, workloads=WORKLOADS)
     harness.healthy(run.cluster)
     harness.set_up_queues(run.cluster)
-    others = [workloads.kinds()[name](run) for name in WORKLOADS] + [ReleasedRunner(run)]
+    application = ReleasedApplication(run)
+    others = [workloads.kinds()[name](run) for name in WORKLOADS]
+    others += [ReleasedRunner(run), application]
     for workload in others:
         at_end.enter_context(workload.at_end)
         at_end.callback(workload.stopping.set)
@@ -324,7 +335,7 @@ def run_under_load(run, options, at_end):
     at_end.callback(run.stop_readers.set)
     for worker in [*writers, *readers, *others]:
         worker.start()
-    rollout = Rollout(run, options)
+    rollout = Rollout(run, options, application)
     rollout.perform()
     run.stop_writers.set()
     for workload in others:
@@ -334,6 +345,7 @@ def run_under_load(run, options, at_end):
     for workload in others:
         workload.stop()
         workload.settle()
+    application.check_update(options.binary)
     run.stop_readers.set()
     harness.join(readers)
     harness.same_index(run)
