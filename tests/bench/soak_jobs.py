@@ -20,8 +20,8 @@ from testkit.receiver import Receiver
 
 BATCH = 5
 WAIT_S = 60
-# Seconds between the starts of two rounds.
-INTERVALS_S = {"worker": 5, "Celery": 5, "concurrent": 5, "steps": 5, "notifications": 10}
+# Seconds between the starts of two rounds. Celery's memory levels off after about 200 rounds.
+INTERVALS_S = {"worker": 5, "Celery": 2, "concurrent": 5, "steps": 5, "notifications": 10}
 NODE_ENVIRONMENT = {"BESSEMER_NOTIFY_INTERVAL_MS": "1000", "BESSEMER_NOTIFY_CLEAR_AFTER_MS": "1000"}
 # No process is recycled, because that would hide a leak.
 WORKERS = {
