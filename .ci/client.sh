@@ -14,8 +14,8 @@ has_rust_targets() {
   for target in "$@"; do [ -d "$(rustc --print target-libdir --target "$target")" ] || return; done
 }
 
-# Puts cargo-zigbuild on the PATH, and conda-forge's Rust unless the installed one has the targets $@.
-use_cross_tools() {
+# Puts conda-forge's Rust on the PATH, unless the installed one has the targets $@.
+use_rust_targets() {
   local prefix=$CROSS/rust-$CLIENT_RUST packages=(rust "${CLIENT_TARGETS[@]/#/rust-std-}")
   has_rust_targets "$@" || PATH=$prefix/bin:$PATH
   if ! has_rust_targets "$@"; then
@@ -23,6 +23,11 @@ use_cross_tools() {
     rm -rf -- "$prefix"
     micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "${packages[@]/%/=$CLIENT_RUST}"
   fi
+}
+
+# Also puts cargo-zigbuild there.
+use_cross_tools() {
+  use_rust_targets "$@"
   have_venv || install_packages python3-venv
   make_venv "$CROSS/venv" "$ROOT/.ci/requirements-cross.txt"
   PATH=$CROSS/venv/bin:$PATH

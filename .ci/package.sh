@@ -22,7 +22,11 @@ setup_package() {
   have npm || install_packages npm
 }
 
-make_packages() { python3 "$ROOT/deploy/packaging/build.py" --binary "$BINARY" --out "$PACKAGES"; }
+# For the architecture $1, or this machine's.
+make_packages() {
+  python3 "$ROOT/deploy/packaging/build.py" --binary "$BINARY" --out "$PACKAGES" \
+    --machine "${1:-$(uname -m)}"
+}
 
 # Sets BINARY or PACKAGES from the option $1 with the value $2.
 package_option() {
@@ -35,19 +39,33 @@ package_option() {
 }
 
 cmd_package() {
-  local build=yes
+  local build=yes machine PACKAGES=""
+  machine=$(uname -m)
   while [ $# -gt 0 ]; do
     case "$1" in
-      --binary) build=no ;;
-      --out) ;;
-      *) wrong_usage "package takes --binary and --out, not $1" ;;
+      --binary) build=no; package_option "$1" "${2:-}" ;;
+      --out) package_option "$1" "${2:-}" ;;
+      --target)
+        machine=${2:-}
+        [[ $machine = aarch64 || $machine = "$(uname -m)" ]] ||
+          wrong_usage "--target takes aarch64 or this machine's architecture, not '$machine'"
+        ;;
+      *) wrong_usage "package takes --target, --binary and --out, not $1" ;;
     esac
-    package_option "$1" "${2:-}"
     shift 2
   done
   setup_package
-  if [ "$build" = yes ]; then setup build; build_dist; fi
-  must_step "packages" 60 make_packages
+  if [ "$machine" = "$(uname -m)" ]; then
+    PACKAGES=${PACKAGES:-$TARGET/packages}
+    if [ "$build" = yes ]; then setup build; build_dist; fi
+  else
+    # Apart from the native ones, so that `pip install packages/*.whl` works.
+    PACKAGES=${PACKAGES:-$TARGET/packages-$machine}
+    claim_target
+    setup_arm_package
+    if [ "$build" = yes ]; then must_step "aarch64 build" 2400 build_arm; BINARY=$(arm_binary); fi
+  fi
+  must_step "packages" 60 make_packages "$machine"
   finish
 }
 
@@ -119,6 +137,6 @@ cmd_deploy_test() {
 deploy_long() {
   setup_package
   PACKAGES=$WORK/packages
-  make_packages
+  make_packages "$(uname -m)"
   "test_$1"
 }

@@ -2,10 +2,10 @@
 #
 # Its crate compiles 343 files, each with the same headers: 20 to 40 minutes on two cores. Sixteen of them
 # included by one take as long as two or three alone. The flags are those of the crate's build.rs for
-# Linux on x86-64; on other machines, and where this fails, the crate compiles it as ever.
+# Linux. On machines other than x86-64, and where this fails, the crate compiles it as ever.
 
 ROCKSDB_FLAGS=(
-  -O2 -march=x86-64-v2 -std=c++20 -include cstdint -w -fPIC -ffunction-sections -fdata-sections
+  -O2 -std=c++20 -include cstdint -w -fPIC -ffunction-sections -fdata-sections
   -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX
   -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
   -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
@@ -38,7 +38,7 @@ try_rocksdb() {
   flock 9
   if built_before; then return; fi
   set +e
-  (set -e; compile_rocksdb "$dir")
+  (set -e; compile_rocksdb "$dir" x86-64-v2)
   status=$?
   if [ "$status" -ne 0 ]; then
     touch "$dir/failed"
@@ -47,7 +47,7 @@ try_rocksdb() {
   return 0
 }
 
-# Writes librocksdb.a into $1 once it is whole.
+# Writes librocksdb.a into $1 once it is whole. $2 is for -march, and $3 a cross compiler's prefix.
 compile_rocksdb() {
   local making=$1/making source include
   source=$(crate_source librocksdb-sys)
@@ -58,8 +58,9 @@ compile_rocksdb() {
     split --lines "$ROCKSDB_FILES_PER_PART" --numeric-suffixes --additional-suffix .cc - "$making/part"
   cp "$source/build_version.cc" "$making"
   (cd "$making" && printf '%s\n' ./*.cc | xargs -P "$(nproc)" -I {} \
-    g++ "${ROCKSDB_FLAGS[@]}" -I"$source/rocksdb/include" -I"$source/rocksdb" -I"$source" -I"$include" -c {})
-  ar crs "$making/librocksdb.a" "$making"/*.o
+    "${3:-}g++" -march="$2" "${ROCKSDB_FLAGS[@]}" \
+    -I"$source/rocksdb/include" -I"$source/rocksdb" -I"$source" -I"$include" -c {})
+  "${3:-}ar" crs "$making/librocksdb.a" "$making"/*.o
   mv "$making/librocksdb.a" "$1"
   rm -rf -- "$making"
 }

@@ -18,6 +18,7 @@ jobs:
         with:
           persist-credentials: false
       - run: ./dev package --out "$RUNNER_TEMP/packages"
+      - run: ./dev package --target aarch64 --out "$RUNNER_TEMP/packages/aarch64"
       - run: ./dev package-client --out "$RUNNER_TEMP/packages"
       - uses: actions/upload-artifact@v4
         with:

@@ -1,13 +1,15 @@
 """Makes the tarball, Debian package, container image, wheels and npm tarball, with checksums.
 
 All but the SDKs contain the same stripped binary, and the same input gives the same bytes. The
-output directory gets no file unless all were made.
+output directory gets no file unless all were made. Another architecture gets no image, because the
+image takes BusyBox and its libraries from this machine.
 """
 
 import argparse
 import gzip
 import os
 import pathlib
+import platform
 import re
 import shutil
 import subprocess
@@ -18,7 +20,7 @@ import deb
 import image
 import licenses
 import sdks
-from release import ROOT, Release, checksums, run, write_tar
+from release import MACHINES, ROOT, Release, checksums, emulator, run, write_tar
 
 SYSTEM_LIBRARY = re.compile(r"(lib(c|m|dl|rt|util|pthread|gcc_s|stdc\+\+)|ld-linux[-\w]*)\.so\.\d+")
 COMPLETIONS = {
@@ -28,15 +30,15 @@ COMPLETIONS = {
 }
 
 
-def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
+def stage(binary: pathlib.Path, prefix: pathlib.Path, machine: str) -> None:
     """Lays out the installed files below `prefix`, which stands for /usr or /usr/local."""
     program, share = prefix / "bin/bessemer", prefix / "share"
     program.parent.mkdir(parents=True)
-    run("strip", "--remove-section=.comment", "-o", program, binary)
-    run(program, "man", share / "man/man1")
+    run(f"{machine}-linux-gnu-strip", "--remove-section=.comment", "-o", program, binary)
+    run(*emulator(machine), program, "man", share / "man/man1")
     for shell, name in COMPLETIONS.items():
         (share / name).parent.mkdir(parents=True)
-        (share / name).write_text(run(program, "completions", shell))
+        (share / name).write_text(run(*emulator(machine), program, "completions", shell))
     for folder in ["systemd", "compose"]:
         (share / "bessemer" / folder).mkdir(parents=True)
         for pattern in ["*.service", "*.conf", "compose.yaml"]:
@@ -54,7 +56,8 @@ def stage(binary: pathlib.Path, prefix: pathlib.Path) -> None:
     # The manual links to these.
     copy(ROOT / "docs/images/console.png", doc)
     copy(ROOT / "deploy/compose/compose.yaml", doc)
-    (doc / "THIRD-PARTY-LICENSES").write_text(licenses.collect())
+    notices = licenses.collect(target=f"{machine}-unknown-linux-gnu")
+    (doc / "THIRD-PARTY-LICENSES").write_text(notices)
 
 
 def copy(path: pathlib.Path, into: pathlib.Path, base: pathlib.Path = ROOT) -> None:
@@ -86,9 +89,9 @@ def check_self_contained(binary: pathlib.Path) -> None:
             )
 
 
-def build(binary: pathlib.Path, out: pathlib.Path) -> None:
+def build(binary: pathlib.Path, out: pathlib.Path, machine: str) -> None:
     check_self_contained(binary)
-    release = Release.of(binary)
+    release = Release.of(binary, machine)
     if release.commit == "unknown" or release.commit.endswith("-dirty"):
         print(f"warning: the binary's commit is {release.commit}", file=sys.stderr)
     out.mkdir(parents=True, exist_ok=True)
@@ -97,10 +100,13 @@ def build(binary: pathlib.Path, out: pathlib.Path) -> None:
         tempfile.TemporaryDirectory(dir=out, prefix=".partial-") as partial,
     ):
         prefix, made = pathlib.Path(work, "prefix"), pathlib.Path(partial)
-        stage(binary, prefix)
-        for make in [tarball, deb.build, image.build, sdks.build]:
+        stage(binary, prefix, machine)
+        for make in [tarball, deb.build, sdks.build]:
             make(release, prefix, made)
-        checksums(made.iterdir(), made / "SHA256SUMS")
+        is_native = machine == platform.machine()
+        if is_native:
+            image.build(release, prefix, made)
+        checksums(made.iterdir(), made / ("SHA256SUMS" if is_native else f"SHA256SUMS-{machine}"))
         for path in sorted(made.iterdir(), reverse=True):
             path.chmod(0o644)
             print(path.replace(out / path.name))
@@ -110,11 +116,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", type=pathlib.Path, required=True)
     parser.add_argument("--out", type=pathlib.Path, required=True)
+    parser.add_argument("--machine", choices=MACHINES.values(), default=platform.machine())
     options = parser.parse_args()
     # The modes in the packages must not depend on who builds them.
     os.umask(0o022)
     try:
-        build(options.binary.absolute(), options.out.absolute())
+        build(options.binary.absolute(), options.out.absolute(), options.machine)
     except subprocess.CalledProcessError as error:
         sys.exit(f"error: {error}\n{error.stdout}{error.stderr}")
     except (OSError, ValueError) as error:

@@ -33,6 +33,7 @@ def build(release: Release, prefix: pathlib.Path, out: pathlib.Path) -> None:
 
         # Not dpkg-buildpackage, which would also demand build-essential.
         env = {"SOURCE_DATE_EPOCH": str(release.time), "DEB_RULES_REQUIRES_ROOT": "no"}
-        run("debian/rules", "binary", cwd=source, env=env)
+        host = ["dpkg-architecture", "--host-type", f"{release.machine}-linux-gnu", "--command"]
+        run(*host, "debian/rules", "binary", cwd=source, env=env)
         (package,) = source.parent.glob("*.deb")
         shutil.move(package, out)

@@ -16,6 +16,8 @@ from typing import IO
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # In share/doc/bessemer. They accompany every copy of the binary.
 LEGAL_FILES = ["LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"]
+# By `e_machine`, at offset 18 of an ELF file.
+MACHINES = {b"\x3e\0": "x86_64", b"\xb7\0": "aarch64"}
 
 
 def run(
@@ -28,6 +30,13 @@ def run(
     ).stdout
 
 
+def emulator(machine: str) -> list[str]:
+    """The command prefix that runs a program for `machine`; empty for this machine."""
+    if machine == platform.machine():
+        return []
+    return [f"qemu-{machine}", "-L", f"/usr/{machine}-linux-gnu"]
+
+
 @dataclasses.dataclass(frozen=True)
 class Release:
     version: str
@@ -37,13 +46,17 @@ class Release:
     machine: str = platform.machine()
 
     @staticmethod
-    def of(binary: pathlib.Path) -> "Release":
-        """Raises `ValueError` unless `binary` has this checkout's version."""
-        version, shown = source_version(), run(binary, "--version").strip()
+    def of(binary: pathlib.Path, machine: str = platform.machine()) -> "Release":
+        """Raises `ValueError` unless `binary` is for `machine` and has this checkout's version."""
+        with binary.open("rb") as file:
+            actual = MACHINES.get(file.read(20)[18:], "another architecture")
+        if actual != machine:
+            raise ValueError(f"{binary} is for {actual}, not {machine}. Check --target")
+        version, shown = source_version(), run(*emulator(machine), binary, "--version").strip()
         found = re.fullmatch(rf"bessemer {re.escape(version)} \(commit (\S+)\)", shown)
         if not found:
             raise ValueError(f"{binary} is {shown!r}, not bessemer {version}. Build it again")
-        return Release(version, found[1], source_time())
+        return Release(version, found[1], source_time(), machine)
 
 
 def source_version() -> str:

@@ -46,7 +46,7 @@ def sdk_wheel(release: Release, source: pathlib.Path, out: pathlib.Path) -> None
 
 
 def platform_tag(release: Release) -> str:
-    """Names this machine's glibc, with which the binary has just run.
+    """Names this machine's glibc version, which its distribution's cross libraries have too.
 
     The binary's own glibc symbols may be older, but the tag also promises a libstdc++ of that age.
     """

@@ -1,5 +1,6 @@
 """The wheels, the npm tarball and the image, used as the manual says, outside the checkout."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -21,7 +22,7 @@ class User(unittest.TestCase):
 
     def setUp(self):
         self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.home / "packages").symlink_to(package("SHA256SUMS").parent)
+        (self.home / "packages").symlink_to(package("*-any.whl").parent)
         (self.home / "app").mkdir()
         path = f"{self.home}/venv/bin:{os.environ['PATH']}"
         self.env = {"HOME": str(self.home), "PATH": path, "PIP_NO_INDEX": "1"}
@@ -36,8 +37,9 @@ class User(unittest.TestCase):
     def follow_tutorial(self, adapt=str):
         examples, _ = readme.parse(TUTORIAL, adapt((ROOT / TUTORIAL).read_text()))
         self.assertIn("failover.py", examples[-1].code)
-        for example, wrong in list(readme.follow(examples, self.env, str(self.home / "app"))):
-            self.assertIsNone(wrong, example.place)
+        with contextlib.closing(readme.follow(examples, self.env, str(self.home / "app"))) as steps:
+            for example, wrong in steps:
+                self.assertIsNone(wrong, example.place)
 
 
 class Installed(User):
