@@ -37,19 +37,29 @@ pub fn offered(task_bytes_max: u64, total_bytes: u64) -> RunnerMemory {
     RunnerMemory { total_mib: mib(total_bytes), task_mib_max }
 }
 
-/// The lowest of the physical memory and the limits of this process's cgroup and its ancestors.
 fn machine_bytes(root: &Path) -> Option<u64> {
-    let read = |path: &Path| read_to_string(root.join(path)).unwrap_or_default();
+    lowest_limit(|path| read_to_string(root.join(path)).unwrap_or_default())
+}
+
+/// The lowest of the physical memory and the limits of this process's cgroup and its ancestors, in
+/// bytes. `read` takes a path relative to `/`, and returns an empty text for a missing file.
+pub(super) fn lowest_limit(mut read: impl FnMut(&Path) -> String) -> Option<u64> {
     let physical = read("proc/meminfo".as_ref()).lines().find_map(|line| {
         line.strip_prefix("MemTotal:")?.strip_suffix("kB")?.trim().parse::<u64>().ok()
     });
-    let mut limits = Vec::from_iter(physical.map(|kib| kib << 10));
+    let mut limits = Vec::from_iter(physical.map(|kib| kib.saturating_mul(1024)));
     for line in read("proc/self/cgroup".as_ref()).lines() {
         let (mount, own, file) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
             [_, "", own] => ("sys/fs/cgroup", own, "memory.max"),
-            [_, "memory", own] => ("sys/fs/cgroup/memory", own, "memory.limit_in_bytes"),
+            [_, names, own] if names.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", own, "memory.limit_in_bytes")
+            }
             _ => continue,
         };
+        // The process is outside its cgroup namespace, so no visible cgroup limits it.
+        if own.split('/').any(|name| name == "..") {
+            continue;
+        }
         for group in Path::new(own.trim_start_matches('/')).ancestors() {
             limits.extend(read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>());
         }
@@ -60,6 +70,31 @@ fn machine_bytes(root: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// On a machine whose every cgroup is limited to 5,000 bytes.
+    fn limit_of(physical_kib: u64, cgroups: &str) -> Option<u64> {
+        lowest_limit(|path| match path.to_str() {
+            Some("proc/meminfo") => format!("MemTotal: {physical_kib} kB"),
+            Some("proc/self/cgroup") => cgroups.to_owned(),
+            _ => "5000".to_owned(),
+        })
+    }
+
+    #[test]
+    fn the_memory_controller_may_share_its_hierarchy() {
+        assert_eq!(limit_of(8, "4:cpu,memory:/a"), Some(5_000));
+        assert_eq!(limit_of(8, "4:cpu,name=memory:/a"), Some(8_192));
+    }
+
+    #[test]
+    fn a_cgroup_namespace_does_not_limit_a_process_outside_it() {
+        assert_eq!(limit_of(8, "0::/../other"), Some(8_192));
+    }
+
+    #[test]
+    fn physical_memory_does_not_wrap_to_zero() {
+        assert_eq!(limit_of(1 << 54, "0::/"), Some(5_000));
+    }
 
     #[test]
     fn the_lowest_limit_of_the_machine_and_the_cgroups_counts() {
