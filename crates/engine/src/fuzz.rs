@@ -39,12 +39,14 @@ use crate::tables::push::{ChannelRow, DeliveryRow, Finished};
 use crate::tables::push_retention::{StatusRange, StatusUsage};
 use crate::tables::queue::{QueueRow, StoreOwner};
 use crate::tables::reference::{ReferenceRow, ReferenceUsage};
+use crate::tables::refill;
 use crate::tables::retry::RetryRow;
 use crate::tables::route;
-use crate::tables::runner::RunnerRow;
+use crate::tables::runner::{RunnerRow, decode_functions, encode_functions};
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::secret::{SecretRow, decode_key, encode_key};
 use crate::tables::stats::{CodeStatsRow, Sample, decode_usage, encode_usage};
+use crate::tables::subscription::SubscriptionRow;
 use crate::tables::task::TaskRow;
 use crate::tables::task_group::{GroupRow, GroupUsage, MemberRow, Occurrences};
 use crate::tables::task_key::KeyRow;
@@ -56,7 +58,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 57;
+const ROW_KINDS: u8 = 61;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -185,16 +187,17 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         47 => same(bytes, MemberRow::decode, MemberRow::encode),
         48 => same(bytes, Occurrences::decode, Occurrences::encode),
         49 => same(bytes, GroupUsage::decode, GroupUsage::encode),
-        50 => {
-            same(bytes, ApplicationRow::decode, ApplicationRow::encode)
-                || same(bytes, DeploymentRow::decode, DeploymentRow::encode)
-        }
+        50 => same(bytes, ApplicationRow::decode, ApplicationRow::encode),
         51 => same(bytes, TokenTimes::decode, TokenTimes::encode),
         52 => same(bytes, ConsumersRow::decode, ConsumersRow::encode),
         53 => same(bytes, ReferenceRow::decode, ReferenceRow::encode),
         54 => same(bytes, ReferenceUsage::decode, ReferenceUsage::encode),
         55 => same(bytes, JournalRow::decode, JournalRow::encode),
         56 => same(bytes, journal::decode_step, journal::encode_step),
+        57 => same(bytes, DeploymentRow::decode, DeploymentRow::encode),
+        58 => same(bytes, SubscriptionRow::decode, SubscriptionRow::encode),
+        59 => same(bytes, refill::decode, |nodes| refill::encode(nodes)),
+        60 => same(bytes, |row| Ok(decode_functions(row)?.to_vec()), |ids| encode_functions(ids)),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

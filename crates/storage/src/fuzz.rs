@@ -4,10 +4,10 @@
 //! `tests/fuzz/fuzz_targets/storage_file.rs` compiles this file, and those it names, without RocksDB.
 
 use crate::state::{manifest, pointer};
-use crate::{boot, sealed};
+use crate::{boot, log_end, sealed};
 
-/// Input: a file, or its text before it was sealed. Returns what it is: a manifest (0), a pointer (1) or
-/// an identity (2), which begin with different lines.
+/// Input: a file, or its text before it was sealed. Returns what it is: a manifest (0), a pointer
+/// (1), an identity (2) or `durable-end` (3), which begin with different lines.
 pub fn file(bytes: &[u8]) -> Option<u8> {
     let text = std::str::from_utf8(bytes).ok();
     let sealed = text.filter(|text| text.ends_with('\n')).map(sealed::seal);
@@ -21,7 +21,12 @@ pub fn file(bytes: &[u8]) -> Option<u8> {
 }
 
 fn check(bytes: &[u8]) -> Option<u8> {
-    let read = [manifest::check_form(bytes), pointer::check_form(bytes), boot::check_form(bytes)];
+    let read = [
+        manifest::check_form(bytes),
+        pointer::check_form(bytes),
+        boot::check_form(bytes),
+        log_end::check_form(bytes),
+    ];
     (0..).zip(read).find_map(|(kind, read)| read.then_some(kind))
 }
 
@@ -34,6 +39,6 @@ mod tests {
 
     #[test]
     fn a_file_has_one_form_or_is_refused() {
-        check("storage_file", 0..=2, 5000, super::file);
+        check("storage_file", 0..=3, 5000, super::file);
     }
 }

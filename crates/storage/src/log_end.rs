@@ -27,12 +27,16 @@ pub struct LogEnd {
 
 /// Records the end durably. `data` is the identity of `dir`.
 pub fn write(dir: &Path, data: DataId, end: LogEnd) -> io::Result<()> {
+    files::replace_file(&dir.join(FILE), &encode(data, end))
+}
+
+fn encode(data: DataId, end: LogEnd) -> Vec<u8> {
     let LogEnd { segment, offset, segment_bytes, later_segment_bytes } = end;
     let text = format!(
         "{FIRST_LINE}\ndata {data}\nsegment {segment}\noffset {offset}\n\
          segment-bytes {segment_bytes}\nlater-segment-bytes {later_segment_bytes}\n"
     );
-    files::replace_file(&dir.join(FILE), &sealed::seal(&text))
+    sealed::seal(&text)
 }
 
 /// `None` without the file, or if it is left over from another identity.
@@ -58,6 +62,20 @@ fn parse(bytes: &[u8]) -> Option<(DataId, LogEnd)> {
         later_segment_bytes: field("later-segment-bytes ").unwrap_or(0),
     };
     Some((data, end))
+}
+
+/// Whether `bytes` are accepted. Panics unless each number that was read is written as it appears
+/// there. Unknown lines after the offset are ignored, so that later releases can add some.
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) fn check_form(bytes: &[u8]) -> bool {
+    let Some((data, end)) = parse(bytes) else { return false };
+    let written = encode(data, end);
+    assert_eq!(parse(&written), Some((data, end)));
+    let mut given = sealed::lines(bytes).expect("only an intact file is accepted");
+    for line in sealed::lines(&written).expect("it was just sealed") {
+        assert!(given.next() == Some(line) || line.ends_with("-bytes 0"), "{line:?} was not given");
+    }
+    true
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Manifests of snapshots, the pointer to the state, and the identity of a data directory.
+//! Manifests of snapshots, the pointer to the state, a data directory's identity, `durable-end`.
 //!
 //! Compiles these files of `bessemer-storage` by themselves: the crate would bring RocksDB.
 #![no_main]
@@ -10,6 +10,8 @@ mod boot;
 mod files;
 #[path = "../../../crates/storage/src/fuzz.rs"]
 mod fuzz;
+#[path = "../../../crates/storage/src/log_end.rs"]
+mod log_end;
 #[path = "../../../crates/storage/src/rebuild.rs"]
 mod rebuild;
 #[path = "../../../crates/storage/src/sealed.rs"]

@@ -1,7 +1,9 @@
-//! Properties that hold for any setting. `tests/fuzz` compiles this file with `syntax.rs` alone.
+//! Properties that hold for any setting. `tests/fuzz` compiles this file with only `syntax.rs`
+//! and `memory.rs`.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::memory::lowest_limit;
 use super::syntax::{HEADERS_MAX, KEYS_MAX, group_role, headers, keys};
 
 const SECRET: &str = "hunter2";
@@ -39,6 +41,27 @@ pub fn oidc_role(bytes: &[u8]) -> Option<u8> {
     Some(0)
 }
 
+/// Input: both `/proc/meminfo` and `/proc/self/cgroup`. Returns 0 if it has a size and a cgroup.
+/// Panics if a file outside the cgroup mount is read, or the result is not the lowest limit.
+pub fn cgroup_memory(bytes: &[u8]) -> Option<u8> {
+    let text = str::from_utf8(bytes).ok()?;
+    let physical =
+        lowest_limit(|path| if path.starts_with("proc") { text } else { "max\n" }.to_owned());
+    let mut limits = Vec::new();
+    let lowest = lowest_limit(|path| {
+        if path.starts_with("proc") {
+            return text.to_owned();
+        }
+        assert!(path.starts_with("sys/fs/cgroup") && path.iter().all(|name| name != ".."));
+        // Arbitrary, so that the lowest one can be at any depth.
+        let limit = u64::from(bytes[limits.len() % bytes.len()]) * 100;
+        limits.push(limit);
+        format!("{limit}\n")
+    });
+    assert_eq!(lowest, limits.iter().copied().chain(physical).min());
+    (physical.is_some() && !limits.is_empty()).then_some(0)
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::check;
@@ -48,5 +71,10 @@ mod tests {
         check("config_text", [0], 500, super::key_file);
         check("config_text", [0], 500, super::otlp_headers);
         check("config_text", [0], 500, super::oidc_role);
+    }
+
+    #[test]
+    fn the_memory_limit_is_the_lowest_inside_the_cgroup_mount() {
+        check("config_text", [0], 500, super::cgroup_memory);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::requirements::{leading_name, logical_lines, name_of, option};
 use super::url::host_port;
-use super::{egress_rule, env_file};
+use super::{attribute, egress_rule, env_file};
 use crate::text::{lines, tokens, whole_number};
 
 /// Returns 0 for a `.env` file, 1 for requirements that include a file, and 2 for a number. Any
@@ -77,6 +77,21 @@ pub fn arguments(bytes: &[u8]) -> Option<u8> {
     kind
 }
 
+/// Input: one `--attribute` per line. Returns 0 if one is binary.
+///
+/// An attribute is shown as it was given, but for the default type, and reads back the same.
+pub fn attributes(bytes: &[u8]) -> Option<u8> {
+    let mut kind = None;
+    for text in str::from_utf8(bytes).ok()?.lines() {
+        let Ok((name, value)) = attribute::parse(text) else { continue };
+        let shown = attribute::shown((&name, &value));
+        assert!(shown == text || shown.replacen('=', ":String=", 1) == text, "{shown:?}");
+        kind = kind.or(str::from_utf8(&value.value).is_err().then_some(0));
+        assert_eq!(attribute::parse(&shown), Ok((name, value)));
+    }
+    kind
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -92,5 +107,6 @@ mod tests {
     #[test]
     fn arguments_read_back_as_written() {
         check("config_text", [0], 500, super::arguments);
+        check("config_text", [0], 500, super::attributes);
     }
 }

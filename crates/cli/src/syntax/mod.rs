@@ -2,6 +2,7 @@
 //!
 //! Invariant: they import nothing of this crate but `text`, so `tests/fuzz` compiles them alone.
 
+pub mod attribute;
 pub mod egress_rule;
 pub mod env_file;
 #[cfg(test)]

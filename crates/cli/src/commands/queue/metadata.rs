@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bessemer_model::limits::PRIORITY_DEFAULT;
 use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{Message, MessageAttribute, NewMessage};
+use bessemer_wire_core::v1::{Message, NewMessage};
 
 use super::body;
 use crate::commands::ms;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
 use crate::commands::trace::TraceArgs;
 use crate::exit::{Exit, ended};
+use crate::syntax::attribute;
 use crate::text::whole_number;
 
 /// What `queue post` and `queue feed` attach to each message.
@@ -44,7 +43,7 @@ pub struct ExtrasArgs {
 impl ExtrasArgs {
     /// A message without a body.
     pub fn template(&self) -> anyhow::Result<NewMessage> {
-        let attributes = self.attribute.iter().map(|text| attribute(text));
+        let attributes = self.attribute.iter().map(|text| attribute::parse(text));
         Ok(NewMessage {
             ordering_key: self.ordering_key.clone(),
             priority: self.priority,
@@ -55,20 +54,6 @@ impl ExtrasArgs {
             ..NewMessage::default()
         })
     }
-}
-
-fn attribute(text: &str) -> Result<(String, MessageAttribute), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("use NAME=VALUE or NAME:TYPE=VALUE")?;
-    let (name, data_type) = key.split_once(':').unwrap_or((key, "String"));
-    let value = match is_binary(data_type) {
-        true => STANDARD.decode(value).map_err(|_| "a Binary value must be base64")?,
-        false => value.into(),
-    };
-    Ok((name.to_owned(), MessageAttribute { r#type: data_type.to_owned(), value: value.into() }))
-}
-
-fn is_binary(data_type: &str) -> bool {
-    data_type.split('.').next() == Some("Binary")
 }
 
 /// Headers written as for curl, or as `NAME=VALUE`. Errors quote no value: it may be a credential.
@@ -101,7 +86,7 @@ pub(super) fn long_table(messages: &[Message]) -> String {
     let rows = messages.iter().map(|message| {
         let metadata = message.metadata.clone().unwrap_or_default();
         let origin = metadata.dead_letter.as_ref();
-        let attributes: Vec<String> = metadata.attributes.iter().map(shown).collect();
+        let attributes: Vec<String> = metadata.attributes.iter().map(attribute::shown).collect();
         let (text, base64) = body(message);
         row![
             message.id,
@@ -135,30 +120,4 @@ pub(super) fn long_table(messages: &[Message]) -> String {
         "body_base64",
     ];
     table(columns, rows)
-}
-
-/// As `--attribute` takes it.
-fn shown(
-    (name, MessageAttribute { r#type: data_type, value }): (&String, &MessageAttribute),
-) -> String {
-    match data_type.as_str() {
-        "String" => format!("{name}={}", String::from_utf8_lossy(value)),
-        _ if is_binary(data_type) => format!("{name}:{data_type}={}", STANDARD.encode(value)),
-        _ => format!("{name}:{data_type}={}", String::from_utf8_lossy(value)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_attribute_is_shown_as_it_is_given() {
-        for text in ["a=b=c:d", "a=", "n:Number.int=4", "b:Binary.png=AP8="] {
-            let (name, value) = attribute(text).unwrap();
-            assert_eq!(shown((&name, &value)), text);
-        }
-        assert_eq!(attribute("b:Binary=AP8=").unwrap().1.value, &b"\0\xff"[..]);
-        assert!(attribute("a").is_err() && attribute("b:Binary=?").is_err());
-    }
 }

@@ -6,6 +6,8 @@
 
 mod cache;
 pub mod checks;
+#[cfg(test)]
+mod fuzz;
 mod imports;
 pub mod local;
 mod locks;
