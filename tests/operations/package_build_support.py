@@ -52,6 +52,10 @@ class BuildTest(ProjectTest):
             with zipfile.ZipFile(file) as archive:
                 return {name: archive.read(name) for name in archive.namelist()}
 
+    def architecture(self) -> str | None:
+        """What the code package `hello` requires."""
+        return self.ok(self.call("GET", f"{self.v1}/codes/hello")).get("architecture")
+
     def wheel(self, name: str, *requires: str, tag: str = "py3-none-any", version: int = 1) -> None:
         """Its module has the tag in `TAG`."""
         info = f"{name}-{version}.dist-info"

@@ -67,6 +67,7 @@ class Python(BuildTest):
         self.assertIn("with pip", self.bessemer("deploy").stderr)
         self.assertEqual(json.loads(self.output("code", "invoke", "hello")), "py3-none-any")
         self.assertNotIn("bessemer.py", self.deployed())
+        self.assertIsNone(self.architecture())
 
         self.write({"tasks.py": TASKS + "import iniconfig\n"})
         report = self.bessemer("deploy").stderr
@@ -89,6 +90,7 @@ class Python(BuildTest):
             files = self.deployed()
             self.assertIn(OTHER_TAG.encode(), files["top.py"])
             self.assertIn("leaf.py", files)
+            self.assertEqual(self.architecture(), OTHER)
         self.assertIn(UNCHANGED, done.stdout)
 
     def test_a_missing_wheel_is_traced_to_its_line(self):
@@ -155,6 +157,16 @@ class Node(BuildTest):
         self.bessemer("deploy")
         addons = [name for name in self.deployed() if name.endswith(".node")]
         self.assertEqual(addons, [f"node_modules/{OTHER_CPU}/a.node"])
+        self.assertEqual(self.architecture(), OTHER)
         for spec in (self.tarball("addon", {"binding.gyp": "{}"}), "1.0.0", "file:missing.tgz"):
             self.write({"package.json": json.dumps({"dependencies": {"addon": spec}}, indent=2)})
             self.assertIn("package.json:3: ", self.bessemer("deploy", status=2).stderr)
+
+    def test_only_a_dependency_for_one_cpu_restricts_placement(self) -> None:
+        self.manifest(platform=OTHER)
+        both = {f"prebuilds/linux-{cpu}/a.node": "" for cpu in ("x64", "arm64")}
+        for name, files, expected in ("both", both, None), ("one", {"a.node": ""}, OTHER):
+            package = {"dependencies": {name: self.tarball(name, files)}}
+            self.write({"package.json": json.dumps(package), "own.node": ""})
+            self.bessemer("deploy")
+            self.assertEqual(self.architecture(), expected)

@@ -188,6 +188,7 @@ impl Dispatcher for Desk {
                 stopping: known.stopping && has_version_3,
                 transient: known.transient && has_version_3,
                 lambda_compat: known.lambda_compat && version >= ClusterVersion::V4,
+                architecture: known.architecture.filter(|_| version >= ClusterVersion::V4),
                 concurrent_instances: known.concurrent_instances && version >= ClusterVersion::V4,
                 threads: if known.worker.is_some() { known.threads } else { 0 },
                 ..known

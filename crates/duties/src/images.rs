@@ -1,4 +1,5 @@
-//! Which runners may take a task, by its code's image and the settings that old runners ignore.
+//! Which runners may take a task, by its code's image and architecture, and the settings that old
+//! runners ignore.
 //!
 //! Not here: free slots. A busy container runner is waited for; only a pool without a live one
 //! falls back to the host, and only while the cluster setting `image_fallback` allows it.
@@ -6,7 +7,7 @@
 use std::sync::Arc;
 
 use bessemer_engine::read_work::RunnerView;
-use bessemer_model::work::{Capabilities, ImageFit, Requirements};
+use bessemer_model::work::{Architecture, Capabilities, ImageFit, Requirements};
 use bessemer_model::{ClusterState, ClusterVersion, PoolName, RunnerId};
 
 /// The live runners of a group, and its fallback setting.
@@ -27,14 +28,16 @@ impl ImagePolicy {
         ImagePolicy { runners, fallback: cluster.image_fallback, version: cluster.version }
     }
 
-    /// Whether requirements can keep a task from any runner. If not, they need not be read.
+    /// Whether requirements can keep a task from any runner. If not, only an architecture matters,
+    /// which all of the runners have or none.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
         let is_old = |known: &Capabilities| {
             (self.version >= ClusterVersion::V3 && !known.handlers)
                 || (self.version >= ClusterVersion::V4 && !known.lambda_compat)
         };
-        if all().any(|known| known.is_none_or(is_old)) {
+        let first = Architecture::of(all().next().flatten());
+        if all().any(|known| known.is_none_or(is_old) || Architecture::of(known) != first) {
             return true;
         }
         if !self.fallback {
@@ -60,6 +63,8 @@ impl ImagePolicy {
     pub(crate) fn only(&self, pool: &PoolName, needs: &Requirements) -> Option<Arc<[RunnerId]>> {
         let eligible =
             || self.eligible(pool, needs).into_iter().map(|(id, _)| id.clone()).collect();
-        (*needs != Requirements::default() && self.restricts()).then(eligible)
+        let excludes = |it: &RunnerView| !needs.match_architecture_of(it.capabilities.as_ref());
+        let is_restricted = || self.restricts() || self.runners.iter().any(excludes);
+        (*needs != Requirements::default() && is_restricted()).then(eligible)
     }
 }

@@ -345,8 +345,8 @@ impl Placer {
                 if mib > 0 && memory::fitting(rows, views, pool, mib)?.is_empty() {
                     return Ok(true);
                 }
-                let needs = || read_work::requirements(rows, code, revision);
-                Ok(images.restricts() && images.eligible(pool, &needs()?).is_empty())
+                let needs = read_work::requirements(rows, code, revision)?;
+                Ok(images.only(pool, &needs).is_some_and(|only| only.is_empty()))
             };
             startable(rows, first, CODES_MAX, tasks_max, &pools, &is_blocked)
         })?;
@@ -419,14 +419,12 @@ fn project(competitor: Competitor) -> (u64, Project) {
 fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result<Code, Fault> {
     let Startable { code, project, room, tasks } = startable;
     let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
-    let restricts = images.restricts();
     for task in tasks {
         let WaitingTask { id, revision, priority, pool, in_line_since, before, memory_mib, .. } =
             task;
-        let only = match restricts.then(|| eligible.entry((revision, pool.clone()))) {
-            None => None,
-            Some(Entry::Occupied(known)) => Option::clone(known.get()),
-            Some(Entry::Vacant(new)) => new
+        let only = match eligible.entry((revision, pool.clone())) {
+            Entry::Occupied(known) => Option::clone(known.get()),
+            Entry::Vacant(new) => new
                 .insert(images.only(&pool, &read_work::requirements(rows, code, revision)?))
                 .clone(),
         };

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Capabilities, CodeSettings, End, Event, Grant, HeldTask, Job, JobProblem, Login, Offer,
-    Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive, SharedSlot, TaskCredential,
+    Architecture, Capabilities, CodeSettings, End, Event, Grant, HeldTask, Job, JobProblem, Login,
+    Offer, Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive, SharedSlot, TaskCredential,
     TaskDefaults, TaskLimits, TaskResult, Took,
 };
 use bessemer_model::{
@@ -50,6 +50,7 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             lambda_compat,
             concurrent_instances,
             threads,
+            architecture,
             // A node derives it from the token.
             worker: _,
         } = known;
@@ -59,6 +60,7 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             stacks,
             egress: egress.map(egress::report_of),
             program_version: version.into(),
+            architecture: architecture.map(|it| it.to_string()).unwrap_or_default(),
             handlers,
             memory_mib: memory.map(|memory| memory.total_mib),
             task_memory_mib_max: memory.and_then(|memory| memory.task_mib_max),
@@ -100,6 +102,7 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             stacks,
             egress,
             program_version,
+            architecture,
             handlers,
             memory_mib,
             task_memory_mib_max: task_mib_max,
@@ -117,6 +120,7 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             stacks,
             egress,
             version: program_version.into(),
+            architecture: Architecture::reported(&architecture),
             worker: None,
             handlers,
             memory,
@@ -361,6 +365,8 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         git_commit: _,
         runs_latest: _,
         moves_waiting: _,
+        // Only placement needs it.
+        architecture: _,
     } = settings;
     v1::JobSettings {
         image: image.into(),
@@ -433,6 +439,7 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         retry_delay: Millis(retry_delay_ms),
         retry_delay_max: Millis::ZERO,
         git_commit: Box::default(),
+        architecture: None,
         priority: *priority,
         reuse,
         stack: stack.into(),

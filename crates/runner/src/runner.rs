@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::limits::RUNNER_JOIN_PERIOD;
-use bessemer_model::work::{Capabilities, Grant, HeldTask, Offer};
+use bessemer_model::work::{Architecture, Capabilities, Grant, HeldTask, Offer};
 use bessemer_model::{Failure, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -71,6 +71,7 @@ impl Shared {
             version,
             handlers: true,
             lambda_compat: true,
+            architecture: Architecture::reported(std::env::consts::ARCH),
             concurrent_instances: true,
             threads: self.offer.capabilities.as_ref().map_or(0, |offered| offered.threads),
             memory,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_engine::read_work::{self, RunnerView};
-use bessemer_model::work::RunnerMemory;
+use bessemer_model::work::{Architecture, RunnerMemory};
 use bessemer_model::{
     AuditClass, ClusterCommand, Command, Millis, PoolName, ProjectId, Rejection, RunnerId,
     WorkCommand,
@@ -37,6 +37,8 @@ pub struct RunnerSummary {
     pub departing: bool,
     /// Of its program, if it reports one.
     pub version: Option<Box<str>>,
+    /// `None` if it reports none.
+    pub architecture: Option<Architecture>,
     /// Time since its newest join in any group; `None` if that is not recorded.
     pub last_contact: Option<Millis>,
 }
@@ -69,6 +71,7 @@ impl RunnerSummary {
             drained: true,
             lost: true,
             departing: false,
+            architecture: None,
             version,
             last_contact,
         }
@@ -87,6 +90,7 @@ impl RunnerSummary {
         let age = view.joined_at.map(|at| Millis(now.0.saturating_sub(at.0)));
         let is_newest = age.is_some_and(|age| self.last_contact.is_none_or(|known| age < known));
         if is_newest || self.pools.is_empty() {
+            self.architecture = view.capabilities.as_ref().and_then(|it| it.architecture);
             let version = view.capabilities.map(|capabilities| capabilities.version);
             self.version = version.filter(|version| !version.is_empty());
             (self.pools, self.last_contact) = (view.pools, age);

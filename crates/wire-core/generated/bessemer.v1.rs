@@ -1224,7 +1224,7 @@ pub enum AttentionKind {
     /// A paused queue is left out.
     OldMessages = 6,
     /// The oldest of the `count` waiting tasks of the code package `subject` has waited 5 minutes or
-    /// more.
+    /// more, or needs an architecture that no runner of its pool has.
     TasksWaiting = 7,
     /// The code package `subject` is paused, and `count` tasks wait for it.
     CodePaused = 8,
@@ -2167,6 +2167,10 @@ pub struct CodeSettings {
     /// which responses omit.
     #[prost(enumeration = "RevisionPolicy", tag = "80")]
     pub revision_policy: i32,
+    /// `x86_64` or `aarch64`: only runners with this CPU get its tasks. `bessemer deploy` sets it if it
+    /// installs native dependencies. Workers ignore it. Default: any. Requires cluster version 4.
+    #[prost(string, tag = "120")]
+    pub architecture: ::prost::alloc::string::String,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6257,6 +6261,10 @@ pub struct RunnerInfo {
     /// Tasks that it holds in addition to `used`, because they share slots.
     #[prost(uint32, tag = "11")]
     pub extra_tasks: u32,
+    /// Its CPU: `x86_64`, `aarch64` or `other`. Recorded from cluster version 4. A runner that reports
+    /// none counts as `x86_64`.
+    #[prost(string, tag = "120")]
+    pub architecture: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRunnerRequest {
@@ -9759,6 +9767,9 @@ pub struct RunnerCapabilities {
     /// A worker's default for `instance_concurrency`; 0 counts as 1.
     #[prost(uint32, tag = "34")]
     pub threads: u32,
+    /// Its CPU: `x86_64`, `aarch64` or `other`. Empty counts as `x86_64`. Recorded from cluster version 4.
+    #[prost(string, tag = "120")]
+    pub architecture: ::prost::alloc::string::String,
 }
 /// The state of a runner's egress. IPv4 addresses are numbers, with the first octet highest.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1953,17 +1953,18 @@ object!(crate::v1::Code, self:
     29 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
     30 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
     31 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
-    32 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    33 Field::new("paused"), &self.paused, &mut self.paused;
-    34 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    35 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    36 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    37 Field::new("running"), &self.running, &mut self.running;
-    38 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    39 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    40 Field::new("limits"), &self.limits, &mut self.limits;
-    41 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
-    42 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
+    32 Field { omit_empty: true, ..Field::new("architecture") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(30)), self.settings.get_or_insert_default().get_mut(30);
+    33 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    34 Field::new("paused"), &self.paused, &mut self.paused;
+    35 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    36 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    37 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    38 Field::new("running"), &self.running, &mut self.running;
+    39 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    40 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    41 Field::new("limits"), &self.limits, &mut self.limits;
+    42 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
+    43 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::CodeDependent, self:
     0 Field::new("kind"), &self.kind, &mut self.kind;
@@ -2014,6 +2015,7 @@ object!(crate::v1::CodeSettings, self:
     27 Field { omit_empty: true, ..Field::new("on_abort") }, &self.on_abort, &mut self.on_abort;
     28 Field::new("instance_concurrency"), &self.instance_concurrency, &mut self.instance_concurrency;
     29 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, &self.revision_policy, &mut self.revision_policy;
+    30 Field { omit_empty: true, ..Field::new("architecture") }, &self.architecture, &mut self.architecture;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -3386,15 +3388,16 @@ object!(crate::v1::PutCodeRequest, self:
     29 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
     30 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
     31 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
-    32 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    33 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    34 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    35 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
-    36 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
-    37 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
-    38 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    39 Field::new("limits"), &self.limits, &mut self.limits;
-    40 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
+    32 Field { omit_empty: true, ..Field::new("architecture") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(30)), self.settings.get_or_insert_default().get_mut(30);
+    33 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    34 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    35 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    36 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    37 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    38 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    39 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    40 Field::new("limits"), &self.limits, &mut self.limits;
+    41 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -3801,10 +3804,11 @@ object!(crate::v1::Revision, self:
     28 Field { omit_empty: true, ..Field::new("on_abort") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(27)), self.settings.get_or_insert_default().get_mut(27);
     29 Field::new("instance_concurrency"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(28)), self.settings.get_or_insert_default().get_mut(28);
     30 Field { words: RevisionPolicy::WORDS, omit_empty: true, ..Field::new("revision_policy") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(29)), self.settings.get_or_insert_default().get_mut(29);
-    31 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    32 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    33 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    34 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    31 Field { omit_empty: true, ..Field::new("architecture") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(30)), self.settings.get_or_insert_default().get_mut(30);
+    32 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    33 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    34 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    35 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3906,6 +3910,7 @@ object!(crate::v1::RunnerInfo, self:
     8 Field { omit_empty: true, ..Field::new("memory_mib") }, &self.memory_mib, &mut self.memory_mib;
     9 Field { omit_empty: true, ..Field::new("memory_used_mib") }, &self.memory_used_mib, &mut self.memory_used_mib;
     10 Field { omit_empty: true, ..Field::new("extra_tasks") }, &self.extra_tasks, &mut self.extra_tasks;
+    11 Field { omit_empty: true, ..Field::new("architecture") }, &self.architecture, &mut self.architecture;
 );
 object!(crate::v1::SaveStepRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;

@@ -106,7 +106,8 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 46] = [
+pub const OF_FLOW: [&str; 47] = [
+    "native tasks placed",
     "shared slots filled",
     "tasks run apart",
     "backoffs doubled",

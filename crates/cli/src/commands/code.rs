@@ -149,6 +149,9 @@ pub struct UploadArgs {
     /// previous task are removed first.
     #[arg(long)]
     reuse: bool,
+    /// Run only on runners with this CPU, x86_64 or aarch64, because the package has native code.
+    #[arg(long, value_name = "CPU")]
+    architecture: Option<work::Architecture>,
     /// Fail a task whose runner is lost after it may have started, instead of running it again.
     #[arg(long)]
     at_most_once: bool,
@@ -428,6 +431,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         on_failure: args.destinations.on_failure(),
         warm: what.warm,
         lambda_compat: what.lambda_compat,
+        architecture: args.architecture.map(|it| it.to_string()).unwrap_or_default(),
         on_workers: false,
         at_most_once: args.at_most_once,
         revision_policy: i32::from(match args.revision {

@@ -161,7 +161,18 @@ fn list(runners: &[RunnerInfo]) -> String {
     let rows = runners.iter().map(|runner| {
         let RunnerInfo { name, used, slots, pools, program_version, last_contact_ms, .. } = runner;
         let (version, contact) = (or_dash(program_version.as_ref()), or_dash(*last_contact_ms));
-        row![name, state(runner), used, slots, pools.join(","), version, contact]
+        let architecture = or_dash(Some(&runner.architecture).filter(|it| !it.is_empty()));
+        row![name, state(runner), used, slots, pools.join(","), version, contact, architecture]
     });
-    table(["name", "state", "used", "slots", "pools", "program_version", "last_contact_ms"], rows)
+    let columns = [
+        "name",
+        "state",
+        "used",
+        "slots",
+        "pools",
+        "program_version",
+        "last_contact_ms",
+        "architecture",
+    ];
+    table(columns, rows)
 }

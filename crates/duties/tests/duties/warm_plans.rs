@@ -7,7 +7,8 @@ use bessemer_duties::{Desk, Keyring};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{EgressOwner, EgressSource};
 use bessemer_model::work::{
-    Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, RunnerMemory, WarmPlan, WarmVersion,
+    Architecture, Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, RunnerMemory, WarmPlan,
+    WarmVersion,
 };
 use bessemer_model::{
     CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
@@ -126,4 +127,17 @@ async fn standby_instances_follow_the_default_pool_and_the_declared_memory() {
         let standby = world.plan("a", &[]).await.standby;
         assert_eq!(standby.first().map(|job| job.limits.memory_mib.unwrap()), limit);
     }
+}
+
+#[tokio::test]
+async fn standby_instances_follow_the_architecture() {
+    let (world, _) = World::start().await;
+    let (mut command, architecture) = (upload(), Some(Architecture::Aarch64));
+    if let Command::Work(WorkCommand::PutCode { settings, .. }) = &mut command {
+        settings.architecture = architecture;
+    }
+    world.apply(command);
+    world.join("arm", 1, "default", Capabilities { architecture, ..capable() }).await;
+    assert_eq!(world.plan("a", &[]).await.standby, []);
+    assert_eq!(world.plan("arm", &[]).await.standby.len(), 1);
 }

@@ -3,7 +3,9 @@
 //! Not here: where the fields stand: in a command's prefix (`fields.rs`), or at the end of a row.
 
 use bessemer_model::work::worker::WorkerOffer;
-use bessemer_model::work::{Capabilities, CodeSettings, Headers, RunnerMemory, TaskDefaults};
+use bessemer_model::work::{
+    Architecture, Capabilities, CodeSettings, Headers, RunnerMemory, TaskDefaults,
+};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, WorkCommand};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -34,6 +36,8 @@ const AT_MOST_ONCE: u8 = 31;
 const ON_ABORT: u8 = 32;
 const INSTANCE_CONCURRENCY: u8 = 33;
 const RUNS_LATEST: u8 = 80;
+/// Also a tag of a runner.
+const ARCHITECTURE: u8 = 120;
 /// Only in a command.
 const LIMITS: u8 = 40;
 const MOVES_WAITING: u8 = 81;
@@ -189,6 +193,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
     writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
     writer.field(MEMORY_MIB, memory_mib.map(u64::from), Writer::var);
+    writer.field(ARCHITECTURE, settings.architecture, put_architecture);
 }
 
 pub(crate) fn take_settings_fields(
@@ -218,7 +223,16 @@ pub(crate) fn take_settings_fields(
         timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),
         memory_mib: reader.field(MEMORY_MIB, Reader::var32)?,
     };
+    settings.architecture = reader.field(ARCHITECTURE, take_architecture)?;
     Ok(())
+}
+
+fn put_architecture(writer: &mut Writer, architecture: Architecture) {
+    writer.u8(architecture as u8);
+}
+
+fn take_architecture(reader: &mut Reader<'_>) -> Result<Architecture, DecodeError> {
+    Architecture::ALL.get(usize::from(reader.u8()?)).copied().ok_or_else(|| reader.malformed())
 }
 
 /// Writes nothing for an empty text.
@@ -261,6 +275,7 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
     );
     writer.flag_field(CONCURRENT_INSTANCES, capabilities.is_some_and(|it| it.concurrent_instances));
     writer.number_field(THREADS, capabilities.map_or(0, |known| known.threads.into()), 0);
+    writer.field(ARCHITECTURE, capabilities.and_then(|it| it.architecture), put_architecture);
 }
 
 pub(crate) fn take_capabilities(
@@ -294,6 +309,7 @@ pub(crate) fn take_capabilities(
             concurrent_instances: reader.flag_field(CONCURRENT_INSTANCES)?,
             threads: u32::try_from(reader.number_field(THREADS, 0)?)
                 .map_err(|_| reader.malformed())?,
+            architecture: reader.field(ARCHITECTURE, take_architecture)?,
         })
     })
 }

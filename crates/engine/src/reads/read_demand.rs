@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 
 use bessemer_model::limits::{CODES_MAX, POOL_NAME_BYTES_MAX, TASKS_MAX};
 use bessemer_model::work::shared::{OpenSlot, Process};
-use bessemer_model::work::{Priority, Sharing};
+use bessemer_model::work::{Architecture, Priority, Sharing};
 use bessemer_model::{CodeId, Millis, PoolName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -46,7 +46,8 @@ pub struct Demand {
     pub running: u64,
     /// Neither delayed nor paused.
     pub waiting: u64,
-    /// Those of `waiting` that the pool's restriction and all concurrency and rate limits allow now.
+    /// Those of `waiting` that the pool's restriction, its runners' architectures and all
+    /// concurrency and rate limits allow now.
     pub startable: u64,
     /// The most slots that `running` and `startable` need in any Raft group.
     busiest: u64,
@@ -119,6 +120,8 @@ struct Tally {
     shared: BTreeMap<(Process, u32), u64>,
     /// The least `RunnerView::threads` of the pool's runners.
     threads: Option<u32>,
+    /// Those of the pool's runners. Further runners are expected to have the same.
+    architectures: BTreeSet<Architecture>,
 }
 
 impl Tally {
@@ -194,6 +197,9 @@ impl<'a> Census<'a> {
             for pool in &runner.pools {
                 let least = self.tally(pool).threads.get_or_insert(u32::MAX);
                 *least = runner.threads().min(*least);
+                self.tally(pool)
+                    .architectures
+                    .insert(Architecture::of(runner.capabilities.as_ref()));
             }
         }
         for runner in all.into_iter().filter(|runner| runner.used > 0) {
@@ -252,7 +258,10 @@ impl<'a> Census<'a> {
         });
         let of_code = tally.of_codes.get(&code.id).copied().unwrap_or(0);
         let of_project = tally.of_projects.get(&project).copied().unwrap_or(0);
-        let ready = if may_start { ready.min(code.starts.saturating_sub(of_code)) } else { 0 };
+        let has_cpu = tally.architectures.is_empty()
+            || settings.required_architecture().is_none_or(|it| tally.architectures.contains(&it));
+        let ready =
+            if may_start && has_cpu { ready.min(code.starts.saturating_sub(of_code)) } else { 0 };
         let slots_max = code.usage.room().unwrap_or(u64::MAX).saturating_sub(of_project);
         let (starts, slots) = tally.fill(kind, ready, slots_max);
         tally.of_codes.insert(code.id, of_code + starts);

@@ -10,8 +10,8 @@ use std::ops::ControlFlow;
 use bessemer_model::limits::{
     CODES_MAX, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX, TASKS_MAX,
 };
-use bessemer_model::work::{reference, step};
-use bessemer_model::{CodeId, Millis, ProjectId, QueueName, TaskId};
+use bessemer_model::work::{Architecture, reference, step};
+use bessemer_model::{CodeId, Millis, PoolName, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -21,8 +21,10 @@ use crate::push::channels::read_channels;
 use crate::read::{ProjectInfo, find_queue};
 use crate::read_push::LastAttempt;
 use crate::read_stats::CodeStats;
-use crate::read_work::{Page, each, number_of};
+use crate::read_work::{Page, each, number_of, requirements};
+use crate::read_workers::revision_to_run;
 use crate::state::budget::Budget;
+use crate::tables::code::{self, CodeRow};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
@@ -118,17 +120,38 @@ pub fn waiting_age(
     code: &CodeStats,
     now: Millis,
 ) -> Result<Option<Millis>, Fault> {
-    if code.waiting == 0 {
-        return Ok(None);
+    let ages = next_to_start(view, code)?
+        .into_iter()
+        .map(|row| Millis(now.0.saturating_sub(row.in_line_since.0)));
+    Ok(ages.max())
+}
+
+/// The pool and architecture of each task that is next to start and requires one.
+pub fn waiting_architectures(
+    view: &dyn KvRead,
+    of: &CodeStats,
+) -> Result<Vec<(PoolName, Architecture)>, Fault> {
+    let mut found = Vec::new();
+    for mut row in next_to_start(view, of)? {
+        let Some(code) = read(view, Table::Row, &code::key(of.id), CodeRow::decode)? else { break };
+        code.apply_move(&mut row);
+        let revision = revision_to_run(view, of.id, &code, row.revision)?;
+        found.extend(requirements(view, of.id, revision)?.architecture.map(|it| (row.pool, it)));
     }
-    let mut oldest = None;
-    for key in first_waiting(view, code.id)? {
+    Ok(found)
+}
+
+/// The tasks of `first_waiting`.
+fn next_to_start(view: &dyn KvRead, code: &CodeStats) -> Result<Vec<TaskRow>, Fault> {
+    if code.waiting == 0 {
+        return Ok(Vec::new());
+    }
+    let rows = first_waiting(view, code.id)?.into_iter().map(|key| {
         let id = TaskId(number_at(&key, key.len() - size_of::<TaskId>())?);
         let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
-        let row = row.ok_or_else(|| Fault::corrupt("a waiting task is missing", key))?;
-        oldest = oldest.max(Some(Millis(now.0.saturating_sub(row.in_line_since.0))));
-    }
-    Ok(oldest)
+        row.ok_or_else(|| Fault::corrupt("a waiting task is missing", key))
+    });
+    rows.collect()
 }
 
 /// A limit on what a project holds.

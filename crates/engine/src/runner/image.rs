@@ -1,16 +1,17 @@
-//! Whether a runner may take a task whose code names an image, is warm, or has `lambda_compat`.
+//! Whether a runner may take a task whose code names an image or an architecture, is warm, or has
+//! `lambda_compat`.
 //!
 //! Not here: the preference for container runners, which is a matter of placement.
 //! Invariant: while `image_fallback` is off, no such task is assigned to a runner that is not known
 //! to provide the image.
 
-use bessemer_model::work::{CodeSettings, ImageFit};
+use bessemer_model::work::{Architecture, CodeSettings, ImageFit};
 
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
 /// How `runner` would run a revision; `None` if it may not. No revision is warm below cluster
-/// version 3, or has `lambda_compat` below version 4.
+/// version 3, or has `lambda_compat` or an architecture below version 4.
 pub(crate) fn admit(
     state: &State,
     runner: &RunnerRow,
@@ -19,6 +20,7 @@ pub(crate) fn admit(
     let known = runner.capabilities.as_ref();
     if (settings.warm && !known.is_some_and(|it| it.handlers))
         || (settings.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
+        || settings.required_architecture().is_some_and(|it| it != Architecture::of(known))
     {
         return None;
     }

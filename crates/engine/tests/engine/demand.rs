@@ -74,3 +74,13 @@ fn other_pools_hide_no_demand_and_their_list_is_bounded() {
     assert_eq!(demand(&world, &"x".repeat(300), Millis::ZERO), [0; 3]);
     assert_eq!(read_pools::pools(world.engine.kv(), Millis::ZERO).unwrap().len(), 101);
 }
+
+#[test]
+fn native_code_adds_no_demand_to_a_pool_of_another_architecture() {
+    let mut world = world("code job cpu=aarch64 | submit job x | put q worker=job | post q x");
+    assert_eq!(demand(&world, "default", Millis::ZERO), [0, 2, 2], "scaling from zero");
+    for (join, startable) in [("x86_64 a 1", 0), ("aarch64 b 1", 2)] {
+        say_all(&mut world, join);
+        assert_eq!(demand(&world, "default", Millis::ZERO), [0, 2, startable], "{join}");
+    }
+}

@@ -169,3 +169,9 @@ fn a_shared_slot_is_refilled_until_an_earlier_task_needs_all_of_it() {
     ];
     expect(&mut world, &steps);
 }
+
+#[test]
+fn native_code_refills_only_a_runner_of_its_architecture() {
+    expect(&mut world("code f cpu=aarch64 | aarch64 a 1"), &[("submit f x", "t1@a")]);
+    expect(&mut world("code f cpu=aarch64 | x86_64 a 1"), &[("submit f x", "placer")]);
+}

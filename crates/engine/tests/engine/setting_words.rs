@@ -46,6 +46,7 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
                 (settings.on_workers, settings.warm, settings.image) = (true, true, "".into());
             }
             None if *word == "lambda" => settings.lambda_compat = true,
+            Some(("cpu", name)) => settings.architecture = Some(name.parse().unwrap()),
             Some(("handler", name)) => settings.handler = long(name).into(),
             Some(("instance", count)) => settings.instance_concurrency = Some(number(count) as u32),
             Some(("min", count)) => settings.warm_min = number(count) as u32,

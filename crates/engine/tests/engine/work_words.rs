@@ -132,7 +132,12 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["run-schedule", schedule] => {
             WorkCommand::RunSchedule { schedule: ScheduleId(world.number_of(schedule)) }
         }
-        [kind @ ("host" | "engine" | "handlers" | "lambda"), runner, slots, stacks @ ..] => {
+        [
+            kind @ ("host" | "engine" | "handlers" | "lambda" | "x86_64" | "aarch64"),
+            runner,
+            slots,
+            stacks @ ..,
+        ] => {
             let mut join = command(world, &["join", runner, slots])?;
             if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
                 let stacks = stacks.iter().map(|stack| long(stack).into()).collect();
@@ -140,6 +145,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                     containers: *kind == "engine",
                     handlers: ["handlers", "lambda"].contains(kind),
                     lambda_compat: *kind == "lambda",
+                    architecture: kind.parse().ok(),
                     stacks,
                     ..Capabilities::default()
                 });

@@ -51,6 +51,7 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
         handler: settings.handler.into(),
         warm_min: settings.warm_min,
         lambda_compat: settings.lambda_compat,
+        architecture: settings.architecture.map(|it| it.to_string()).unwrap_or_default(),
         on_workers: settings.on_workers,
         at_most_once: settings.at_most_once,
         revision_policy: if settings.runs_latest { v1::RevisionPolicy::Latest.into() } else { 0 },

@@ -37,6 +37,7 @@ pub(super) fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
         memory_used_mib: runner.memory_used_mib,
         drained: runner.drained,
         program_version: runner.version.map(String::from),
+        architecture: runner.architecture.map(|it| it.to_string()).unwrap_or_default(),
         last_contact_ms: runner.last_contact.map(|age| age.0),
     }
 }

@@ -30,6 +30,7 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
     if let Some(name) = secrets.iter().find(|name| given.env.contains_key(*name)) {
         return Err(Refusal::Bad(format!("{name} is in both env and secrets; remove it from env")));
     }
+    let architecture = (!given.architecture.is_empty()).then(|| given.architecture.parse());
     Ok(CodeSettings {
         image: given.image.into(),
         command: given.command.into(),
@@ -53,6 +54,7 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         handler: given.handler.into(),
         warm_min: given.warm_min,
         lambda_compat: given.lambda_compat,
+        architecture: architecture.transpose().map_err(Refusal::Bad)?,
         on_workers: given.on_workers,
         at_most_once: given.at_most_once,
         runs_latest: listed("revision_policy", given.revision_policy)?

@@ -97,6 +97,7 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         handler: "".into(),
         warm_min: 0,
         lambda_compat: false,
+        architecture: None,
         on_workers: false,
         at_most_once: false,
         runs_latest: false,

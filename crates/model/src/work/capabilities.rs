@@ -4,8 +4,8 @@
 
 use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
-use crate::work::CodeSettings;
 use crate::work::worker::WorkerOffer;
+use crate::work::{Architecture, CodeSettings};
 
 /// Maximum length of `Capabilities::version`.
 const VERSION_BYTES_MAX: usize = 64;
@@ -36,6 +36,8 @@ pub struct Capabilities {
     pub concurrent_instances: bool,
     /// A worker's default for `CodeSettings::instance_concurrency`; 0 counts as 1.
     pub threads: u32,
+    /// Read it with `Architecture::of`. Recorded from cluster version 4.
+    pub architecture: Option<Architecture>,
     /// Set for a project's worker. Needs cluster version 4.
     pub worker: Option<Box<WorkerOffer>>,
 }
@@ -102,6 +104,8 @@ pub struct Requirements {
     pub handlers: bool,
     /// The runner must have `Capabilities::lambda_compat`.
     pub lambda_compat: bool,
+    /// `None` for any.
+    pub architecture: Option<Architecture>,
 }
 
 impl Requirements {
@@ -114,15 +118,22 @@ impl Requirements {
         ];
         let newer_setting = newer.into_iter().find_map(|(name, is_set)| is_set.then_some(name));
         let (handlers, lambda_compat) = (settings.warm, settings.lambda_compat);
-        Requirements { image: settings.image.clone(), newer_setting, handlers, lambda_compat }
+        let (image, architecture) = (settings.image.clone(), settings.required_architecture());
+        Requirements { image, newer_setting, handlers, lambda_compat, architecture }
     }
 
-    /// Whether the runner's release implements the settings. From cluster version 2,
+    /// Whether the runner's CPU can run the revision's native code, if it has any.
+    pub fn match_architecture_of(&self, runner: Option<&Capabilities>) -> bool {
+        self.architecture.is_none_or(|required| required == Architecture::of(runner))
+    }
+
+    /// Whether the runner's release and CPU support the settings. From cluster version 2,
     /// every runner of 0.2.0 or later reports capabilities.
     pub fn are_supported_by(&self, runner: Option<&Capabilities>) -> bool {
         (self.newer_setting.is_none() || runner.is_some())
             && (!self.handlers || runner.is_some_and(|runner| runner.handlers))
             && (!self.lambda_compat || runner.is_some_and(|runner| runner.lambda_compat))
+            && self.match_architecture_of(runner)
     }
 }
 

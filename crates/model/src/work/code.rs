@@ -6,6 +6,7 @@ use crate::ids::{CodeId, CodeName, PackageId};
 use crate::permission::Permissions;
 use crate::push::Destination;
 use crate::units::Millis;
+use crate::work::architecture::Architecture;
 use crate::work::code_limits::LimitsPatch;
 use crate::work::defaults::TaskDefaults;
 use crate::work::task::Priority;
@@ -80,6 +81,8 @@ pub struct CodeSettings {
     pub instance_concurrency: Option<u32>,
     /// A private `/tmp`, and AWS Lambda's rules in the loaders. Needs cluster version 4.
     pub lambda_compat: bool,
+    /// That of the package's native code; `None` if it runs on any. Needs cluster version 4.
+    pub architecture: Option<Architecture>,
     /// It runs on its project's workers. Implies `warm`. Needs cluster version 4.
     pub on_workers: bool,
     /// A task whose attempt is lost after it may have started fails, and is not retried. Needs

@@ -195,8 +195,14 @@ impl WorkCommand {
             {
                 ClusterVersion::V4
             }
-            WorkCommand::PutCode { settings, .. } if settings.lambda_compat => ClusterVersion::V4,
-            WorkCommand::JoinRunner { capabilities: Some(known), .. } if known.lambda_compat => {
+            WorkCommand::PutCode { settings, .. }
+                if settings.lambda_compat || settings.architecture.is_some() =>
+            {
+                ClusterVersion::V4
+            }
+            WorkCommand::JoinRunner { capabilities: Some(known), .. }
+                if known.lambda_compat || known.architecture.is_some() =>
+            {
                 ClusterVersion::V4
             }
             WorkCommand::EnableRefill { .. } => ClusterVersion::V4,

@@ -3,6 +3,7 @@
 //! Not here: queues, but for their messages that become tasks. All of it is asked for through `Command::Work`.
 
 pub mod application;
+mod architecture;
 mod bounds;
 pub mod capabilities;
 pub mod code;
@@ -27,6 +28,7 @@ pub mod task_group;
 pub mod warm;
 pub mod worker;
 
+pub use architecture::Architecture;
 pub use bounds::Bounds;
 pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
 pub use code::{CodeRef, CodeSettings};

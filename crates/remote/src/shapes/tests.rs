@@ -25,6 +25,7 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
         transient: true,
         concurrent_instances: true,
         threads: 8,
+        architecture: Some(Architecture::Aarch64),
         lambda_compat: true,
     });
     let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };

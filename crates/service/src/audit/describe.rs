@@ -288,6 +288,7 @@ fn code(change: Change, settings: &CodeSettings) -> Change {
         .with("warm_min", Some(settings.warm_min).filter(|count| *count > 0))
         .with("instance_concurrency", settings.instance_concurrency)
         .with("lambda_compat", settings.lambda_compat.then_some(true))
+        .with("architecture", settings.architecture)
         .with("on_workers", settings.on_workers.then_some(true))
         .with("pool", settings.defaults.pool.as_ref())
         .with("timeout_ms", settings.defaults.timeout.map(|timeout| timeout.0))

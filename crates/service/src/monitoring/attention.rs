@@ -28,6 +28,7 @@ use crate::dead_letters::describe_sources;
 use crate::failure::ServiceError;
 use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
+use crate::work::runners::missing_architecture;
 use crate::work::sees_group;
 use crate::work::workers::{WorkerSupply, supply};
 
@@ -346,11 +347,24 @@ impl Search<'_> {
         } else if let Some(why) = self.missing_worker(code)? {
             let detail = format!("{} waiting. {why}.", tasks());
             self.add((AttentionKind::NoWorker, name), code.waiting, age, detail);
+        } else if let Some(why) = self.missing_runner(code)? {
+            let detail = format!("{} waiting. {why}.", tasks());
+            self.add((AttentionKind::TasksWaiting, name), code.waiting, age, detail);
         } else if age >= Some(OLD_AGE) {
             let detail = format!("{} waiting to start. `task explain` shows why.", tasks());
             self.add((AttentionKind::TasksWaiting, name), code.waiting, age, detail);
         }
         Ok(())
+    }
+
+    /// Says so if no runner has the architecture of a task that is next to start.
+    fn missing_runner(&self, code: &CodeStats) -> Result<Option<String>, Fault> {
+        let needs = reads::waiting_architectures(self.view, code)?;
+        if needs.is_empty() {
+            return Ok(None);
+        }
+        let runners = read_work::runners(self.view)?;
+        Ok(needs.iter().find_map(|(pool, it)| missing_architecture(&runners, pool, Some(*it))))
     }
 
     fn unresolved_failures(&mut self, code: &CodeStats) -> Result<(), Fault> {

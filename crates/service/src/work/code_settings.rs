@@ -65,6 +65,7 @@ const SETTINGS: &[Setting] = &[
     setting!("timeout_ms", defaults.timeout, IronUpload::Keeps),
     setting!("memory_mib", defaults.memory_mib, IronUpload::Keeps),
     setting!("revision_policy", runs_latest, IronUpload::Keeps),
+    setting!("architecture", architecture, IronUpload::Replaces),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -182,7 +183,7 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use bessemer_model::push::Destination;
-    use bessemer_model::work::{Priority, TaskDefaults};
+    use bessemer_model::work::{Architecture, Priority, TaskDefaults};
     use bessemer_model::{CodeName, Millis, PoolName, QueueName};
 
     use super::*;
@@ -220,6 +221,7 @@ mod tests {
             runs_latest: true,
             on_abort: Some(CodeName::new("aborted")),
             on_workers: true,
+            architecture: Some(Architecture::Aarch64),
             moves_waiting: false,
             limits: Default::default(),
             defaults: TaskDefaults {
@@ -240,7 +242,7 @@ mod tests {
              retry_delay_max_ms \
              priority reuse allow on_success on_failure on_abort at_most_once handler warm \
              warm_min instance_concurrency lambda_compat on_workers pool timeout_ms memory_mib \
-             revision_policy iron_flags env.A env.C secrets.S"
+             revision_policy architecture iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
         let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };

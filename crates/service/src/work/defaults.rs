@@ -6,6 +6,7 @@ use bessemer_engine::read_work::{self, RunnerView, TaskView};
 use bessemer_model::work::{CodeRef, CodeSettings, Requirements, RunnerMemory, TaskDefaults};
 use bessemer_model::{ClusterVersion, CodeName, PoolName, ProjectId, Request};
 
+use super::runners::missing_architecture;
 use crate::failure::ServiceError;
 use crate::service::Service;
 
@@ -63,9 +64,11 @@ impl Service {
             return Ok(None);
         }
         let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
-        if settings.defaults.pool.is_some()
-            && !self.look(project, read_work::runners)?.iter().any(serves)
-        {
+        let runners = self.look(project, read_work::runners)?;
+        if let Some(hint) = missing_architecture(&runners, &pool, settings.architecture) {
+            return Ok(Some(hint));
+        }
+        if settings.defaults.pool.is_some() && !runners.iter().any(serves) {
             return Ok(Some(format!("No runner serves pool {pool}, so tasks there will wait")));
         }
         let Some(mib) = settings.defaults.memory_mib else { return Ok(None) };

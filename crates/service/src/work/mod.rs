@@ -20,7 +20,7 @@ mod pools;
 mod preview;
 mod references;
 mod revisions;
-mod runners;
+pub(crate) mod runners;
 mod schedules;
 mod steps;
 mod task_bulk;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_duties::ImagePolicy;
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
-use bessemer_model::work::{CodeSettings, ImageFit, Requirements};
+use bessemer_model::work::{Architecture, CodeSettings, ImageFit, Requirements};
 use bessemer_model::{PoolName, ProjectId};
 
 use crate::failure::ServiceError;
@@ -92,10 +92,20 @@ impl Service {
         let policy = ImagePolicy::new(&runners, &cluster);
         let (eligible, image) = (policy.eligible(pool, needs), &needs.image);
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
+        let matching =
+            serving.clone().filter(|it| needs.match_architecture_of(it.capabilities.as_ref()));
         let too_old =
-            serving.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
+            matching.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
         Ok(if eligible.len() == serving.count() {
             None
+        } else if let Some(hint) = missing_architecture(&runners, pool, needs.architecture) {
+            Some(hint)
+        } else if let Some(required) =
+            needs.architecture.filter(|_| eligible.len() == matching.count())
+        {
+            Some(format!(
+                "The package's native code needs a free slot on an {required} runner of pool {pool}"
+            ))
         } else if let Some(runner) = too_old.filter(|_| needs.lambda_compat) {
             Some(format!(
                 "The setting lambda_compat needs a free slot on a runner of release 0.4.0 or \
@@ -124,4 +134,23 @@ impl Service {
             Some(format!("Image {image} needs a free slot on a container runner of pool {pool}"))
         })
     }
+}
+
+/// The problem and its remedy, if `pool` has live runners and none has the `required` architecture.
+pub(crate) fn missing_architecture(
+    runners: &[RunnerView],
+    pool: &PoolName,
+    required: Option<Architecture>,
+) -> Option<String> {
+    let required = required?;
+    let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
+    let present = BTreeSet::from_iter(serving.map(|it| Architecture::of(it.capabilities.as_ref())));
+    let alternative = match present.first().filter(|_| !present.contains(&required))? {
+        Architecture::Other => String::new(),
+        other => format!(", or set platform = \"{other}\" in [package] and deploy again"),
+    };
+    Some(format!(
+        "The package's native code needs an {required} runner, and pool {pool} has none. Add \
+         one{alternative}"
+    ))
 }

@@ -126,6 +126,7 @@ impl Worker {
         let given = offer.capabilities.take().unwrap_or_default();
         offer.capabilities = Some(Capabilities {
             version: given.version,
+            architecture: given.architecture,
             stopping: given.stopping,
             handlers: true,
             lambda_compat: true,

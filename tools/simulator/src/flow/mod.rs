@@ -4,6 +4,7 @@
 //! the runners are scripted, so that attempts fail and are lost far more often than faults alone
 //! would cause. `history` extracts events from the log, and `check` checks them.
 
+pub mod architectures;
 pub mod check;
 mod clients;
 pub mod deploys;
@@ -251,6 +252,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         restriction::check(log, &mut findings);
         let ran = revisions::ran(&history, rows)?;
         revisions::check(&revisions::steps(log, &history), &ran, &mut findings);
+        architectures::check(log, &ran, &mut findings);
         let number = read_workers::project_number(rows, &project())?.unwrap_or_default();
         workers::check(log, number, &codes, &mut findings);
         references::check(&history, (rows, number), &mut findings)?;

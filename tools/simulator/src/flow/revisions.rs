@@ -15,7 +15,7 @@ use super::check::Findings;
 use super::history::History;
 use super::{Client, RETRIES, RETRY_DELAY, RETRY_DELAY_MAX, new_task, pool, project};
 
-const REVISED: &str = "revised";
+pub(super) const REVISED: &str = "revised";
 
 /// What happened to the code package, in log order.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +62,7 @@ impl Client {
     async fn put_revised(&mut self) {
         let mut settings = Box::new(CodeSettings {
             command: REVISED.into(),
+            architecture: *self.rng.pick(&super::architectures::ALL),
             runs_latest: self.rng.below(5) == 0,
             moves_waiting: self.rng.below(5) == 0,
             retries: RETRIES,

@@ -75,7 +75,7 @@ impl Client {
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
         let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
-        let concurrent_instances = self.number_for_workers().await.is_some();
+        let has_version_4 = self.number_for_workers().await.is_some();
         let join = WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
@@ -88,7 +88,8 @@ impl Client {
             capabilities: Some(Capabilities {
                 memory,
                 handlers: true,
-                concurrent_instances,
+                concurrent_instances: has_version_4,
+                architecture: super::architectures::of(runner).filter(|_| has_version_4),
                 threads: runner.as_worker().map_or(0, |_| 1 + boot as u32 % 3),
                 stopping,
                 transient: true,

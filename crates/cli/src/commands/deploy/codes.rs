@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use bessemer_model::limits::{CODE_SECRETS_MAX, PERMISSIONS_MAX, WORK_TEXT_BYTES_MAX};
-use bessemer_model::work::{self, LimitsPatch, Rate};
+use bessemer_model::work::{self, Architecture, LimitsPatch, Rate};
 use bessemer_model::{Millis, Permission, ScopedAction, runtimes};
 use bessemer_package::{Entry, Files};
 use bessemer_wire_core::v1;
@@ -38,6 +38,7 @@ pub struct Package {
     pub bytes: u64,
     pub checksum: String,
     described: Described,
+    architecture: Option<Architecture>,
 }
 
 /// The output of an SDK's `describe`.
@@ -104,21 +105,22 @@ pub fn add(
     }
     let package = package(app, root, root, manifest)?;
     let (dir, checksum) = (package.source.dir.clone(), package.checksum.clone());
-    let described = package.described.clone();
-    add_functions(app, root, (&dir, described), Some(checksum), problems);
+    let (described, architecture) = (package.described.clone(), package.architecture);
+    add_functions(app, root, (&dir, described), Some((checksum, architecture)), problems);
     Ok(())
 }
 
-/// Adds the functions that were described in `dir`. Without the `checksum` of a zip, workers run them.
+/// Adds the functions that were described in `dir`. Without the checksum and architecture of a
+/// `zip`, workers run them.
 pub fn add_functions(
     app: &mut App,
     root: &Node,
     (dir, described): (&Path, Described),
-    checksum: Option<String>,
+    zip: Option<(String, Option<Architecture>)>,
     problems: &mut Problems,
 ) {
     let Described { runtime, mut functions, omitted, warnings, .. } = described;
-    let (on_workers, checksum) = (checksum.is_none(), checksum.unwrap_or_default());
+    let (on_workers, (checksum, architecture)) = (zip.is_none(), zip.unwrap_or_default());
     let (done, list) = if on_workers {
         ("registered", "the worker's modules")
     } else {
@@ -172,8 +174,14 @@ pub fn add_functions(
             ignored.extend(SANDBOX_KEYS.into_iter().filter(is_removed));
         }
         let (handler, runtime) = (handler.into(), runtime.as_str().into());
-        let start =
-            work::CodeSettings { handler, runtime, warm: true, on_workers, ..Default::default() };
+        let start = work::CodeSettings {
+            handler,
+            runtime,
+            warm: true,
+            on_workers,
+            architecture,
+            ..Default::default()
+        };
         let resource = resource(node, start, checksum.clone(), problems);
         if let Some(other) = app.resources.insert(Kind::Code.named(&name), resource) {
             problems.add(&other.node.at, format!("{name} is also the function at {at}"));
@@ -326,11 +334,13 @@ fn package<'a>(
         let why = "cannot read the SDK's list of functions; install the SDK of this release";
         let (described, zip) = (described.context(why)?.unwrap_or_default(), built.zip);
         let (bytes, checksum) = (zip.metadata()?.len(), checksum(&zip)?);
+        let architecture = build::checks::required_architecture(&source, &built.files);
         app.packages.push(Package {
             at,
             source,
             zip,
             files: built.files,
+            architecture,
             bytes,
             checksum,
             described,
@@ -361,6 +371,7 @@ fn start(
         runtime: node.text("runtime").into(),
         image: node.text("image").into(),
         stack: node.text("stack").into(),
+        architecture: package.and_then(|package| package.architecture),
         warm: node.flag("warm"),
         ..Default::default()
     };
@@ -414,6 +425,7 @@ fn resource(
         warm: start.warm,
         lambda_compat: node.flag("lambda_compat"),
         on_workers: start.on_workers,
+        architecture: start.architecture.map(|it| it.to_string()).unwrap_or_default(),
         at_most_once: node.flag("at_most_once"),
         // Responses omit `pinned`, and the plan compares with them.
         revision_policy: i32::from(match node.text("revision").as_str() {

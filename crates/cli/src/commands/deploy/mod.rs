@@ -206,7 +206,8 @@ fn new_revisions(plan: &Plan) -> BTreeMap<&str, bool> {
     all
 }
 
-/// `init` writes `revision = "latest"`, which must not keep an application from being deployed.
+/// Neither `revision = "latest"`, which `init` writes, nor the architecture of native dependencies
+/// may keep an application from being deployed.
 fn adapt_to_version_3(app: &mut App, args: &DeployArgs) -> anyhow::Result<()> {
     if args.move_waiting {
         let why = "--move-waiting needs cluster version 4; finalize the upgrade, or omit it";
@@ -218,6 +219,7 @@ fn adapt_to_version_3(app: &mut App, args: &DeployArgs) -> anyhow::Result<()> {
             && let Some(settings) = &mut code.settings
         {
             is_changed |= std::mem::take(&mut settings.revision_policy) != 0;
+            settings.architecture.clear();
         }
     }
     if is_changed {

@@ -38,6 +38,7 @@
  * @property {string} [on_abort]
  * @property {number} [instance_concurrency]
  * @property {"pinned" | "latest"} [revision_policy]
+ * @property {string} [architecture]
  * @property {string} [git_commit]
  */
 

@@ -149,7 +149,8 @@ impl Diagnosis<'_> {
         } else if let Some(hint) = service.egress_hint(project, pool)? {
             (WaitKind::Egress, is_old, hint)
         } else if fitting.clone().all(|it| it.used >= it.offered()) {
-            let slots = counted(slots, "slot");
+            let kind = needs.architecture.map_or("slot".into(), |it| format!("{it} slot"));
+            let slots = counted(slots, &kind);
             let hint = format!(
                 "Pool {pool} has {slots} for this worker, and none is free. Add runners or slots"
             );

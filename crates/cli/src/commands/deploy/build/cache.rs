@@ -45,16 +45,21 @@ impl Key {
     }
 }
 
+/// The directory of all entries. It may not exist.
+pub fn root() -> anyhow::Result<PathBuf> {
+    let from = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
+    let root = from("XDG_CACHE_HOME").or_else(|| Some(from("HOME")?.join(".cache")));
+    let root = root.context("there is no cache directory; set HOME or XDG_CACHE_HOME")?;
+    Ok(root.join("bessemer/dependencies"))
+}
+
 /// The directory of an entry. If there is none, `install` gets an empty working directory, and
 /// returns the directory in it that becomes the entry.
 pub fn entry(
     key: &Key,
     install: impl FnOnce(&Path) -> anyhow::Result<PathBuf>,
 ) -> anyhow::Result<PathBuf> {
-    let from = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
-    let root = from("XDG_CACHE_HOME").or_else(|| Some(from("HOME")?.join(".cache")));
-    let root = root.context("there is no cache directory; set HOME or XDG_CACHE_HOME")?;
-    let root = root.join("bessemer/dependencies");
+    let root = root()?;
     let entry = root.join(&key.0.finalize().to_hex()[..32]);
     if !entry.is_dir() {
         let unwritable = || format!("cannot write to {}; set XDG_CACHE_HOME", root.display());

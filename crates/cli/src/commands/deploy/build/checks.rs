@@ -1,4 +1,4 @@
-//! Warnings about a package that deploys, but cannot start or exposes a private key.
+//! Inspects a built package: which CPU it needs, and whether it cannot start or exposes a private key.
 //!
 //! Invariant: none of the application's code runs.
 
@@ -6,19 +6,49 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::{Architecture, CodeSettings};
 use bessemer_package::{Files, Item};
 
-use super::platform::minor_version;
+use super::platform::{Platform, minor_version};
 use super::{
-    NODE_EXTENSIONS, NODE_FILE, PYTHON_FILES, Source, distributions, document, has_extension,
-    has_path, read, shown,
+    NODE_EXTENSIONS, NODE_FILE, PYTHON_FILES, Source, cache, distributions, document,
+    has_extension, has_path, read, shown,
 };
 use crate::commands::output::escaped;
 use crate::commands::what::warn;
 use crate::syntax::requirements::{logical_lines, name_of};
 
 const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
+/// npm's names of the architectures.
+const NODE_CPUS: [&str; 2] = ["x64", "arm64"];
+
+/// The target's architecture, if a native dependency was installed. The application's own files do
+/// not count, because nothing says what they were built for.
+pub fn required_architecture(source: &Source, files: &Files) -> Option<Architecture> {
+    let installed = cache::root().ok()?.canonicalize().ok()?;
+    let has_native = files.0.iter().any(|(name, item)| match item {
+        Item::File(path) => path.starts_with(&installed) && is_native(files, name, path),
+        Item::Link(_) => false,
+    });
+    Platform::of(source).ok().filter(|_| has_native)?.architecture.parse().ok()
+}
+
+/// Whether the file `name`, which is at `path`, shows that its dependency needs one architecture.
+fn is_native(files: &Files, name: &Path, path: &Path) -> bool {
+    if name.ends_with("WHEEL") {
+        let is_specific = |line: &str| line.starts_with("Tag: ") && !line.ends_with("-any");
+        read(path).is_ok_and(|text| text.lines().any(is_specific))
+    } else if name.ends_with(NODE_FILE) {
+        let listed = document(path)["cpu"].as_array().cloned().unwrap_or_default();
+        NODE_CPUS.into_iter().filter(|cpu| listed.iter().any(|it| it == cpu)).count() == 1
+    } else {
+        let has_both = |dir: &Path| {
+            dir.ends_with("prebuilds")
+                && NODE_CPUS.iter().all(|cpu| has_path(files, &dir.join(format!("linux-{cpu}"))))
+        };
+        has_extension(name, "node") && !name.ancestors().any(has_both)
+    }
+}
 
 /// A file that `exclude` lists as `!NAME` is packed on purpose.
 pub(super) fn warn_of_private_keys(files: &Files, exclude: &[String]) {
