@@ -50,6 +50,7 @@ can_install() { :; }
 require_rust() { :; }
 require_packages() { :; }
 find_nats() { echo nats; }
+uname() { echo x86_64; }
 TEST_SKIPS_FILE=/dev/null
 while read -ra row; do ("${row[@]:3}") </dev/null; done <<<"$NIGHTLY_STEPS"
 while read -r name _; do (run_bench 1 "$name") </dev/null; done <<<"$BENCHMARKS"
