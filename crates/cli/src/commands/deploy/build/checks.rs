@@ -30,7 +30,14 @@ pub fn required_architecture(source: &Source, files: &Files) -> Option<Architect
         Item::File(path) => path.starts_with(&installed) && is_native(files, name, path),
         Item::Link(_) => false,
     });
-    Platform::of(source).ok().filter(|_| has_native)?.architecture.parse().ok()
+    let target = Platform::of(source).ok().filter(|_| has_native)?;
+    recorded(target.architecture, source.platform.is_some())
+}
+
+/// ARM64 is recorded only if the manifest names it. Deploys from an ARM machine to x86-64 runners
+/// must keep working where compiled code is optional, as in PyYAML.
+fn recorded(architecture: &str, is_named: bool) -> Option<Architecture> {
+    architecture.parse().ok().filter(|_| is_named || architecture == "x86_64")
 }
 
 /// Whether the file `name`, which is at `path`, shows that its dependency needs one architecture.
@@ -199,4 +206,17 @@ fn uninstalled(source: &Source, files: &Files, program: &Path) -> Option<String>
          \"none\" if the runners have it",
         shown(&path)
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::recorded;
+
+    #[test]
+    fn an_arm_machine_restricts_placement_only_if_the_manifest_names_the_platform() {
+        let name = |cpu, is_named| recorded(cpu, is_named).map(|it| it.to_string());
+        assert_eq!(name("aarch64", false), None);
+        assert_eq!(name("aarch64", true).as_deref(), Some("aarch64"));
+        assert_eq!(name("x86_64", false).as_deref(), Some("x86_64"));
+    }
 }
