@@ -57,6 +57,7 @@ while read -r name _; do (run_bench 1 "$name") </dev/null; done <<<"$BENCHMARKS"
 train true
 """
 OPTIONAL_PROGRAMS = {"cargo", "debootstrap", "docker", "dpkg-deb", "micromamba", "rustc"}
+OPTIONAL_PROGRAMS |= {"aarch64-linux-gnu-ar"}
 # Runs a script until it has parsed its arguments.
 PARSE_ONLY = """
 import argparse, os, runpy, sys
