@@ -102,6 +102,8 @@ def local_cluster() -> Iterator[LocalCluster]:
         directory = Path(tempfile.mkdtemp(prefix="bessemer-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         os.environ["BESSEMER_DIR"] = str(directory / "cluster")
+        # With the default weight, other tests on a busy machine would starve the tasks.
+        os.environ["BESSEMER_TASK_CPU_WEIGHT"] = "100"
         with open(directory / "log", "wb") as log:
             process = subprocess.Popen(
                 [binary, "dev", "--json", "--nodes=1", f"--http-port={free_port()}"],
