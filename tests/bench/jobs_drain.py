@@ -11,12 +11,14 @@ import os
 import pathlib
 import sys
 from collections.abc import Iterator
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import jobs_cluster
 import testkit as clusters
 from jobs_load import Round, System, metered, processes
-from jobs_redis import Redis
+
+if TYPE_CHECKING:  # `training.py` runs without the peers' libraries.
+    from jobs_redis import Redis
 
 HERE = pathlib.Path(__file__).parent
 PROJECTS = (f"drain-{number}" for number in itertools.count())
@@ -63,7 +65,7 @@ class OnBessemer(jobs_cluster.Bessemer):
 class OnRedis:
     """`module`, whose workers are `python ARGUMENTS`. Each result is a key in database 1."""
 
-    redis: Redis
+    redis: "Redis"
     module: str
     arguments: str
     pids: dict[int, str] = dataclasses.field(default_factory=dict)

@@ -4,9 +4,25 @@ What is not done here is compiled to be small rather than fast. So beside the lo
 storage alone, which would else be an easy measure. Only processes that end by themselves write their counts.
 """
 
+import argparse
+
 import bench
 import testkit as clusters
 import driver
+import jobs_cluster
+from jobs_drain import OnBessemer, drain
+from jobs_load import closed_loop
+
+
+def run_jobs(options: argparse.Namespace) -> None:
+    """Backlogs on a worker, and invocations of a deployed handler."""
+    with jobs_cluster.started(argparse.Namespace(**vars(options), set=[]), "jobs") as system:
+        for threads, count, wait_s in (1, 5000, 0), (8, 20_000, 0), (100, 3000, 0.2):
+            drain(OnBessemer(system.cluster, "drain_sdk", "drain_sdk", "--threads", threads), count, wait_s)
+        source = options.dir / "echo.py"
+        source.write_text("def handler(event, context):\n    return event\n")
+        system.cli("code", "upload", "job", source, "--runtime", "python", "--handler", "echo.handler")
+        closed_loop(system, system.connect, 8, options.secs, 0)
 
 
 def main():
@@ -19,6 +35,7 @@ def main():
         who = ["--url", cluster.urls[0], "--token", cluster.info["token"], "--project", cluster.info["project_id"]]
         bench.run([options.binary, "bench", "tasks", "--json", "--timed", 100, "--empty", 500, *who], 120)
         bench.limit(options, 100)
+    run_jobs(options)
 
 
 if __name__ == "__main__":
