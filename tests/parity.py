@@ -93,7 +93,7 @@ def main():
     parser.add_argument("--dir", required=True)
     parser.add_argument("--containers", action="store_true")
     options = parser.parse_args()
-    cluster = clusters.Cluster(options.binary, options.dir, nodes=1, fresh=True)
+    cluster = clusters.Cluster(options.binary, options.dir, nodes=1, fresh=True, stable=True)
     cluster.extra_environment = dict(LIMITS)
     failures = 0
     with contextlib.ExitStack() as stack:

@@ -123,7 +123,7 @@ def main():
     parser.add_argument("--dir", required=True)
     options = parser.parse_args()
     began = time.monotonic()
-    with clusters.Cluster(options.binary, options.dir, fresh=True) as cluster:
+    with clusters.Cluster(options.binary, options.dir, fresh=True, stable=True) as cluster:
         runs, problems = Run(cluster).run()
     for problem in problems[:20]:
         print(f"    FAILED {problem}")

@@ -130,7 +130,7 @@ def missing(expected, found, path=""):
 
 def run_all(cli, server, directory):
     """The exit code and output of each command."""
-    cluster = clusters.Cluster(server, directory, nodes=1, fresh=True)
+    cluster = clusters.Cluster(server, directory, nodes=1, fresh=True, stable=True)
     results, values = [], {}
     with cluster:
         (directory / "hello.sh").write_text('echo "hello, $(cat "$PAYLOAD_FILE")"\n')
@@ -154,7 +154,7 @@ def run_all(cli, server, directory):
 def operator_failures(cli, server, directory):
     """What is wrong with this CLI's `doctor` and `backup create` against a released server."""
     backup = directory / "old.backup"
-    with clusters.Cluster(server, directory, nodes=1, fresh=True):
+    with clusters.Cluster(server, directory, nodes=1, fresh=True, stable=True):
         results = [
             clusters.execute(cli, "doctor", "--dir", directory, status=None),
             clusters.execute(cli, "backup", "create", backup, "--dir", directory, status=None),
@@ -169,7 +169,7 @@ def bulk_failures(cli: pathlib.Path, server: pathlib.Path, directory: pathlib.Pa
     def run(command: str, status: int | None = 0) -> subprocess.CompletedProcess[str]:
         return clusters.execute(cli, *command.split(), "--dir", directory, status=status)
 
-    with clusters.Cluster(server, directory, nodes=1, fresh=True):
+    with clusters.Cluster(server, directory, nodes=1, fresh=True, stable=True):
         run("code upload job --command true")
         run("code pause job")
         for _ in range(2):

@@ -5,6 +5,7 @@ task ends once, and only who was killed has to run it again.
 """
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -17,8 +18,11 @@ import urllib.parse
 
 import testkit as clusters
 
-# Says which attempt it is, then works for a while.
-WORKER = 'echo "attempt $TASK_ATTEMPT of $(cat "$PAYLOAD_FILE")"; sleep 4; echo the end\n'
+# Says which attempt it is, then waits until the test creates the file that its payload names.
+WORKER = """name=$(cat "$PAYLOAD_FILE"); echo "attempt $TASK_ATTEMPT of $name"
+for _ in $(seq 1200); do [ -e "{folder}/$name" ] && break; sleep 0.1; done; echo the end
+"""
+FAIR_CPU = ["--task-cpu-weight=100"]
 
 
 class Runner:
@@ -44,7 +48,8 @@ class Runner:
         """Of the nodes with which it has a connection."""
         sockets = set()
         for path in pathlib.Path(f"/proc/{self.process.pid}/fd").iterdir():
-            sockets.update(re.findall(r"socket:\[(\d+)\]", os.readlink(path)))
+            with contextlib.suppress(FileNotFoundError):
+                sockets.update(re.findall(r"socket:\[(\d+)\]", os.readlink(path)))
         established = "01"
         rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:]]
         return {int(row[2].split(":")[1], 16) for row in rows if row[3] == established and row[9] in sockets}
@@ -77,6 +82,7 @@ class Scene:
 
     def check(self, task, payload, attempt):
         """It ended well, and this attempt of it alone has written its log."""
+        (self.folder / payload).touch()
         clusters.wait_until(f"task {task} ends", 60, lambda: self.status(task) == "complete")
         said = self.ask("GET", f"/{task}/log")["text"]
         if said != f"attempt {attempt} of {payload}\nthe end\n":
@@ -91,13 +97,15 @@ class Scene:
     def loses_its_node(self, runner):
         task = self.start("two")
         self.runs(task)
-        ports = runner.ports()
-        nodes = [node for node in self.cluster.info["nodes"]
-                 if urllib.parse.urlsplit(node["http"]).port in ports]
-        if len(nodes) != 1:
-            raise clusters.Failed(f"the runner has connections with {len(nodes)} nodes")
-        self.cluster.kill(nodes[0]["id"])
-        self.dead = nodes[0]["id"]
+
+        def only_node():
+            ports = runner.ports()
+            nodes = [node for node in self.cluster.info["nodes"]
+                     if urllib.parse.urlsplit(node["http"]).port in ports]
+            return len(nodes) == 1 and nodes[0]
+
+        self.dead = clusters.wait_until("the runner is connected to one node", 60, only_node)["id"]
+        self.cluster.kill(self.dead)
         self.check(task, "two", 1)
 
     def is_killed(self, runner):
@@ -105,20 +113,21 @@ class Scene:
         self.runs(task)
         runner.process.kill()
         runner.process.wait()
-        self.second = Runner(self, "second")
+        self.second = Runner(self, "second", words=FAIR_CPU)
         self.check(task, "three", 2)
 
     def is_stopped(self, _):
         task = self.start("four")
         self.runs(task)
         self.second.process.send_signal(signal.SIGTERM)
-        clusters.wait_until("its task waits for others", 5, lambda: self.status(task) == "queued")
-        if self.second.process.wait(10) != 0:
+        if self.second.process.wait(60) != 0:
             raise clusters.Failed("it did not end well")
-        third = Runner(self, "third")
+        # Sooner than its lease would expire.
+        clusters.wait_until("its task waits for others", 5, lambda: self.status(task) == "queued")
+        third = Runner(self, "third", words=FAIR_CPU)
         self.check(task, "four", 2)
         third.process.terminate()
-        third.process.wait(10)
+        third.process.wait(60)
 
     def is_a_stranger(self, _):
         wrong = self.folder / "wrong"
@@ -140,14 +149,14 @@ def main():
         token = secrets.token_hex(32)
         (folder / "token").write_text(f"{token}\n")
         (folder / "tokens").write_text(f"# Of this test\n{token} default\n")
-        (folder / "worker.sh").write_text(WORKER)
+        (folder / "worker.sh").write_text(WORKER.format(folder=folder))
         cluster = clusters.Cluster(options.binary, options.dir, fresh=True, stable=True, restart=False)
         cluster.extra_environment = {
             "BESSEMER_RUNNER_SLOTS": "0", "BESSEMER_RUNNER_TOKENS_FILE": str(folder / "tokens")}
         with cluster:
             scene = Scene(cluster, folder)
             scene.call("code", "upload", "worker", str(folder / "worker.sh"))
-            runner = Runner(scene, "first")
+            runner = Runner(scene, "first", words=FAIR_CPU)
             for name, check in [
                 ("runs a task, whose log a node has", scene.runs_there),
                 ("loses the node it speaks to", scene.loses_its_node),

@@ -12,6 +12,7 @@ from testkit import (
     free_ports,
     wait_until,
 )
+from testkit.node import FAIR_CPU
 
 
 class RecoveryTest(ClusterTest):
@@ -68,7 +69,7 @@ class RecoveryTest(ClusterTest):
 
     def join_new_node(self, node_id, **config):
         node = Node(self.directory, node_id, free_ports(3))
-        node.config.update(config)
+        node.config.update(FAIR_CPU | config)
         self.addCleanup(node.kill)
         node.start()
         wait_until(f"node {node_id} responds", 60, lambda: self.status(node))
