@@ -5,7 +5,9 @@ use bessemer_model::{ProjectId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::read::group;
 use crate::read_work::{number_of, task_of};
+use crate::step::wait;
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{journal, read};
 
@@ -37,13 +39,18 @@ pub fn steps(
     let Some(row) = task_of(view, project, task)? else { return Ok(None) };
     let mut page = StepPage { run: row.run(task), steps: Vec::new(), next: None };
     let Some(journal) = journal::find(view, page.run)? else { return Ok(Some(page)) };
+    // No timer ends the wait of a cancelled task. An unfinished try stores the outcome itself.
+    let now = row.ended_at.map(|_| group(view)).transpose()?.map(|group| group.log_time);
     let mut bytes = 0;
     for index in from..journal.steps {
         if page.steps.len() >= count || bytes >= JOURNAL_PAGE_BYTES {
             page.next = Some(index);
             break;
         }
-        let step = journal::step_at(view, journal.number, index)?;
+        let mut step = journal::step_at(view, journal.number, index)?;
+        if let Some(now) = now {
+            wait::expire(&mut step, now);
+        }
         bytes += step.bytes();
         page.steps.push(step);
     }

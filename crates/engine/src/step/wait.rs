@@ -13,7 +13,7 @@ use crate::tables::journal::{self, JournalRow};
 use crate::task::suspension;
 
 /// Ends an open wait whose deadline has come. Returns whether it did.
-pub(super) fn expire(step: &mut Step, now: Millis) -> bool {
+pub(crate) fn expire(step: &mut Step, now: Millis) -> bool {
     let is_due = step.state == StepState::Open && step.deadline.is_some_and(|at| at <= now);
     if is_due {
         let is_sleep = step.kind == StepKind::Sleep;

@@ -94,6 +94,16 @@ fn running() -> World {
 }
 
 #[test]
+fn the_wait_of_a_cancelled_task_times_out_at_its_deadline() {
+    let mut world = running();
+    say_all(&mut world, "await t1.1 go 5s | cancel t1 | report t1.1@a/1 error");
+    let state = |world: &World| page(world, "t1", 0).unwrap().steps[0].state;
+    assert_eq!(state(&world), StepState::Open);
+    pass(&mut world, Millis(6000));
+    assert_eq!(state(&world), StepState::TimedOut);
+}
+
+#[test]
 fn a_loop_stops_at_a_limit_and_its_journal_is_read_and_deleted_in_parts() {
     for (value, count, limit) in [("a", STEPS_MAX, "1000 steps"), ("x%65536", 127, "8 MiB")] {
         let mut world = running();
