@@ -182,10 +182,11 @@ impl Process {
             Select2::First(text) => Err(text),
             Select2::Second(()) => {
                 runners.stop().await;
-                let start = runtime.elapsed();
+                let (start, paused) = (runtime.elapsed(), Sim::current().time_paused(life));
                 node.drain();
                 node.stop().await;
-                let took = runtime.elapsed() - start;
+                let paused = Sim::current().time_paused(life) - paused;
+                let took = (runtime.elapsed() - start).saturating_sub(paused);
                 if took > STOPPED_WITHIN { Err(format!("stopping took {took:?}")) } else { Ok(()) }
             }
         }

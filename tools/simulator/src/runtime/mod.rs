@@ -123,6 +123,11 @@ impl Sim {
         self.shared.lock().set_paused(life, paused);
     }
 
+    /// Total length of the pauses of `life` that have ended.
+    pub fn time_paused(&self, life: Life) -> Duration {
+        Duration::from_nanos(self.shared.lock().lives.get(&life).map_or(0, |life| life.paused_ns))
+    }
+
     /// Lets blocking work of `life` take between the two, in nanoseconds.
     pub fn set_blocking_ns(&self, life: Life, range: (u64, u64)) {
         if let Some(life) = self.shared.lock().lives.get_mut(&life) {

@@ -42,7 +42,10 @@ pub(crate) struct LifeState {
     pub node: NodeId,
     /// False from the first moment of death: its seams refuse, its tasks are never polled again.
     pub alive: bool,
-    pub paused: bool,
+    /// When the current pause began.
+    pub paused_at_ns: Option<u64>,
+    /// Total length of the pauses that have ended.
+    pub paused_ns: u64,
     /// How long a blocking call takes, drawn between the two.
     pub blocking_ns: (u64, u64),
     /// Tasks that became ready while paused.
@@ -117,7 +120,7 @@ impl State {
         }
         task.queued = true;
         match self.lives.get_mut(&task.life) {
-            Some(life) if life.paused => life.held.push(id),
+            Some(life) if life.paused_at_ns.is_some() => life.held.push(id),
             Some(_) => self.ready.push(id),
             None => {}
         }
@@ -161,7 +164,8 @@ impl State {
     /// Holds the tasks of `life` back, or lets them go on.
     pub fn set_paused(&mut self, life: Life, paused: bool) {
         let Some(state) = self.lives.get_mut(&life) else { return };
-        state.paused = paused;
+        state.paused_ns += state.paused_at_ns.map_or(0, |at| self.now_ns - at);
+        state.paused_at_ns = paused.then_some(self.now_ns);
         if paused {
             let tasks = &self.tasks;
             let is_its = |id: &TaskId| tasks.get(*id).is_some_and(|task| task.life == life);
@@ -194,7 +198,8 @@ impl LifeState {
         LifeState {
             node,
             alive: true,
-            paused: false,
+            paused_at_ns: None,
+            paused_ns: 0,
             blocking_ns: BLOCKING_NS,
             held: Vec::new(),
             on_death: Vec::new(),

@@ -158,6 +158,7 @@ fn a_paused_life_stands_still_while_its_clock_goes_on() {
         sim.set_paused(life, false);
         sim.sleep(ms(10)).await;
         assert!(ticks.load(Ordering::Relaxed) > before.0 + 5);
+        assert!((ms(10)..ms(20)).contains(&sim.time_paused(life)));
     });
 }
 

@@ -22,6 +22,13 @@ fn a_seed_repeats_exactly_and_another_differs() {
     assert_ne!(first, hash(4));
 }
 
+/// In this seed, a node is paused for 14 s while it stops.
+#[test]
+fn a_pause_does_not_count_as_a_slow_stop() {
+    let report = run(&Plan::of(20_482), TraceTo::Hash);
+    assert_ne!(report.verdict(), Verdict::Violation, "{report}");
+}
+
 /// The sim's own two mutants; `./dev mutants` runs all of them.
 #[test]
 #[cfg_attr(not(feature = "mutants"), ignore = "nothing is planted: ./dev mutants runs this")]
