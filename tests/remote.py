@@ -120,14 +120,14 @@ class Scene:
         task = self.start("four")
         self.runs(task)
         self.second.process.send_signal(signal.SIGTERM)
-        if self.second.process.wait(60) != 0:
-            raise clusters.Failed("it did not end well")
         # Sooner than its lease would expire.
         clusters.wait_until("its task waits for others", 5, lambda: self.status(task) == "queued")
+        if self.second.process.wait(10) != 0:
+            raise clusters.Failed("it did not end well")
         third = Runner(self, "third", words=FAIR_CPU)
         self.check(task, "four", 2)
         third.process.terminate()
-        third.process.wait(60)
+        third.process.wait(10)
 
     def is_a_stranger(self, _):
         wrong = self.folder / "wrong"
