@@ -3,7 +3,7 @@
 use bessemer_seam::net::Channel;
 
 use crate::agreement::plain;
-use crate::nodes::Cluster;
+use crate::nodes::{Cluster, eventually};
 use crate::workload::{Callers, check};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,8 +15,11 @@ async fn followers_with_64_callers_hold_one_stream_each_to_the_leader() {
     let followers: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     let before = cluster.hub.connects(Channel::Forward);
     let callers = Callers::start(&cluster, &followers, 64);
+    let streams = || cluster.replica(leader).metrics().forward_streams;
+    // One follower's callers can make all of the posts before the other has connected.
+    eventually("both followers to connect", || (streams() >= 2).then_some(())).await;
     callers.more(1_000).await;
-    assert_eq!(cluster.replica(leader).metrics().forward_streams, 2);
+    assert_eq!(streams(), 2);
     let known = callers.stop().await;
     let opened = cluster.hub.connects(Channel::Forward) - before;
     assert!(opened <= 2, "{opened} forward streams were opened under load");
