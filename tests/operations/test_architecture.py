@@ -38,7 +38,7 @@ class Architecture(BuildTest):
         self.assertIn("1 unchanged", self.output("deploy"))
 
         self.manifest(platform=OTHER)
-        advice = f'needs an {OTHER} runner.*set platform = "{OWN}"'
+        advice = f'needs an {OTHER} runner.*set platform = "{OWN}".*--move-waiting'
         self.assertRegex(self.bessemer("deploy").stderr, advice)
         task = self.output("task", "submit", "hello").strip()
         self.ok(self.call("PUT", f"{self.v1}/queues/q", {"worker": {"code": "hello"}}))

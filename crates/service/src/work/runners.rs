@@ -147,7 +147,9 @@ pub(crate) fn missing_architecture(
     let present = BTreeSet::from_iter(serving.map(|it| Architecture::of(it.capabilities.as_ref())));
     let alternative = match present.first().filter(|_| !present.contains(&required))? {
         Architecture::Other => String::new(),
-        other => format!(", or set platform = \"{other}\" in [package] and deploy again"),
+        other => {
+            format!(", or set platform = \"{other}\" in [package] and deploy with --move-waiting")
+        }
     };
     Some(format!(
         "The package's native code needs an {required} runner, and pool {pool} has none. Add \
