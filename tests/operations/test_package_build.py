@@ -113,6 +113,8 @@ class Python(BuildTest):
         self.wheel("top", version=2)
         self.assertIn("top has compiled code", self.bessemer("deploy").stderr)
         self.assertIn("top-1.dist-info/METADATA", self.deployed())
+        self.manifest(platform=platform.machine())
+        self.assertIn("that match python_version = ", self.bessemer("deploy").stderr)
 
 
 @pytest.mark.slow

@@ -77,14 +77,13 @@ pub fn build(
     let installed = install(Some(target))?;
     check_locks(&installed.files);
     project::add(source, &python, target, &mut own, &installed.files)?;
-    if let Some(name) = &installed.compiled
-        && (source.platform.is_none() || source.python_version.is_none())
-    {
-        let platform = target.platform;
-        report_assumed(
-            name,
-            &format!("platform = \"{platform}\", python_version = \"{version}\""),
-        )?;
+    let assumed = [
+        source.platform.is_none().then(|| format!("platform = \"{}\"", target.platform)),
+        source.python_version.is_none().then(|| format!("python_version = \"{version}\"")),
+    ];
+    let assumed = Vec::from_iter(assumed.into_iter().flatten());
+    if let Some(name) = installed.compiled.as_ref().filter(|_| !assumed.is_empty()) {
+        report_assumed(name, &assumed.join(", "))?;
     }
     let sdk = match &python.sdk {
         _ if !needs_sdk && !installed.needs_sdk => Files::default(),
