@@ -2,12 +2,12 @@
 
 import os
 import tempfile
-import unittest
 
+import test_packages_sdks as sdks
 from package_support import QUEUE_AND_TASK, ROOT, free_ports, own_environment, run
 
 
-class CargoInstall(unittest.TestCase):
+class CargoInstall(sdks.User):
     def test_it_builds_outside_the_checkout(self):
         if not (ROOT / ".git").exists():
             self.skipTest("not a git checkout")
@@ -31,3 +31,4 @@ class CargoInstall(unittest.TestCase):
         output = run("bash", "-euc", QUEUE_AND_TASK, env=environment).stdout
         self.assertIn("a-message", output)
         self.assertIn("hello, world", output)
+        self.follow_tutorial_with(f"{directory}/bin/bessemer")

@@ -41,21 +41,38 @@ class User(unittest.TestCase):
             for example, wrong in steps:
                 self.assertIsNone(wrong, example.place)
 
+    def follow_tutorial_with(self, program):
+        """With the SDK's wheel, and a program that was installed in another way."""
+        self.sh("python3 -m venv venv; pip install packages/*-any.whl")
+        (self.home / "venv/bin/bessemer").symlink_to(program)
+        self.start_cluster()
+        self.follow_tutorial()
 
-class Installed(User):
     def start_cluster(self):
-        self.install_wheels()
         self.env["BESSEMER_DIR"] = directory = str(self.home / "cluster")
         cluster = Cluster(self.home / "venv/bin/bessemer", directory, stable=True)
         cluster.extra_environment = self.env | {"PYTHONPATH": ""}
         self.enterContext(cluster)
 
+
+class Installed(User):
     def test_the_wheels_alone_run_the_tutorial(self):
+        self.install_wheels()
         self.start_cluster()
         self.assertIn(f"{self.home}/venv/", self.sh("python3 -c 'import bessemer as b; print(b)'"))
         self.follow_tutorial()
 
+    def test_the_tarball_runs_the_tutorial(self):
+        tarball = package("bessemer-[0-9]*.tar.gz")
+        run("tar", "-C", self.home, "--strip-components=1", "-xf", tarball)
+        self.follow_tutorial_with(self.home / "bin/bessemer")
+
+    def test_the_debian_package_runs_the_tutorial(self):
+        run("dpkg-deb", "--extract", package("*.deb"), self.home)
+        self.follow_tutorial_with(self.home / "usr/bin/bessemer")
+
     def test_the_npm_tarball_deploys_and_submits(self):
+        self.install_wheels()
         self.start_cluster()
         self.sh(f"bessemer init node; npm install --offline --no-audit {package('*.tgz')}", "app")
         self.sh("bessemer deploy", "app")
