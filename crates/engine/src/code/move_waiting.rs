@@ -4,7 +4,7 @@
 //! their ids, due times and places, and the cost does not depend on their number.
 
 use bessemer_model::work::CodeRef;
-use bessemer_model::{Effect, ProjectId, Quota, WorkOutcome};
+use bessemer_model::{Effect, Millis, ProjectId, Quota, WorkOutcome};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
@@ -13,8 +13,9 @@ use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::read_backlog::pins;
 use crate::state::State;
-use crate::tables::code;
+use crate::tables::code::{self, RevisionRow};
 use crate::tables::code_move::Move;
+use crate::tables::task::TaskRow;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -51,16 +52,36 @@ pub(super) fn change(state: &mut State, code: &mut OpenCode, quota: &Quota) -> R
         state.effects.add(Effect::TasksWaiting);
     }
     let target = newest(state, code)?;
-    let moved = Move {
-        revision,
-        tasks,
-        timeout: defaults::timeout(state, &target, quota.inherited_timeout())?,
-        memory_mib: target.settings.defaults.memory_mib.unwrap_or(0),
-        retries: target.settings.retries,
-        retry_delay: target.settings.retry_delay,
-    };
+    let timeout = defaults::timeout(state, &target, quota.inherited_timeout())?;
+    let moved = Move { tasks, ..to_newest(code, &target, timeout) };
     code.row.moved = Some(moved);
     Ok(moved)
+}
+
+/// Moves one task that pins no revision. It must not be counted for one.
+pub(crate) fn move_one(state: &State, code: &OpenCode, row: &mut TaskRow) -> Result<(), Fault> {
+    if row.revision == code.row.revision {
+        return Ok(());
+    }
+    let (target, mut timeout) = (newest(state, code)?, row.timeout);
+    if let Some(project) = &target.project
+        && let Some(project) = state.find_project(project)?
+    {
+        timeout = defaults::timeout(state, &target, state.quota(&project).inherited_timeout())?;
+    }
+    to_newest(code, &target, timeout).apply(row);
+    Ok(())
+}
+
+fn to_newest(code: &OpenCode, newest: &RevisionRow, timeout: Millis) -> Move {
+    Move {
+        revision: code.row.revision,
+        tasks: 0,
+        timeout,
+        memory_mib: newest.settings.defaults.memory_mib.unwrap_or(0),
+        retries: newest.settings.retries,
+        retry_delay: newest.settings.retry_delay,
+    }
 }
 
 fn tell(Move { revision, tasks, .. }: Move) -> WorkOutcome {

@@ -25,6 +25,19 @@ pub(crate) struct Move {
 }
 
 impl Move {
+    /// Gives a task this revision and its settings.
+    pub fn apply(self, task: &mut TaskRow) {
+        task.revision = self.revision;
+        (task.memory_mib, task.retry_delay) = (self.memory_mib, self.retry_delay);
+        if task.flow.inherits_timeout {
+            task.timeout = self.timeout;
+        }
+        // A retry keeps what is left, and a message is retried by its queue.
+        if task.retry == 0 && task.source.is_none() {
+            task.retries_left = self.retries;
+        }
+    }
+
     pub fn put(writer: &mut Writer, moved: Move) {
         writer.var(moved.revision.into());
         writer.var(moved.tasks);
@@ -61,18 +74,8 @@ impl CodeRow {
 
     /// Updates the row of a task that was moved. No index or counter depends on what it changes.
     pub fn apply_move(&self, task: &mut TaskRow) {
-        let Some(to) = self.moved.filter(|to| task.revision < to.revision && task.is_movable())
-        else {
-            return;
-        };
-        task.revision = to.revision;
-        (task.memory_mib, task.retry_delay) = (to.memory_mib, to.retry_delay);
-        if task.flow.inherits_timeout {
-            task.timeout = to.timeout;
-        }
-        // A retry keeps what is left, and a message is retried by its queue.
-        if task.retry == 0 && task.source.is_none() {
-            task.retries_left = to.retries;
+        if let Some(to) = self.moved.filter(|to| task.revision < to.revision && task.is_movable()) {
+            to.apply(task);
         }
     }
 }

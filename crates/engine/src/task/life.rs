@@ -12,7 +12,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
 use crate::code::limits;
-use crate::code::put::newest;
+use crate::code::move_waiting::move_one;
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::pool::aim;
@@ -285,9 +285,7 @@ pub(super) fn end_delay(
     code.row.apply_move(row);
     row.state = TaskState::Waiting;
     if std::mem::take(&mut row.flow.is_unpinned) {
-        suspension::follow_newest(state, code, row)?;
-        row.revision = code.row.revision;
-        row.memory_mib = newest(state, code)?.settings.defaults.memory_mib.unwrap_or(0);
+        move_one(state, code, row)?;
         need(state, row, 1)?;
     }
     wait(state, code, id, row)

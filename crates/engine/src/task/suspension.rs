@@ -8,8 +8,7 @@ use bessemer_model::work::{Ran, TaskState, Took};
 use bessemer_model::{Millis, TaskId};
 
 use crate::apply::work::OpenCode;
-use crate::code::defaults;
-use crate::code::put::newest;
+use crate::code::move_waiting::move_one;
 use crate::fault::Fault;
 use crate::pool::aim;
 use crate::reference::link;
@@ -90,22 +89,7 @@ pub(super) fn follow_newest(
         return Ok(());
     }
     row.flow.is_unpinned = matches!(row.state, TaskState::Delayed { .. });
-    if row.flow.is_unpinned || row.revision == code.row.revision {
-        return Ok(());
-    }
-    let revision = newest(state, code)?;
-    let settings = &revision.settings;
-    row.revision = code.row.revision;
-    row.memory_mib = settings.defaults.memory_mib.unwrap_or(0);
-    row.retry_delay = settings.retry_delay;
-    if row.flow.inherits_timeout
-        && let Some(project) = &revision.project
-        && let Some(project) = state.find_project(project)?
-    {
-        let inherited = state.quota(&project).inherited_timeout();
-        row.timeout = defaults::timeout(state, &revision, inherited)?;
-    }
-    Ok(())
+    if row.flow.is_unpinned { Ok(()) } else { move_one(state, code, row) }
 }
 
 /// Resumes the task if it is suspended for the wait `name`, which has just got its outcome.

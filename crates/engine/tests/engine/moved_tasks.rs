@@ -71,6 +71,22 @@ fn the_revision_for_the_retry_of_a_running_task_stays() {
     world.assert_invariants("after a manual retry");
 }
 
+#[test]
+fn a_task_that_takes_the_newest_revision_takes_its_retries() {
+    let sleep = "submit job a | join a 1 | place t1@a/1 | await t1.1 go 8d | report t1.1@a/1 lost";
+    for (wait, attempt) in [(sleep, 2), ("submit job a+8d | join a 1", 1)] {
+        for (before, after) in [(0, 2), (3, 0)] {
+            let mut world = World::new();
+            say_all(&mut world, &format!("code job retries={before} | {wait}"));
+            say_all(&mut world, &format!("code job retries={after}"));
+            pass(&mut world, Millis::from_secs(9 * 86_400));
+            say_all(&mut world, &format!("place t1@a/1 | report t1.{attempt}@a/1 error"));
+            world.assert_invariants(wait);
+            assert_eq!(tasks(&world).len() == 2, after > 0, "{wait}: {before} to {after} retries");
+        }
+    }
+}
+
 fn random_line(world: &mut World, chance: &mut Chance) -> String {
     let payload = chance.pick(&["a", "a+1s", "a+9d", "a~1s", "a@k", "a&&u", "a*2"]);
     let (tasks, number) = (tasks(world), chance.below(12));

@@ -188,7 +188,7 @@ fn suspended_tasks_block_no_upload_and_their_runs_follow_the_newest_revision() {
     }
     say_all(&mut world, "cancel t2 | again t2 | signal t1 go a | place t1@a/1");
     assert_eq!(view(&world, "t1").revision, uploads);
-    say_all(&mut world, "code job | report t1.2@a/1 lost | place t1@a/1");
+    say_all(&mut world, "code job retries=2 | report t1.2@a/1 lost | place t1@a/1");
     assert_eq!(view(&world, "t1").revision, uploads + 1);
     say_all(&mut world, "code job | report t1.3@a/1 error | task t1");
     assert_eq!(view(&world, &format!("t{}", uploads + 2)).revision, uploads + 2);
