@@ -109,7 +109,8 @@ impl fmt::Display for Refusal {
             | Refusal::NotMessageId(why)
             | Refusal::TaskFailed(why) => f.write_str(why),
             Refusal::NoResult => f.write_str(
-                "The task has no result: it has not ended, or it did not write $RESULT_FILE",
+                "The task has no result: it has not ended, it failed, or it did not write \
+                 $RESULT_FILE. If it was retried, use the id in its field `again`",
             ),
             Refusal::Signature(error) => error.fmt(f),
             Refusal::ProviderUnavailable => f.write_str(

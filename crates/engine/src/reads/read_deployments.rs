@@ -42,7 +42,11 @@ pub enum LeftReason {
     /// A later deployment did this to it.
     Later(ChangeAction),
     SecretChanged,
-    OnWorkers,
+    /// Workers ran it in the target deployment, run it now, or both.
+    OnWorkers {
+        then: bool,
+        now: bool,
+    },
     /// It was deleted, or left the application.
     CodeGone,
     RevisionGone(u32),
@@ -177,8 +181,10 @@ impl History {
             return Ok(Err(LeftReason::CodeGone));
         };
         let old = read_work::revision(view, now.id, then.revision)?;
-        if now.settings.on_workers || old.as_ref().is_some_and(|old| old.settings.on_workers) {
-            return Ok(Err(LeftReason::OnWorkers));
+        let is_on_workers = now.settings.on_workers;
+        let was_on_workers = old.as_ref().map_or(is_on_workers, |old| old.settings.on_workers);
+        if is_on_workers || was_on_workers {
+            return Ok(Err(LeftReason::OnWorkers { then: was_on_workers, now: is_on_workers }));
         }
         let Some(old) = old else { return Ok(Err(LeftReason::RevisionGone(then.revision))) };
         // The tag may have moved to the very image that the user is leaving.

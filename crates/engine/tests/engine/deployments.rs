@@ -99,7 +99,8 @@ fn a_plan_names_the_functions_that_it_cannot_restore() {
     deploy(&mut world, "code a");
     deploy(&mut world, &["code a"; 25].join(" | "));
     say_all(&mut world, "lock shop x 0s -code:c");
-    let expected = [LeftReason::RevisionGone(1), LeftReason::OnWorkers, LeftReason::CodeGone];
+    let on_workers = LeftReason::OnWorkers { then: true, now: true };
+    let expected = [LeftReason::RevisionGone(1), on_workers, LeftReason::CodeGone];
     assert_eq!(left(plan(&world, 1)), expected);
 }
 

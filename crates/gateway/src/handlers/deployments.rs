@@ -95,7 +95,13 @@ fn explained(reason: &LeftReason, target: u64) -> String {
         LeftReason::SecretChanged => {
             format!("set after deployment {target}; earlier values are not kept")
         }
-        LeftReason::OnWorkers => {
+        LeftReason::OnWorkers { then: false, .. } => {
+            format!("taken over by `bessemer worker`; {redeploy} with --take-over")
+        }
+        LeftReason::OnWorkers { now: false, .. } => {
+            "taken over by `deploy`; start the earlier workers with --apply --take-over".into()
+        }
+        LeftReason::OnWorkers { .. } => {
             "registered by `bessemer worker`; start the earlier workers with --apply".into()
         }
         LeftReason::CodeGone => {
@@ -149,7 +155,7 @@ impl Handler for RollbackApplicationRequest {
         });
         let is_expected = |reason: &LeftReason| match reason {
             LeftReason::Later(_) | LeftReason::SecretChanged => true,
-            LeftReason::OnWorkers => !plan.codes.is_empty(),
+            LeftReason::OnWorkers { .. } => !plan.codes.is_empty(),
             LeftReason::CodeGone
             | LeftReason::RevisionGone(_)
             | LeftReason::SecretMissing(_)
