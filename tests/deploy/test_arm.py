@@ -71,8 +71,8 @@ def test_all_packages_have_the_same_program(tmp_path):
         programs.add(wheel.read(name))
     assert len(programs) == 1
     depends = run("dpkg-deb", "--field", deb, "Depends").stdout
-    assert {"libc6", "libstdc++6"} <= set(re.split(r"[\s,:]", depends))
-    assert "cross" not in depends
+    names = {entry.split()[0] for entry in depends.split(",")}
+    assert names == {"passwd", "libc6", "libgcc-s1", "libstdc++6"}
 
 
 def test_the_program_and_its_static_shim_allow_64_kib_pages(tmp_path):
