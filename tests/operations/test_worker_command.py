@@ -153,8 +153,8 @@ class Running(WorkerTest):
             self.assertEqual((found := self.ended(task))["state"], "timed_out", found)
             self.assertRegex(self.run_cli("task", "logs", task).stdout, expected[code])
 
-    def refused_rollback(self) -> str:
-        done = self.bessemer("app", "rollback", "shop", status=1)
+    def refused_rollback(self, to: int) -> str:
+        done = self.bessemer("app", "rollback", "shop", "--to", str(to), status=1)
         return done.stdout + done.stderr
 
     def check_take_over_and_stacks(self, **expected: str) -> None:
@@ -164,11 +164,11 @@ class Running(WorkerTest):
         worker.stop()
         self.assertIn("--take-over", self.bessemer("deploy", status=2).stderr)
         self.bessemer("deploy", "--take-over")
-        self.assertIn("workers with --apply --take-over", self.refused_rollback())
+        self.assertIn("workers with --apply --take-over", self.refused_rollback(1))
         self.check_stacks(**expected)
         self.assertEqual(self.start().prints("--take-over").process.wait(60), 2)
         self.start("--take-over").ready()
-        self.assertIn("deploy the earlier commit with --take-over", self.refused_rollback())
+        self.assertIn("deploy the earlier commit with --take-over", self.refused_rollback(2))
         self.assertEqual(self.result(self.submit("look"))["cwd"], str(self.work))
         (self.work / "bessemer.app.toml").write_text('name = "shop"')
         self.assertIn("0 deleted", self.output("deploy", "--prune"))
