@@ -107,7 +107,7 @@ test_compose() {
 test_cargo_install() { deploy_unittest cargo_install 7200; }
 
 cmd_deploy_test() {
-  local build=yes pack=yes names=() name
+  local build=yes pack=yes names=() name seconds
   while [ $# -gt 0 ]; do
     case "$1" in
       --binary) build=no; package_option "$1" "${2:-}"; shift ;;
@@ -122,6 +122,11 @@ cmd_deploy_test() {
   done
   [ "${#names[@]}" -gt 0 ] || names=("${DEPLOY_TESTS[@]}")
   mkdir -p "$WORK"
+  if [ "${names[*]}" = cargo-install ]; then
+    # It builds its own RocksDB and binary, and installs the SDK from git.
+    ROCKSDB_LIB_DIR=unused setup build
+    build=no pack=no
+  fi
   if [ "$build" = yes ]; then setup build; build_optimized; fi
   if [ "$pack" = yes ]; then
     setup_package
@@ -129,7 +134,10 @@ cmd_deploy_test() {
     PACKAGES=$WORK/packages
     must_step "make packages" 60 make_packages
   fi
-  for name in "${names[@]}"; do step "deploy: $name" 240 "test_${name//-/_}"; done
+  for name in "${names[@]}"; do
+    read -r _ seconds _ < <(nightly_row "${name/#vm/cgroup-v2}")
+    step "deploy: $name" "$seconds" "test_${name//-/_}"
+  done
   finish
 }
 

@@ -92,7 +92,7 @@ class Tutorial(sdks.User):
     def test_the_wheels_run_the_tutorial(self):
         # Python is this machine's, so pip must be told to accept the wheel's platform.
         tag = package("*_server-*.whl").stem.split("-")[-1]
-        self.sh("python3 -m venv venv; pip install packages/*-any.whl")
+        self.install_sdk()
         self.sh(f"pip install --no-deps --platform {tag} --target server packages/*_server-*.whl")
         program = (self.home / "server/bin/bessemer").rename(self.home / "venv/bin/bessemer")
         self.env["BESSEMER_DIR"] = directory = str(self.home / "cluster")

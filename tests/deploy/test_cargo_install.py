@@ -8,6 +8,10 @@ from package_support import QUEUE_AND_TASK, ROOT, free_ports, own_environment, r
 
 
 class CargoInstall(sdks.User):
+    def install_sdk(self):
+        """From the same repository, so this test needs no packages."""
+        self.install_sdk_from_git()
+
     def test_it_builds_outside_the_checkout(self):
         if not (ROOT / ".git").exists():
             self.skipTest("not a git checkout")

@@ -22,7 +22,7 @@ class User(unittest.TestCase):
 
     def setUp(self):
         self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.home / "packages").symlink_to(package("*-any.whl").parent)
+        (self.home / "packages").symlink_to(os.environ["BESSEMER_PACKAGES"])
         (self.home / "app").mkdir()
         path = f"{self.home}/venv/bin:{os.environ['PATH']}"
         self.env = {"HOME": str(self.home), "PATH": path, "PIP_NO_INDEX": "1"}
@@ -34,6 +34,17 @@ class User(unittest.TestCase):
     def install_wheels(self):
         self.sh(blocks(TUTORIAL, "## Install")[0])
 
+    def install_sdk(self):
+        self.sh("python3 -m venv venv; pip install packages/*-any.whl")
+
+    def install_sdk_from_git(self):
+        self.sh("python3 -m venv venv")
+        command = blocks(INSTALL, "## SDKs")[1]
+        command = command.replace("https://example.com/bessemer.git", ROOT.as_uri())
+        # With the user's pip settings, because it downloads the build backend.
+        env = os.environ | {"PATH": self.env["PATH"], "PYTHONPATH": ""}
+        run(*readme.INTERPRETERS["sh"], command, env=env, cwd=self.home)
+
     def follow_tutorial(self, adapt=str):
         examples, _ = readme.parse(TUTORIAL, adapt((ROOT / TUTORIAL).read_text()))
         self.assertIn("failover.py", examples[-1].code)
@@ -42,8 +53,8 @@ class User(unittest.TestCase):
                 self.assertIsNone(wrong, example.place)
 
     def follow_tutorial_with(self, program):
-        """With the SDK's wheel, and a program that was installed in another way."""
-        self.sh("python3 -m venv venv; pip install packages/*-any.whl")
+        """With the SDK, and a program that was not installed by pip."""
+        self.install_sdk()
         (self.home / "venv/bin/bessemer").symlink_to(program)
         self.start_cluster()
         self.follow_tutorial()
@@ -82,11 +93,7 @@ class Installed(User):
     def test_the_sdk_installs_from_a_git_url(self):
         if not (ROOT / ".git").exists():
             self.skipTest("the sources are not a git repository")
-        self.sh("python3 -m venv venv")
-        command = blocks(INSTALL, "## SDKs")[1]
-        # With the user's pip settings, because it downloads the build backend.
-        self.env = os.environ | {"PATH": self.env["PATH"], "PYTHONPATH": ""}
-        self.sh(command.replace("https://example.com/bessemer.git", ROOT.as_uri()))
+        self.install_sdk_from_git()
         sdk = json.loads(self.sh("python3 -m bessemer.describe"))["sdk"]
         self.assertIn(f"{self.home}/venv/", sdk["path"])
 

@@ -178,6 +178,21 @@ class LongRunsTest(unittest.TestCase):
             with self.subTest(command):
                 self.assertEqual(self.shell(f"{stub}; main {command}"), expected)
 
+    def test_deploy_test_builds_and_packs_only_for_tests_that_need_it(self):
+        stub = """
+        setup_package() { :; }
+        build_optimized() { echo build; }
+        make_packages() { echo pack; }
+        deploy_unittest() { echo "$1"; }
+        require_packages() { :; }
+        """
+        for names, expected in {
+            "cargo-install": ["cargo_install"],
+            "packages cargo-install": ["build", "pack", "packages", "cargo_install"],
+        }.items():
+            with self.subTest(names):
+                self.assertEqual(self.shell(f"{stub} main deploy-test {names}"), expected)
+
     @pytest.mark.slow
     def test_every_step_and_benchmark_loads(self):
         lines = sorted(set(self.shell(DRY_RUN)))
