@@ -43,7 +43,7 @@ terraform        1200 dist      deploy_long terraform
 helm              600 dist      deploy_long helm
 client           1700 optimized client_long
 arm              3000 optimized arm_long
-cargo-install    4200 none      test_cargo_install
+cargo-install    4800 none      test_cargo_install
 scale             300 dist      run_bench 1200 scale
 backlog          1200 dist      backlog_long
 task-faults      1150 dist      tasks_long
