@@ -22,6 +22,12 @@ def lines(path):
     return {(task, int(attempt)): float(began) for began, task, attempt in rows}
 
 
+def all_runners_active(cluster: clusters.Cluster) -> bool:
+    response = clusters.request(cluster.urls[0], "GET", "/v1/runners", cluster.info["admin_token"])
+    runners = response.body["runners"] if response.status == 200 else []
+    return sum(runner["state"] == "active" for runner in runners) == len(cluster.urls)
+
+
 def one_round(cluster, victim, starts):
     """Kills `victim`; gives how many seconds later each of its tasks has begun again."""
     project, token = f"/v1/projects/{cluster.info['project_id']}", cluster.info["token"]
@@ -33,10 +39,14 @@ def one_round(cluster, victim, starts):
             raise clusters.Failed(f"{method} {path}: {answer}")
         return answer.body
 
+    # A node serves requests before its runner has joined.
+    clusters.wait_until("all runners are active", 30, lambda: all_runners_active(cluster))
     ids = ask("POST", "/tasks", {"tasks": [{"code": "long"}] * TASKS})["ids"]
     clusters.wait_until("all run", 30, lambda: all((task, 1) in lines(starts) for task in ids))
     runners = {task: ask("GET", f"/tasks/{task}")["attempts"][0]["runner"] for task in ids}
     moved = [task for task in ids if runners[task] == f"node-{victim}"]
+    if not moved:
+        raise clusters.Failed(f"node {victim} has no task to recover: {runners}")
     cluster.kill(victim)
     died_at = time.time()
     clusters.wait_recovered("they run again", AGAIN_S_MAX, lambda: all((task, 2) in lines(starts) for task in moved))
@@ -49,16 +59,15 @@ def one_round(cluster, victim, starts):
 
 
 def run(options):
-    cluster = clusters.Cluster(options.binary, options.dir / "cluster", fresh=True, restart=False)
     starts, times = options.dir.absolute() / "starts", []
-    starts.unlink(missing_ok=True)
+    command = f'echo "$(date +%s.%N) $TASK_ID $TASK_ATTEMPT" >> {starts}; exec sleep 600'
     for number in range(options.rounds):
-        with cluster:
-            if number == 0:
-                command = f'echo "$(date +%s.%N) $TASK_ID $TASK_ATTEMPT" >> {starts}; exec sleep 600'
-                env = {**clusters.own_environment(), "BESSEMER_DIR": str(cluster.directory)}
-                subprocess.run([options.binary, "code", "upload", "long", "--command", command], env=env, check=True,
-                               capture_output=True, timeout=30)
+        starts.unlink(missing_ok=True)
+        # A restarted cluster could list a runner as active from its previous lease.
+        with clusters.Cluster(options.binary, options.dir / "cluster", fresh=True, restart=False) as cluster:
+            env = {**clusters.own_environment(), "BESSEMER_DIR": str(cluster.directory)}
+            subprocess.run([options.binary, "code", "upload", "long", "--command", command], env=env, check=True,
+                           capture_output=True, timeout=30)
             times += one_round(cluster, number % 3 + 1, starts)
     times.sort()
     at = lambda percent: round(times[-(-len(times) * percent // 100) - 1], 1)  # noqa: E731
