@@ -104,6 +104,25 @@ class Incident(ApplicationTest):
         expect(page.get_by_role("main").locator(".tone-bad, .text-bad")).to_have_count(0)
 
 
+class NothingToRestore(ApplicationTest):
+    def test_a_rollback_without_effect_is_not_reported_as_done(self) -> None:
+        self.deploy("true")
+        self.deploy("false")
+        page = self.open("applications/shop", role="member")
+        self.button("Roll back").click()
+        expect(self.rows("Changes of the rollback")).to_contain_text(["charge"])
+        self.api("DELETE", "codes/charge")
+        self.confirm("Roll back to #1")
+        expect(self.dialog().get_by_role("status")).to_have_text("Nothing was restored.")
+        expect(self.dialog()).not_to_contain_text("Rolled back")
+
+        page.reload()
+        self.button("Roll back").click()
+        expect(self.dialog()).to_contain_text("can restore nothing")
+        expect(self.dialog().locator(".notice")).to_contain_text("charge")
+        expect(self.dialog().get_by_role("button", name="Roll back to #1")).to_be_disabled()
+
+
 class History(ApplicationTest):
     def test_a_rollback_names_what_it_leaves_and_follows_running_tasks(self) -> None:
         gate = self.source / "gate"

@@ -46,6 +46,9 @@ function useScope(project, rollback) {
   return { project, codes, sinceMs: rollback?.failed_since_ms ?? 0 };
 }
 
+/** Without such functions there is also no task to move or retry. @param {Rollback} rollback */
+const hasEffect = ({ changes, codes }) => changes.length > 0 || codes.length > 0;
+
 /** @param {{rollback: Rollback}} props */
 function Left({ rollback: { left, partial } }) {
   if (left.length === 0) return null;
@@ -90,6 +93,9 @@ function Preview({ project, rollback }) {
   const { moved, waiting_on_older_revisions: waiting } = rollback;
   // Counting can take a while, and must not delay the rollback.
   const failed = usePoll((signal) => countFailures(scope, signal), [rollback]).data;
+  const unchanged = hasEffect(rollback)
+    ? "Nothing that a rollback restores differs from that deployment."
+    : "A rollback can restore nothing from that deployment.";
   const denied = rollback.codes.length - scope.codes.length;
   /** @param {number | undefined} count @param {string} noun */
   const some = (count, noun) => (count ? plural(count, noun) : `any ${noun}s`);
@@ -101,7 +107,7 @@ function Preview({ project, rollback }) {
     { className: "stack" },
     rollback.changes.length > 0
       ? h(Changes, { label: "Changes of the rollback", changes: rollback.changes, all: true })
-      : h("p", null, "Nothing that a rollback restores differs from that deployment."),
+      : h("p", null, unchanged),
     h(Left, { rollback }),
     h(Paused, { project, rollback }),
     moved > 0 &&
@@ -156,10 +162,13 @@ function Outcome({ project, name, rollback, retry, onClose }) {
     running > 0
       ? `Waiting for ${plural(running, "task")} still running the replaced code.`
       : "Retrying failed tasks.";
-  const done = `${rollback.partial ? "Part of deployment" : "Deployment"} #${rollback.restored} is restored.`;
+  const part = rollback.partial ? "Part of deployment" : "Deployment";
+  const [title, done] = hasEffect(rollback)
+    ? [`Rolled back ${name}`, `${part} #${rollback.restored} is restored.`]
+    : [`${name} is unchanged`, "Nothing was restored."];
   return h(
     Dialog,
-    { title: `Rolled back ${name}`, onClose },
+    { title, onClose },
     h("p", { role: "status" }, end ? done : `${doing} Closing this dialog stops the retries.`),
     h(KeyValues, {
       items: [
@@ -216,7 +225,7 @@ export function RollbackDialog({ project, name, target, onClose }) {
         ".",
       ),
       submit: `Roll back to #${target.number}`,
-      disabled: !preview.data || Boolean(preview.error),
+      disabled: !preview.data || Boolean(preview.error) || !hasEffect(preview.data),
       wide: true,
       onSubmit,
       onClose,
