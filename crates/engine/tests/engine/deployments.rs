@@ -105,6 +105,17 @@ fn a_plan_names_the_functions_that_it_cannot_restore() {
 }
 
 #[test]
+fn workers_that_followed_the_only_deploy_are_named_instead_of_a_target() {
+    let mut world = World::new();
+    let refusal = |world: &World| history(world, "shop").unwrap().target(0).err().unwrap();
+    deploy(&mut world, "code a");
+    assert!(refusal(&world).to_string().contains("no earlier deployment"));
+    say_all(&mut world, "lock shop x 9s worker=start | code a workers");
+    say_all(&mut world, "renew shop x 0s worker=done");
+    assert!(refusal(&world).to_string().contains("Workers made the latest change to shop"));
+}
+
+#[test]
 fn a_large_report_keeps_its_triggers() {
     let mut changes = vec![change(ResourceKind::Code); 9_999];
     changes.push(change(ResourceKind::Route));
