@@ -142,6 +142,17 @@ class OwnNodes(ClusterTest):
         self.assertEqual(status(first, "/ui/session", session), 200)
         self.assertEqual(status(first, "/ui/api/v1/cluster", session), 200)
 
+    def test_the_link_skips_a_stopped_node(self) -> None:
+        stopped, running = self.create_nodes(2)
+        for node in self.nodes:
+            node.start()
+        self.wait_ready()
+        stopped.kill()
+        flags = ["--url", f"{stopped.url},{running.url}", "--token", ADMIN_TOKEN]
+        for project in [], ["--project", "shop"]:
+            link = bessemer("console", *flags, *project).stdout
+            self.assertEqual(link.partition("/ui/#")[0], running.url, project)
+
     def test_the_link_of_a_development_cluster_signs_in_over_tls(self) -> None:
         directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-"))
         self.addCleanup(shutil.rmtree, directory, ignore_errors=True)

@@ -114,6 +114,11 @@ impl Session {
         &self.project
     }
 
+    /// The node that responded last, or else the first.
+    pub fn address(&self) -> &str {
+        &self.addresses[self.current]
+    }
+
     /// Tries each node only once per request, for a caller with a retry loop of its own.
     pub fn without_retries(self) -> Session {
         Session { retries: false, ..self }

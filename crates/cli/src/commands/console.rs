@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use bessemer_wire_core::v1::GetProjectRequest;
+use bessemer_wire_core::v1::{GetProjectRequest, ListProjectsRequest};
 
 use super::output::print;
 use super::what::warn;
@@ -37,19 +37,21 @@ pub fn link(base: &str, token: &str, project: Option<&str>) -> String {
 pub async fn run(args: &ConsoleArgs) -> anyhow::Result<()> {
     let target = args.access.target()?;
     let token = if args.admin { target.admin_token()? } else { target.token()? };
-    let mut project = None;
-    if let Ok(session) = target.session() {
-        // This turns a project's name into its id. The link is useful also while that fails.
-        let mut session = session.without_retries();
+    let session = target.session().unwrap_or_else(|_| target.session_with(&token));
+    let mut session = session.without_retries();
+    // This finds a running node, and turns a project's name into its id. The link is useful also
+    // while that fails.
+    if session.project().is_empty() {
+        let _ = session.call(ListProjectsRequest { stale: true, ..Default::default() }).await;
+    } else {
         let _ = session.call(GetProjectRequest { stale: true, ..Default::default() }).await;
-        project = Some(session.project().to_owned());
     }
-    let address = &target.addresses[0];
+    let (address, project) = (session.address(), Some(session.project()));
     let is_local = ["127.", "localhost:", "[::1]"].iter().any(|host| address.starts_with(host));
     if !is_tls(address) && !is_local {
         warn("the URL is not https, so the token and the session travel in clear text");
     }
-    let link = link(&url(address), &token, project.as_deref());
+    let link = link(&url(address), &token, project.filter(|id| !id.is_empty()));
     match args.access.json {
         true => print(serde_json::json!({ "url": link })),
         false => print(&link),
