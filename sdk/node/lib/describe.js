@@ -38,7 +38,9 @@ function findModule(name) {
   const file = EXTENSIONS.map((extension) => base + extension).find(existsSync);
   const at = { file: name, line: 1 };
   if (!file || path.startsWith("../") || (path !== base && !existsSync(path))) {
-    throw failure(at, "The application has no such module. Check `modules` in the manifest.");
+    throw new Error(
+      `${name}: The application has no such module. Check the path, which is relative to its directory.`,
+    );
   }
   if (path !== base && path !== file) {
     throw failure(at, `A runner would load ${file} instead. Name that module, or rename one.`);

@@ -114,7 +114,7 @@ test("describe ends a failure with its file and line", (t) => {
       { "tasks.mjs": `export const a = task("a", Date);\n${call};` },
       /^tasks.mjs:3: .*`bessemer deploy` is importing/,
     ]),
-    [{}, /no such module/],
+    [{}, /tasks.mjs: .*no such module. Check the path/],
   ]) {
     const { status, stderr } = describeFiles(t, files);
     assert.match(stderr.trim().split("\n").at(-1), expected);
