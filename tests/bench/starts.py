@@ -64,7 +64,14 @@ class Docker(http.client.HTTPConnection):
         return made["Id"], (time.monotonic() - began) * 1000
 
     def remove(self, container):
-        self.ask("DELETE", f"/containers/{container}?force=true")
+        path = f"/containers/{container}?force=true"
+        try:
+            self.ask("DELETE", path)
+        except clusters.Failed as error:
+            # Docker refuses if the container exits just before it is killed.
+            if "is not running" not in str(error):
+                raise
+            self.ask("DELETE", path)
 
 
 def per_minute(socket_path, network, at_once, count):
