@@ -124,11 +124,12 @@ impl History {
     pub fn target(&self, number: u64) -> Result<&DeploymentRow, Rejection> {
         let ApplicationRow { name, rollback_to, .. } = &self.application;
         let number = if number == 0 { *rollback_to } else { number };
-        let ends_with_workers = matches!(&self.entries[..], [_, .., last] if last.report.kind == DeploymentKind::Worker);
+        // A single entry has no predecessor, whoever made it.
+        let latest = self.entries.iter().skip(1).next_back().map(|entry| entry.report.kind);
         let fact = match self.entries.iter().find(|entry| entry.number == number) {
             Some(entry) if entry.report.complete => return Ok(entry),
             Some(_) => format!("Deployment {number} of {name} is incomplete"),
-            None if number == 0 && ends_with_workers => {
+            None if number == 0 && latest == Some(DeploymentKind::Worker) => {
                 return Err(Rejection::setting(format!(
                     "Workers made the latest change to {name}, and a rollback cannot undo it. Start \
                      the earlier workers with --apply, or deploy the earlier commit with --take-over"

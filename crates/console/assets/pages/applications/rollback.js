@@ -46,7 +46,7 @@ function useScope(project, rollback) {
   return { project, codes, sinceMs: rollback?.failed_since_ms ?? 0 };
 }
 
-/** Without such functions there is also no task to move or retry. @param {Rollback} rollback */
+/** Whether it changes anything, or may move or retry tasks. @param {Rollback} rollback */
 const hasEffect = ({ changes, codes }) => changes.length > 0 || codes.length > 0;
 
 /** @param {{rollback: Rollback}} props */
