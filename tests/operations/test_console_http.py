@@ -41,6 +41,11 @@ def status(node: Node, path: str, headers: dict[str, str]) -> int:
     return fetch(node.url, "GET", path, headers=headers).status
 
 
+def without_dev_cluster(directory: pathlib.Path) -> dict[str, str]:
+    """Variables that keep a developer's own cluster from supplying a default project."""
+    return {"XDG_DATA_HOME": str(directory)}
+
+
 class ThreeNodes(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
@@ -102,6 +107,14 @@ class ThreeNodes(unittest.TestCase):
         self.assertIn("authentication failed", node.log())
         self.assertNotIn("a-mistyped-token", node.log())
 
+    def test_a_link_without_a_project_causes_no_denial(self) -> None:
+        node, name = self.nodes[0], "bessemer_auth_denials_total"
+        before = node.metric(name)
+        env = without_dev_cluster(self.cluster.directory)
+        link = bessemer("console", "--url", node.url, "--token", self.token, env=env).stdout
+        self.assertEqual(link, f"{node.url}/ui/#token={self.token}\n")
+        self.assertEqual(node.metric(name), before)
+
     def test_a_change_is_audited_as_the_token_that_signed_in(self) -> None:
         session = session_of(sign_in(self.nodes[1].url, self.token))
         reply = fetch(self.nodes[1].url, "PUT", f"{API}/queues/audited", b"{}", session)
@@ -149,8 +162,9 @@ class OwnNodes(ClusterTest):
         self.wait_ready()
         stopped.kill()
         flags = ["--url", f"{stopped.url},{running.url}", "--token", ADMIN_TOKEN]
+        env = without_dev_cluster(self.directory)
         for project in [], ["--project", "shop"]:
-            link = bessemer("console", *flags, *project).stdout
+            link = bessemer("console", *flags, *project, env=env).stdout
             self.assertEqual(link.partition("/ui/#")[0], running.url, project)
 
     def test_the_link_of_a_development_cluster_signs_in_over_tls(self) -> None:

@@ -142,6 +142,11 @@ impl Session {
         parse::<O>(&self.send(request, "", Transfer::None).await?)
     }
 
+    /// Reaches any running node. It needs neither a permission nor a quorum.
+    pub async fn ping(&mut self) -> anyhow::Result<()> {
+        self.retry("GET", "/livez", Vec::new(), Repeat::Read, &Transfer::None).await.map(drop)
+    }
+
     /// Creates a revision with `package`, which is streamed as a multipart form.
     pub async fn upload(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use bessemer_wire_core::v1::{GetProjectRequest, ListProjectsRequest};
+use bessemer_wire_core::v1::GetProjectRequest;
 
 use super::output::print;
 use super::what::warn;
@@ -42,7 +42,7 @@ pub async fn run(args: &ConsoleArgs) -> anyhow::Result<()> {
     // This finds a running node, and turns a project's name into its id. The link is useful also
     // while that fails.
     if session.project().is_empty() {
-        let _ = session.call(ListProjectsRequest { stale: true, ..Default::default() }).await;
+        let _ = session.ping().await;
     } else {
         let _ = session.call(GetProjectRequest { stale: true, ..Default::default() }).await;
     }
