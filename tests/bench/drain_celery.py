@@ -12,7 +12,7 @@ app.conf.task_acks_late = True
 if not url:
     import bessemer.celery
 
-    bessemer.celery.install(app)
+    bessemer.celery.install(app, defaults="0.5")
 
 
 def work(number: int, seconds: float) -> int:

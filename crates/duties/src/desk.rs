@@ -35,6 +35,9 @@ use crate::placer::of_no_project;
 use crate::spans::add_trace;
 use crate::task_tokens::TaskTokens;
 
+/// Tells a task that its result may carry a successor.
+const SUCCESSOR_VARIABLE: &str = "BESSEMER_SUCCESSOR";
+
 /// One group's desk on one node.
 #[derive(Clone)]
 pub struct Desk {
@@ -100,7 +103,15 @@ impl Desk {
 
     /// Adapts a job of `read_job` to the cluster version, which cannot be read during a `find`.
     pub fn for_cluster_version(&self, mut job: Job) -> Job {
-        job.may_defer_start &= self.group.cluster().version >= ClusterVersion::V3;
+        let version = self.group.cluster().version;
+        job.may_defer_start &= version >= ClusterVersion::V3;
+        if version >= ClusterVersion::V5
+            && job.settings.on_workers
+            && job.settings.on_abort.is_some()
+            && let Some(warm) = &mut job.warm
+        {
+            warm.variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
+        }
         job
     }
 

@@ -324,8 +324,8 @@ fn attribute(v1::JobAttribute { name, data_type, value }: v1::JobAttribute) -> A
 }
 
 fn result_of(result: TaskResult) -> v1::AttemptResult {
-    let TaskResult { body, status, content_type, headers, failed_messages: _, retry_hints: _ } =
-        result;
+    // The other fields are set by the node that proposes the report.
+    let TaskResult { body, status, content_type, headers, .. } = result;
     v1::AttemptResult {
         headers: headers.into_iter().map(variable_of).collect(),
         body: body.into(),

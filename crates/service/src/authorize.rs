@@ -11,7 +11,7 @@ use std::time::Duration;
 use bessemer_duties::TaskToken;
 use bessemer_engine::{Fault, read, read_security};
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
-use bessemer_model::{Millis, ProjectId, TokenId, TokenRecord};
+use bessemer_model::{AttemptId, ClusterVersion, Millis, ProjectId, TokenId, TokenRecord};
 
 use crate::audit::cluster;
 use crate::caller::{Caller, Credential, Principal};
@@ -188,22 +188,33 @@ impl Service {
 
     /// Asks the leader every time, so that the token stops working as soon as its attempt ends.
     async fn authenticate_task(&self, token: TaskToken) -> Result<Caller, ServiceError> {
+        let group = self.group_of_genuine(&token).await?;
+        group.consensus.barrier(self.options.patience).await?;
+        running_caller(group, token.attempt).await?.ok_or(ServiceError::Unauthorized)
+    }
+
+    /// The caller for a token that came in a report of `attempt`. The log checks that the attempt is
+    /// current, so this asks the leader only if this node does not know it, or lacks version 5.
+    pub async fn authenticate_reporter(
+        &self,
+        token: &str,
+        attempt: AttemptId,
+    ) -> Result<Caller, ServiceError> {
+        let token = TaskToken::parse(token).filter(|token| token.attempt == attempt);
+        let token = token.ok_or(ServiceError::Unauthorized)?;
+        let group = self.group_of_genuine(&token).await?;
+        match running_caller(group, attempt).await? {
+            Some(caller) if group.consensus.cluster().version >= ClusterVersion::V5 => Ok(caller),
+            _ => self.authenticate_task(token).await,
+        }
+    }
+
+    async fn group_of_genuine(&self, token: &TaskToken) -> Result<&Group, ServiceError> {
         let place = (token.attempt.task.0 >> MESSAGE_SEQ_BITS) as usize;
         let group = self.groups.all().get(place).ok_or(ServiceError::Unauthorized)?;
         let tokens = group.desk.tokens().await?;
-        if !group.consensus.find(|rows| tokens.is_genuine(rows, &token))? {
-            return Err(ServiceError::Unauthorized);
-        }
-        group.consensus.barrier(self.options.patience).await?;
-        let principal = group.consensus.find(|rows| -> Result<_, Fault> {
-            let Some(number) = read_security::project_of(rows, token.attempt)? else {
-                return Ok(None);
-            };
-            let Some(project) = tokens.project_id(rows, number)? else { return Ok(None) };
-            let running = read_security::running_attempt(rows, &project, token.attempt)?;
-            Ok(running.map(|attempt| Principal::Task { project, attempt: Arc::new(attempt) }))
-        })?;
-        principal.map(Caller::new).ok_or(ServiceError::Unauthorized)
+        let is_genuine = group.consensus.find(|rows| tokens.is_genuine(rows, token))?;
+        is_genuine.then_some(group).ok_or(ServiceError::Unauthorized)
     }
 
     /// Whether this node knows all that `group` committed until lately. Asks a leader when it does not.
@@ -245,6 +256,18 @@ impl Service {
         group.tokens.keep(id, &found, now, epoch);
         Ok(Some(found))
     }
+}
+
+/// `None` unless the attempt is its task's current one in this node's state.
+async fn running_caller(group: &Group, id: AttemptId) -> Result<Option<Caller>, ServiceError> {
+    let tokens = group.desk.tokens().await?;
+    let principal = group.consensus.find(|rows| -> Result<_, Fault> {
+        let Some(number) = read_security::project_of(rows, id)? else { return Ok(None) };
+        let Some(project) = tokens.project_id(rows, number)? else { return Ok(None) };
+        let running = read_security::running_attempt(rows, &project, id)?;
+        Ok(running.map(|attempt| Principal::Task { project, attempt: Arc::new(attempt) }))
+    })?;
+    Ok(principal.map(Caller::new))
 }
 
 /// Records of tokens seen lately, at most `records_max`.

@@ -106,7 +106,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 51] = [
+pub const OF_FLOW: [&str; 53] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -116,6 +116,8 @@ pub const OF_FLOW: [&str; 51] = [
     "callbacks skipped after a failure",
     "tasks expired",
     "lost tasks aborted",
+    "successors created",
+    "successors rejected",
     "retries submitted by tasks",
     "parts repeated",
     "references cancelled",

@@ -1,10 +1,12 @@
 //! Encoding of what a runner reports about an attempt.
 
-use bessemer_model::work::{End, Event, LossCause, Ran, Report, RetryHint, Took};
+use bessemer_model::work::{End, Event, LossCause, NewTask, Ran, Report, RetryHint, Took};
 use bessemer_model::{Millis, RunnerId, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::routing::{put_result, take_result};
+use crate::codec::trace::{put_trace, take_trace};
+use crate::codec::work_values::{put_task, take_task};
 use crate::fault::DecodeError;
 
 /// Stands before the number of an end that has a result, and is no event's number.
@@ -13,6 +15,8 @@ const RESULT: u8 = 11;
 const COLD_START: u8 = 32;
 /// Follows it in an end with a retry hint, and is no event's number.
 const RETRY_HINT: u8 = 33;
+/// Follows that in an end with a successor, and is no event's number.
+const SUCCESSOR: u8 = 34;
 
 pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.fixed(report.task.0);
@@ -21,6 +25,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.var(report.incarnation);
     writer.flag_field(COLD_START, report.event.is_cold_start());
     writer.field(RETRY_HINT, report.event.retry_hint(), put_retry_hint);
+    writer.field(SUCCESSOR, report.event.successor(), put_successor);
     match &report.event {
         Event::Preparing => writer.u8(1),
         Event::Running(took) => {
@@ -62,7 +67,11 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
     let (runner, incarnation) = (RunnerId::new(reader.text()?), reader.var()?);
     let is_cold_start = reader.flag_field(COLD_START)?;
     let retry = reader.field(RETRY_HINT, take_retry_hint)?;
-    let result = reader.field(RESULT, take_result)?.map(Box::new);
+    let successor = reader.field(SUCCESSOR, take_successor)?.map(Box::new);
+    let mut result = reader.field(RESULT, take_result)?.map(Box::new);
+    if successor.is_some() {
+        result.as_mut().ok_or_else(|| reader.malformed())?.successor = successor;
+    }
     let mut event = match (reader.u8()?, result) {
         (1, None) => Event::Preparing,
         (9, None) => Event::Awaiting(reader.text()?.into()),
@@ -88,6 +97,17 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         _ => {}
     }
     Ok(Report { task, attempt, runner, incarnation, event })
+}
+
+fn put_successor(writer: &mut Writer, task: &NewTask) {
+    put_task(writer, task);
+    writer.u8(task.trace.is_some().into());
+    task.trace.iter().for_each(|trace| put_trace(writer, trace));
+}
+
+fn take_successor(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
+    let task = take_task(reader)?;
+    Ok(NewTask { trace: reader.flag()?.then(|| take_trace(reader)).transpose()?, ..task })
 }
 
 pub(crate) fn put_retry_hint(writer: &mut Writer, hint: RetryHint) {

@@ -268,6 +268,8 @@ pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeE
         retry_hints: take_list_field(reader, RETRY_HINTS, |reader| {
             Ok((MessageId(reader.fixed()?), take_retry_hint(reader)?))
         })?,
+        // Only a report has one.
+        successor: None,
     })
 }
 

@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::{
     CONTENT_TYPE_BYTES_MAX, LOG_PART_BYTES_MAX, PLACES_COUNT_MAX, RESPONSE_HEADERS_BYTES_MAX,
-    TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
+    SUCCESSOR_BYTES_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::{End, Event, LossCause, LostReason, Report, TaskState};
@@ -25,9 +25,9 @@ use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
 use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
-use crate::task::log;
 use crate::task::lost::Loss;
 use crate::task::suspension::suspend;
+use crate::task::{log, successor};
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
     check(state, &reports)?;
@@ -57,6 +57,9 @@ fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
                 if let Some(result) = &ran.result {
                     check_text(Named::Result, result.body.len(), bounds(state).result_bytes_max)?;
                     check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
+                    if let Some(task) = &result.successor {
+                        check_text(Named::Payload, task.payload.len(), SUCCESSOR_BYTES_MAX)?;
+                    }
                     let count = result.failed_messages.len().max(result.retry_hints.len()) as u64;
                     if count > 0 {
                         check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
@@ -75,9 +78,10 @@ fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
 
 fn change(state: &mut State, reports: Vec<Report>) -> Result<Vec<bool>, Fault> {
     let mut accepted = Vec::with_capacity(reports.len());
-    for report in reports {
+    for mut report in reports {
         accepted.push(match own(state, &report)? {
             Some(row) => {
+                let row = successor::hand_over(state, &mut report, row)?;
                 take(state, report, row)?;
                 true
             }

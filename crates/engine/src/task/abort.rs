@@ -4,13 +4,13 @@
 //! created. The new task takes the place of the old one, so it is exempt from the quotas.
 
 use bessemer_model::work::{End, HANDLER_ERROR, NewTask, Ran, TaskOptions};
-use bessemer_model::{ClusterVersion, Millis, TaskId};
+use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::json;
-use crate::state::State;
+use crate::state::{OpenProject, State};
 use crate::tables::code::{RevisionRow, revision_key};
 use crate::tables::read;
 use crate::tables::task::{HandedTo, TaskRow};
@@ -42,29 +42,52 @@ pub(super) fn submit(
     (id, row): (TaskId, &mut TaskRow),
     reason: &str,
 ) -> Result<(), Fault> {
+    let Some((project, name)) = handler(state, code, row)? else { return Ok(()) };
+    match state.named_code(row.project, &name)? {
+        Some(target) => {
+            let payload = payload(id, row, reason);
+            create(state, &project, target, (id, row), payload)
+        }
+        None => {
+            chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
+            Ok(())
+        }
+    }
+}
+
+/// The task's project, and the name in its `on_abort`.
+pub(super) fn handler(
+    state: &State,
+    code: &OpenCode,
+    row: &TaskRow,
+) -> Result<Option<(OpenProject, CodeName)>, Fault> {
     if !state.is_at_least(ClusterVersion::V4) || row.flow.handles_abort {
-        return Ok(());
+        return Ok(None);
     }
     let number = if row.flow.is_unpinned { code.row.revision } else { row.revision };
     let revision =
         read(&state.rows, Table::Row, &revision_key(code.id, number), RevisionRow::decode)?;
     let Some((name, project)) = revision.and_then(|it| it.settings.on_abort.zip(it.project)) else {
-        return Ok(());
+        return Ok(None);
     };
-    let Some(project) = state.find_project(&project)?.filter(|it| it.row.number == row.project)
-    else {
-        return Ok(());
-    };
-    let Some(mut target) = state.named_code(row.project, &name)? else {
-        chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
-        return Ok(());
-    };
-    assert_ne!(target.id, code.id, "an upload cannot name itself in on_abort");
+    let project = state.find_project(&project)?.filter(|it| it.row.number == row.project);
+    Ok(project.map(|project| (project, name)))
+}
+
+/// Creates the task of `target`, which is the `on_abort` of the task `id`. The caller saves that.
+pub(super) fn create(
+    state: &mut State,
+    project: &OpenProject,
+    mut target: OpenCode,
+    (id, row): (TaskId, &mut TaskRow),
+    payload: String,
+) -> Result<(), Fault> {
+    assert_ne!(target.id, row.code, "an upload cannot name itself in on_abort");
     let task = NewTask {
-        code: name,
-        payload: payload(id, row, reason).into_bytes(),
+        code: target.row.name.clone(),
+        payload: payload.into_bytes(),
         priority: Some(row.priority),
-        timeout: state.quota(&project).inherited_timeout(),
+        timeout: state.quota(project).inherited_timeout(),
         delay: Millis::ZERO,
         pool: row.pool.clone(),
         label: row.label.clone(),

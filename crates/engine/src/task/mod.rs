@@ -22,6 +22,7 @@ pub(crate) mod retry_of;
 pub(crate) mod source;
 pub(crate) mod spans;
 pub(crate) mod submit;
+pub(crate) mod successor;
 pub(crate) mod suspension;
 pub(crate) mod unique;
 pub(crate) mod webhook;

@@ -1,6 +1,6 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
-//! `raised` makes the result a handler's exception.
+//! `raised` makes the result a handler's exception. `next=CODE:TASK` is a successor.
 
 use bessemer_model::work::{RetryHint, TaskResult};
 use bessemer_seam::retry_hint;
@@ -8,7 +8,7 @@ use bessemer_seam::retry_hint;
 use crate::words::{long, message_id};
 use crate::world::World;
 
-const PARTS: [&str; 3] = ["result=", "location=", "failed="];
+const PARTS: [&str; 4] = ["result=", "location=", "failed=", "next="];
 
 pub fn is_part(word: &str) -> bool {
     PARTS.iter().any(|part| word.starts_with(part))
@@ -17,9 +17,10 @@ pub fn is_part(word: &str) -> bool {
 }
 
 pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
-    let [body, location, failed] =
+    let [body, location, failed, next] =
         PARTS.map(|part| words.iter().find_map(|word| word.strip_prefix(part)));
-    body.or(location).or(failed)?;
+    body.or(location).or(failed).or(next)?;
+    let next = next.and_then(|word| word.split_once(':'));
     let failed = failed.into_iter().flat_map(|list| list.split(','));
     let failed = failed.map(|item| {
         let (name, hint) = item.split_once(':').unwrap_or((item, ""));
@@ -32,6 +33,7 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
         failed_messages: failed.clone().map(|(id, _)| id).collect(),
         retry_hints: failed.filter_map(|(id, hint)| Some((id, hint?))).collect(),
+        successor: next.map(|(code, task)| Box::new(crate::work_words::task(code, task))),
         ..TaskResult::default()
     }))
 }

@@ -26,6 +26,7 @@ mod runners;
 mod serve;
 mod status;
 mod streamed;
+mod successor;
 mod upload;
 
 pub(crate) use door::Door;

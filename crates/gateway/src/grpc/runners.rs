@@ -28,6 +28,7 @@ use super::ending::ending;
 use super::entered::Entered;
 use super::serve::{Frames, StreamHandler};
 use super::status::status;
+use super::successor;
 use crate::handlers::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::{Refusal, log};
@@ -107,7 +108,12 @@ impl Handler for GetWarmPlanRequest {
 impl Handler for RunnerReportRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let desk = desk(cx, self.start)?;
-        let reports = shapes::reports(desk.runner(), self.reports).map_err(unreadable)?;
+        let mut reports = shapes::reports(desk.runner(), self.reports).map_err(unreadable)?;
+        if desk.runner().as_worker().is_some() {
+            for report in &mut reports {
+                successor::unwrap(&cx.service, report).await?;
+            }
+        }
         Ok(RunnerReportResponse { accepted: desk.report(reports).await? })
     }
 }

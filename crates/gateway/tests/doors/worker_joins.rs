@@ -110,3 +110,68 @@ async fn a_worker_gets_what_its_token_covers_until_that_is_revoked() {
     let revoked = calls.join(with(&own, join(&[]))).await.expect_err("revoked");
     assert_eq!(reason(&revoked).1, "Unauthorized");
 }
+
+#[tokio::test]
+async fn a_successor_in_a_result_needs_the_token_and_the_permission_of_its_attempt() {
+    let server = Server::start().await;
+    open(&server.world);
+    let mut calls = RunnerServiceClient::new(server.channel());
+    let admin = format!("Bearer {}", bessemer_harness::ADMIN);
+    let call = async |method: &str, path: &str, body: &str| {
+        let path = format!("/v1/projects/p/{path}");
+        server.call_with(method, &path, &[("Authorization", &admin)], body).await.json()
+    };
+    for code in ["hook", "next", "payroll"] {
+        call("PUT", &format!("codes/{code}"), r#"{"on_workers":true}"#).await;
+    }
+    let mail = r#"{"on_workers":true,"on_abort":"hook","allow":["invoke:next"]}"#;
+    call("PUT", "codes/mail", mail).await;
+    let own = token(&server, "p", &["work:*"]).await;
+    calls.join(with(&own, join(&["mail"]))).await.expect("joined");
+    let held = RunnerHeldRequest { start: start("node-1"), with_jobs: false, allow_partial: false };
+    let mut lists = calls.held(with(&own, held)).await.expect("a stream").into_inner();
+    let mut earlier = (0, String::new());
+    for (is_own_token, code, refusal) in [
+        (true, "next", None),
+        (false, "next", Some("token")),
+        (true, "payroll", Some("invoke:payroll")),
+    ] {
+        let submitted = call("POST", "tasks", r#"{"tasks":[{"code":"mail"}]}"#).await;
+        let HeldTask { task, incarnation, .. } = loop {
+            let mut list = lists.message().await.expect("a list").expect("no end");
+            if let Some(held) = list.tasks.pop().filter(|held| held.task != earlier.0) {
+                break held;
+            }
+        };
+        let request = GetJobRequest { start: start("node-1"), task, attempt: 1 };
+        let job = calls.get_job(with(&own, request)).await.expect("read").into_inner().job;
+        let token = job.and_then(|job| job.credential).expect("a credential").token;
+        let given = if is_own_token { &token } else { &earlier.1 };
+        let body =
+            format!("\0bessemer-successor\n{given}\n{{\"tasks\":[{{\"code\":\"{code}\"}}]}}\n7");
+        let result = Some(AttemptResult { body: body.into(), ..Default::default() });
+        let ended = AttemptEnded { end: AttemptEnd::Complete.into(), result, ..Default::default() };
+        let event = Some(attempt_report::Event::Ended(ended));
+        let reports = vec![AttemptReport { task, attempt: 1, incarnation, event }];
+        // The second report is a repetition, as after a lost response.
+        for is_first in [true, false] {
+            let report = RunnerReportRequest { start: start("node-1"), reports: reports.clone() };
+            let response = calls.report(with(&own, report)).await.expect("reported");
+            assert_eq!(response.into_inner().accepted, [is_first]);
+        }
+        let id = submitted["ids"][0].as_str().expect("an id");
+        let shown = call("GET", &format!("tasks/{id}"), "").await;
+        match refusal {
+            None => assert_eq!(call("GET", &format!("tasks/{id}/result"), "").await, 7),
+            Some(why) => {
+                assert!(shown["message"].as_str().is_some_and(|it| it.contains(why)), "{shown}");
+                assert_eq!((&shown["state"], shown.get("result_bytes")), (&"error".into(), None));
+            }
+        }
+        earlier = (task, token);
+    }
+    for (code, count) in [("next", 1), ("payroll", 0)] {
+        let listed = call("GET", &format!("tasks?code={code}"), "").await;
+        assert_eq!(listed["tasks"].as_array().map(Vec::len), Some(count), "{code}");
+    }
+}

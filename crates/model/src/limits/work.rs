@@ -233,3 +233,6 @@ pub const TIME_ZONE_BYTES_MAX: usize = 64;
 pub const PREVIEW_RUNS_DEFAULT: u32 = 5;
 /// Maximum number of upcoming runs in a schedule preview.
 pub const PREVIEW_RUNS_MAX: u32 = 100;
+
+/// The payload of a successor that travels in the report of its predecessor.
+pub const SUCCESSOR_BYTES_MAX: usize = 128 << 10;

@@ -196,7 +196,9 @@ impl WorkCommand {
                 ClusterVersion::V5
             }
             WorkCommand::ReportAttempts { reports }
-                if reports.iter().any(|report| matches!(report.event, Event::LostBy(_))) =>
+                if reports.iter().any(|Report { event, .. }| {
+                    matches!(event, Event::LostBy(_)) || event.successor().is_some()
+                }) =>
             {
                 ClusterVersion::V5
             }

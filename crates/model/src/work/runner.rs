@@ -17,7 +17,7 @@ use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
 use crate::work::retry::RetryHint;
 use crate::work::shared::SharedSlot;
-use crate::work::task::{End, Headers, TaskResult};
+use crate::work::task::{End, Headers, NewTask, TaskResult};
 use crate::work::warm::WarmJob;
 
 /// How runners beside a replica are called; what follows is the node's number. No other one is called so.
@@ -232,6 +232,12 @@ impl Event {
     /// `Ran::retry` of an end.
     pub fn retry_hint(&self) -> Option<RetryHint> {
         if let Event::Ended(ran) = self { ran.retry } else { None }
+    }
+
+    /// `TaskResult::successor` of an end.
+    pub fn successor(&self) -> Option<&NewTask> {
+        let Event::Ended(ran) = self else { return None };
+        ran.result.as_ref()?.successor.as_deref()
     }
 
     /// Whether it reports `Took::is_cold_start`.

@@ -106,6 +106,9 @@ pub struct TaskResult {
     pub failed_messages: Vec<MessageId>,
     /// The hints that `body` gives for single failed messages. Set and bounded as `failed_messages`.
     pub retry_hints: Vec<(MessageId, RetryHint)>,
+    /// The task to submit if this one completes, with a payload of up to `SUCCESSOR_BYTES_MAX`. It
+    /// is set by the node that has authorized it, and is never stored. Needs cluster version 5.
+    pub successor: Option<Box<NewTask>>,
 }
 
 impl TaskResult {

@@ -120,6 +120,22 @@ impl Service {
         submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 
+    /// Returns the task if `caller` may submit it, for `TaskResult::successor`.
+    pub async fn authorize_successor(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        task: NewTask,
+    ) -> Result<NewTask, ServiceError> {
+        let (required, current) = (ClusterVersion::V5, self.version_of(project));
+        if current < required {
+            return Err(Rejection::UpgradeRequired { required, current }.into());
+        }
+        let command = Command::Work(WorkCommand::SubmitTasks { tasks: vec![task.clone()] });
+        self.authorize_command(caller, project, &command).await?;
+        Ok(task)
+    }
+
     /// Creates the task of a webhook request. Cluster version 1 keeps no headers.
     ///
     /// The idempotency key does not cover the headers: senders change some with each delivery.

@@ -116,7 +116,7 @@ pub(super) struct Runner {
     joins: u64,
 }
 
-fn json(bytes: &[u8]) -> Value {
+pub(super) fn json(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).unwrap_or_default()
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_references};
 use bessemer_history::event::Applied;
 use bessemer_model::work::reference::TTL_DEFAULT;
-use bessemer_model::work::{CodeSettings, End, ReferenceChange};
+use bessemer_model::work::{CodeSettings, End, NewTask, ReferenceChange};
 use bessemer_model::{AttemptId, CodeName, Command, Outcome, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
 use serde_json::{Value, json};
@@ -62,6 +62,14 @@ impl Client {
             let name = CodeName::new(code);
             self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
         }
+    }
+
+    /// The successor that the last try of a guarded task leaves in its report, from version 5.
+    pub(super) async fn successor(&mut self, payload: &Value) -> Option<Box<NewTask>> {
+        let is_last = payload["retries"] == 0 && self.may_mix().await;
+        let next = json!({"follows": text(payload, "name")});
+        // The cluster rejects a missing function, and hands that successor to `on_abort`.
+        is_last.then(|| Box::new(new_task(self.rng.pick::<&str>(&[ABORTED, "missing"]), &next)))
     }
 
     /// What the handler of a guarded task does; nothing for another payload.
@@ -124,6 +132,7 @@ pub(super) fn check(
 /// Parts are numbered in the order of their first writes, and nothing starts after a cancel.
 pub(super) fn check_log(log: &[Applied], history: &History, findings: &mut Findings) {
     let (mut positions, mut cancelled) = (BTreeMap::new(), BTreeSet::new());
+    let mut reported = BTreeSet::new();
     for Applied { request, answer, .. } in log {
         let (Command::Work(command), Ok(outcome)) = (&request.command, answer) else { continue };
         match (command, outcome) {
@@ -152,7 +161,35 @@ pub(super) fn check_log(log: &[Applied], history: &History, findings: &mut Findi
                     findings.require(!is_late, || format!("{} started after a cancel", one.task));
                 }
             }
+            (
+                WorkCommand::ReportAttempts { reports },
+                Outcome::Work(WorkOutcome::Reported { accepted }),
+            ) => {
+                let accepted = reports.iter().zip(accepted).filter(|(_, accepted)| **accepted);
+                let carried = accepted.filter_map(|(it, _)| it.event.successor());
+                reported
+                    .extend(carried.map(|task| super::history::json(&task.payload).to_string()));
+            }
             _ => {}
         }
     }
+    check_successors(history, &reported, findings);
+}
+
+/// Each successor in an accepted report was created once, or else given to `on_abort` once.
+fn check_successors(history: &History, reported: &BTreeSet<String>, findings: &mut Findings) {
+    let mut found = Vec::new();
+    for task in history.tasks.values().filter(|task| task.code == ABORTED) {
+        let was_rejected = task.payload["reason"] == "successor";
+        findings.count("successors rejected", was_rejected);
+        if was_rejected {
+            found.push(text(&task.payload, "payload").to_owned());
+        } else if task.payload.get("follows").is_some() {
+            findings.count("successors created", true);
+            found.push(task.payload.to_string());
+        }
+    }
+    found.sort();
+    let agrees = found.iter().eq(reported);
+    findings.require(agrees, || format!("the successors are {found:?} instead of {reported:?}"));
 }

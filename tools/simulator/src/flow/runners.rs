@@ -129,7 +129,8 @@ impl Client {
             6 => ended(End::Error, hint(RetryHint::Never), None),
             7 => ended(End::Error, hint(RetryHint::After(Millis(1_000))), None),
             _ => {
-                let result = TaskResult { body, ..TaskResult::default() };
+                let successor = self.successor(&payload).await;
+                let result = TaskResult { body, successor, ..TaskResult::default() };
                 ended(End::Complete, None, Some(Box::new(result)))
             }
         };

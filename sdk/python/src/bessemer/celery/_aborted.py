@@ -2,6 +2,7 @@
 
 The cluster submits it after a hard time limit, a crash, a lost worker, a cancellation or an expiry.
 It stores the state, sends the signals, calls the error callbacks and informs the chord.
+It also gets a successor that the cluster could not create when its predecessor ended.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any
 
 import celery
 from celery import states
+from celery.app.task import Context
 from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 
@@ -20,7 +22,7 @@ from .._context import ATTEMPT, Attempt
 from .._errors import Rejected
 from .._schemas import Task
 from .._values import bytes_field
-from . import _execute, _internals, _names, _state
+from . import _execute, _internals, _message, _names, _state, _submit
 
 Event = dict[str, Any]
 REVOKED = {"cancelled": "revoked", "expired": "expired"}
@@ -29,10 +31,26 @@ REVOKED = {"cancelled": "revoked", "expired": "expired"}
 def handler(app: Any) -> Callable[[Any, Any], Any]:
     def handle(event: Event, context: Any) -> None:
         with _state.setting(ATTEMPT, Attempt(context.client_context.custom)):
+            if event["reason"] == "successor":
+                return submit_successor(app, event)
             with _state.once(f"{event['task']}/failed"):
                 abort(app, event)
 
     return handle
+
+
+def submit_successor(app: Any, event: Event) -> None:
+    """Submits it again. If the cluster still refuses, the task fails with that error."""
+    payload = _message.parse(event["payload"])
+    task = {**_submit.new_task(app, payload, event["pool"]), "once": event["once"]}
+    try:
+        _submit.send(app, [task])
+    except Rejected as error:
+        message = _message.decode(app, payload, payload["task"], "")
+        canvas = _message.load(message)[2]
+        context = Context({**message.headers, **canvas, "delivery_info": message.delivery_info})
+        with _state.once(f"{event['predecessor']}/failed"):
+            app.backend.mark_as_failure(payload["id"], error, request=context)
 
 
 def is_abort_function(name: str) -> bool:

@@ -22,7 +22,7 @@ from kombu.utils.encoding import bytes_to_str, ensure_bytes
 from .._errors import TaskFailed, Unavailable
 from .._schemas import Reference
 from .._values import bytes_field
-from . import _chords, _internals, _references, _replacement, _state, _waiting
+from . import _chords, _internals, _references, _replacement, _state, _submit, _successor, _waiting
 from ._references import DAY_SECONDS, REVOCABLE_STATES, VALUE_BYTES_MAX
 from ._waiting import Meta
 
@@ -160,12 +160,19 @@ class Backend(_internals.BackendBase):
         store_result: bool = True,
         state: str = states.SUCCESS,
     ) -> None:
+        if running := _state.CURRENT.get():
+            running.takes_successor = False
         call = own_call(task_id)
+        if running and running.id == task_id and not call:
+            _submit.send_successor(running)
         if call and request and store_result and not request.ignore_result:
             found = _references.get(task_id) if call.is_in_replacement else None
             value = self.encode_result(result, state)
             data = self.pack(task_id, value, state, None, request, found)
-            if call.is_in_replacement or not self.can_wait_for_task_end(request):
+            is_stored = call.is_in_replacement or not self.can_wait_for_task_end(request)
+            if is_stored or len(data) > _successor.BYTES_MAX:
+                _submit.send_successor(call)
+            if is_stored:
                 self.put(task_id, data, state)
             call.result, store_result = data, False
         super().mark_as_done(task_id, result, request, store_result, state)

@@ -28,7 +28,7 @@ from celery.utils.imports import symbol_by_name
 
 from .._context import ATTEMPT, Attempt
 from .._soft_timeout import alarm
-from . import _internals, _message, _names, _replacement, _state, _submit
+from . import _internals, _message, _names, _replacement, _state, _submit, _successor
 from ._process import Worker
 
 LOG = logging.getLogger("celery.worker.strategy")
@@ -101,6 +101,8 @@ class Pool:
             raise
         if context.callbacks or context.chain:
             self.scopes.enter_context(_state.once(f"{self.original_id}/done"))
+            if call := _state.CURRENT.get():
+                _successor.allow(call, task)
         return result
 
 
@@ -154,6 +156,7 @@ def receive(
     call.has_ended, call.is_referenced = variables is None, "id" in payload
     if variables:
         call.is_referenced = variables.get("TASK_REFERENCE") == _names.reference(call.id)
+        call.offer = variables if _successor.is_offered(app, variables) else None
         if variables["TASK_ATTEMPT"] != "1":
             delivery["redelivered"] = True
     if call.has_ended or task_id != original_id or delivery.get("redelivered"):
@@ -201,7 +204,9 @@ def execute(request: Any) -> Any:
     request.execute_using_pool(pool)
     error = pool.error
     if error is None or isinstance(error, Ignore):
-        return call.result
+        return _successor.result_of(call)
+    # As on a broker, a successor runs even if its predecessor's result could not be stored.
+    _submit.send_successor(call)
     if isinstance(error, Retry) and isinstance(error.exc, Exception):
         error = error.exc
     # Celery has logged it, and decides about retries.

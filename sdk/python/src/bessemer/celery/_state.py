@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -30,6 +30,16 @@ class Options:
     priorities: str | None = None
     defaults: str = "0.4"
     outbox: str | None = None
+
+
+@dataclass(frozen=True)
+class Successor:
+    """A task that was published, and is not submitted yet."""
+
+    app: Any
+    task: dict[str, Any]
+    request: bytes
+    """The body of the request that submits it."""
 
 
 @dataclass
@@ -58,6 +68,11 @@ class Call:
     """Whether it belongs to the replacement of another task, whose `id` it may have."""
     has_ended: bool = False
     """Whether the task is over, and another one is reporting its abort."""
+    offer: Mapping[str, str] | None = None
+    """The attempt's variables, if its result may carry a successor."""
+    takes_successor: bool = False
+    """Whether the next task that is published may become `successor`."""
+    successor: Successor | None = None
 
 
 CURRENT: ContextVar[Call | None] = ContextVar("bessemer_celery_call", default=None)

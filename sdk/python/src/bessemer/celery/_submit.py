@@ -19,7 +19,7 @@ from .._batches import ITEMS_MAX, split
 from .._config import is_on
 from .._context import ATTEMPT
 from .._errors import Rejected
-from . import _errors, _message, _names, _outbox, _replacement, _state
+from . import _errors, _message, _names, _outbox, _replacement, _state, _successor
 
 PAYLOAD_BYTES_MAX = 1 << 20
 TIMEOUT_MS_MIN = 1000
@@ -150,16 +150,25 @@ def publish(app: Any, payload: dict[str, Any], pools: list[str]) -> None:
         # Its exchange may have several queues, but a task has one retry.
         send_retry(app, retried, payload, pools[0] if len(pools) == 1 else None)
         return
+    call = _state.CURRENT.get()
+    is_own_id = call is not None and call.id == payload["id"]
     for pool in pools:
         task = new_task(app, payload, pool)
         if key := _state.next_once(payload["task"]):
             task["once"] = _names.fit(key)
         if pending := BATCH.get():
             pending.add(app, task)
-        else:
+        elif is_own_id or not _successor.take(app, task):
             send(app, [task])
-    if (call := _state.CURRENT.get()) and call.id == payload["id"]:
+    if call and is_own_id:
         call.is_superseded = True
+
+
+def send_successor(call: _state.Call) -> None:
+    """Submits the call's successor now, because its result cannot carry that."""
+    successor, call.successor = call.successor, None
+    if successor:
+        send(successor.app, [successor.task])
 
 
 def send_retry(app: Any, call: _state.Call, payload: dict[str, Any], pool: str | None) -> None:
