@@ -52,6 +52,13 @@ fn build_shim() -> PathBuf {
         .env("RUSTFLAGS", "-Ctarget-feature=+crt-static")
         .args(["build", "--release", "--locked", "--package", "bessemer-shim", "--bin"])
         .args(["bessemer-shim", "--config", "profile.release.strip=true"])
+        .args([
+            "--config",
+            "profile.release.lto=true",
+            "--config",
+            "profile.release.codegen-units=1",
+        ])
+        .args(["--config", "profile.release.debug-assertions=false"])
         .args(["--target", &target, "--target-dir"])
         .arg(&dir);
     assert!(

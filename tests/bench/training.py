@@ -5,20 +5,24 @@ storage alone, which would else be an easy measure. Only processes that end by t
 """
 
 import argparse
+import sys
 
 import bench
 import testkit as clusters
 import driver
 import jobs_cluster
-from jobs_drain import OnBessemer, drain
+from jobs_drain import HERE, OnBessemer, drain
 from jobs_load import closed_loop
 
 
 def run_jobs(options: argparse.Namespace) -> None:
-    """Backlogs on a worker, and invocations of a deployed handler."""
+    """Backlogs on a worker, Celery's calls, and invocations of a deployed handler."""
     with jobs_cluster.started(argparse.Namespace(**vars(options), set=[]), "jobs") as system:
         for threads, count, wait_s in (1, 5000, 0), (8, 20_000, 0), (100, 30_000, 0), (100, 3000, 0.2):
             drain(OnBessemer(system.cluster, "drain_sdk", "drain_sdk", "--threads", threads), count, wait_s)
+        celery = OnBessemer(system.cluster, "latency_celery", "--celery", "latency_celery:app")
+        with celery.working():
+            clusters.execute(sys.executable, HERE / "latency_celery.py", 2, env=celery.worker_env)
         source = options.dir / "echo.py"
         source.write_text("def handler(event, context):\n    return event\n")
         system.cli("code", "upload", "job", source, "--runtime", "python", "--handler", "echo.handler")

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bessemer_model::work::Assignment;
 use bessemer_model::{
     BootCount, ClusterState, Effect, LaneSeq, LogIndex, Millis, NodeId, Outcome, ProjectId,
-    QueueName, Rejection, StoreId,
+    QueueName, Rejection, StoreId, TaskId,
 };
 
 /// How far the state has come.
@@ -56,7 +56,9 @@ pub enum PartResult {
 #[derive(Default, Debug)]
 pub(crate) struct Effects {
     list: Vec<Effect>,
+    /// Without `TaskChanged`, which is the most frequent, and is cheaper to find by its id.
     seen: BTreeSet<Effect>,
+    changed_tasks: BTreeSet<TaskId>,
     /// The store of the latest `add_ready`. A queue that is created again has another.
     ready: Option<StoreId>,
     expired: BTreeMap<(ProjectId, QueueName), u64>,
@@ -70,11 +72,16 @@ impl Effects {
             let (project, queue) = (project.clone(), queue.clone());
             self.seen.remove(&Effect::MessagesReady { project, queue });
         }
-        if self.seen.insert(effect.clone()) {
+        let is_new = match &effect {
+            Effect::TaskChanged { task } => self.changed_tasks.insert(*task),
+            _ => !self.seen.contains(&effect) && self.seen.insert(effect.clone()),
+        };
+        if is_new {
             self.list.push(effect);
         }
     }
 
+    /// Not for `TaskChanged`, and neither is `remove`.
     pub fn has(&self, effect: &Effect) -> bool {
         self.seen.contains(effect)
     }

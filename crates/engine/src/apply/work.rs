@@ -3,6 +3,8 @@
 //! Not here: what a verb does.
 //! Invariant: a row read into an `OpenCode` is saved before another copy is read.
 
+use std::sync::Arc;
+
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
 use bessemer_model::limits::POOL_NAME_BYTES_MAX;
 use bessemer_model::rejection::Named;
@@ -16,7 +18,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
-use crate::tables::code::{self, CodeRow};
+use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::garbage;
 use crate::tables::package::{self, PackageRow};
 use crate::tables::pool::{self, PoolRow};
@@ -200,6 +202,16 @@ impl State {
         Ok(())
     }
 
+    pub fn find_revision(
+        &self,
+        code: CodeId,
+        number: u32,
+    ) -> Result<Option<Arc<RevisionRow>>, Fault> {
+        read(&self.rows, Table::Row, &code::revision_key(code, number), |bytes| {
+            self.revisions.get(bytes, || RevisionRow::decode(bytes).map(Arc::new))
+        })
+    }
+
     pub fn find_task(&self, id: TaskId) -> Result<Option<TaskRow>, Fault> {
         read(&self.rows, Table::Row, &task::key(id), TaskRow::decode)
     }
@@ -212,17 +224,17 @@ impl State {
         }
     }
 
-    pub fn save_task(&mut self, id: TaskId, row: &TaskRow) {
+    pub fn save_task(&mut self, id: TaskId, row: TaskRow) {
         self.effects.add(Effect::TaskChanged { task: id });
-        self.save_row(task::key(id), row.clone());
+        self.save_row(task::key(id), row);
     }
 
     pub fn find_runner(&self, id: &RunnerId) -> Result<Option<RunnerRow>, Fault> {
         read(&self.rows, Table::Row, &runner::key(id), RunnerRow::decode)
     }
 
-    pub fn save_runner(&mut self, id: &RunnerId, row: &RunnerRow) {
-        self.save_row(runner::key(id), row.clone());
+    pub fn save_runner(&mut self, id: &RunnerId, row: RunnerRow) {
+        self.save_row(runner::key(id), row);
     }
 
     pub fn find_pool(&self, pool: &PoolName) -> Result<Option<PoolRow>, Fault> {

@@ -4,6 +4,8 @@
 //! Invariant: a revision never changes, except by `replaces_newest`; one that a task without an end
 //! is of stays.
 
+use std::sync::Arc;
+
 use bessemer_model::limits::{
     CODE_NAME_BYTES_MAX, CODES_MAX, REVISIONS_KEPT, REVISIONS_MAX, STACK_NAME_BYTES_MAX,
     WORK_TEXT_BYTES_MAX,
@@ -184,10 +186,9 @@ fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
 }
 
 /// What the code says now.
-pub(crate) fn newest(state: &State, code: &OpenCode) -> Result<RevisionRow, Fault> {
-    let key = code::revision_key(code.id, code.row.revision);
-    let row = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
-    row.ok_or_else(|| Fault::corrupt("a code has no newest revision", key))
+pub(crate) fn newest(state: &State, code: &OpenCode) -> Result<Arc<RevisionRow>, Fault> {
+    let row = state.find_revision(code.id, code.row.revision)?;
+    row.ok_or_else(|| Fault::corrupt("a code has no newest revision", code::key(code.id)))
 }
 
 fn change(

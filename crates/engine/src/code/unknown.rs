@@ -124,7 +124,7 @@ pub(crate) fn adopt(
     life::need(state, row, -1)?;
     take_newest(state, code, row)?;
     life::need(state, row, 1)?;
-    let settings = newest(state, code)?.settings;
+    let settings = &newest(state, code)?.settings;
     if row.flow.inherits_pool {
         row.pool = settings.defaults.pool_for(PoolName::inherited());
     }

@@ -112,7 +112,7 @@ pub(crate) fn runner(state: &mut State, id: &RunnerId, detach: &Detach<'_>) -> R
         row.incarnation + REVISION_GAP,
         row.drained && (detach.keeps_drains || row.version().is_some()),
     );
-    state.save_runner(id, &RunnerRow { incarnation, drained, ..row });
+    state.save_runner(id, RunnerRow { incarnation, drained, ..row });
     crate::task_group::callback::create_due(state)?;
     overlap::follow(state)?;
     alerts::evaluate(state)

@@ -122,7 +122,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
         {
             let mut runner = state.find_runner(&holder.runner)?.ok_or_else(missing)?;
             slots::release(state, &mut runner, &held)?;
-            state.save_runner(&holder.runner, &runner);
+            state.save_runner(&holder.runner, runner);
             state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task: id });
             // Its slot is free.
             state.effects.add(Effect::TasksWaiting);

@@ -126,7 +126,7 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
 fn is_package_or_log(rows: &Rows, key: &[u8]) -> bool {
     const RESULT_KEY_BYTES: usize = 9;
     const PACKAGE_KEY_BYTES: usize = 12;
-    let is_task = |id| rows.contains_key(&(Table::Row, task::key(TaskId(id))));
+    let is_task = |id| rows.contains_key(&(Table::Row, task::key(TaskId(id)).to_vec()));
     key.len() == PACKAGE_KEY_BYTES
         || (key.len() > RESULT_KEY_BYTES && number_at(key, 0).is_ok_and(is_task))
 }

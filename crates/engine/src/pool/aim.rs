@@ -45,7 +45,7 @@ pub(crate) fn come_due(state: &mut State, id: TaskId) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task to begin is missing", id.0.to_be_bytes());
     let mut row = state.find_task(id)?.ok_or_else(missing)?;
     forget(state, id, &mut row);
-    state.save_task(id, &row);
+    state.save_task(id, row.clone());
     let code = state.code_of(&row)?;
     let is_kept = row.attempts.is_empty()
         && (state.core.cluster.tasks_paused

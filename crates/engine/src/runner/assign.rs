@@ -5,21 +5,22 @@
 //!   what a project has reserved of a pool is left to it.
 
 use core::net::Ipv4Addr;
+use std::sync::Arc;
 
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{Assignment, CodeSettings, ImageFit, Sharing, TaskState};
+use bessemer_model::work::{Assignment, ImageFit, Sharing, TaskState};
 use bessemer_model::{Rejection, WorkOutcome};
 
 use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::pool::standing::Pools;
 use crate::read_pools::admits;
-use crate::read_waiting::settings_of;
 use crate::read_workers::revision_to_run;
 use crate::runner::slots::{self, Slot, Wanted};
 use crate::runner::{egress, grace, image, worker};
 use crate::state::State;
+use crate::tables::code::RevisionRow;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
 use crate::task::keys;
@@ -51,15 +52,16 @@ pub(crate) fn one(
     one: &Assignment,
 ) -> Result<Option<u32>, Fault> {
     let Some(open) = possible(state, pools, one)? else { return Ok(None) };
-    let Open { mut code, mut row, mut runner, slot, address, settings } = open;
+    let Open { mut code, mut row, mut runner, slot, address, revision } = open;
     let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
     slots::take(state, pools, &mut runner, &mut row, slot)?;
-    grace::set_terms(&mut runner, &mut row, &settings);
-    hand_out(state, &mut code, one.task, &mut row, (holder, runner.version().cloned()), address)?;
-    state.save_runner(&one.runner, &runner);
+    grace::set_terms(&mut runner, &mut row, &revision.settings);
+    let holder = (holder, runner.version().cloned());
+    let attempt = hand_out(state, &mut code, one.task, row, holder, address)?;
+    state.save_runner(&one.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;
-    Ok(Some(row.attempt()))
+    Ok(Some(attempt))
 }
 
 struct Open {
@@ -69,8 +71,8 @@ struct Open {
     slot: Slot,
     /// The attempt's egress address.
     address: Option<Ipv4Addr>,
-    /// Of the revision that the attempt runs.
-    settings: CodeSettings,
+    /// The one that the attempt runs.
+    revision: Arc<RevisionRow>,
 }
 
 /// What the assignment is of, if it can be done now.
@@ -94,9 +96,9 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     if !worker::admit(state, &one.runner, &runner, &code.row)? {
         return Ok(None);
     }
-    let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
-    let settings = settings_of(&state.rows, code.id, revision)?;
-    let Some(fit) = image::admit(state, &runner, &settings) else { return Ok(None) };
+    let number = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
+    let revision = state.find_revision(code.id, number)?.unwrap_or_default();
+    let Some(fit) = image::admit(state, &runner, &revision.settings) else { return Ok(None) };
     let Ok(address) = egress::admit(state, &one.runner, &runner, row.project)? else {
         return Ok(None);
     };
@@ -105,11 +107,11 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
         return Ok(None);
     }
     let (project, pool, memory_mib) = (row.project, &row.pool, row.memory_mib);
-    let sharing =
-        Sharing::of(project, (code.id, revision), &settings, pool).filter(|_| row.may_share());
+    let sharing = Sharing::of(project, (code.id, number), &revision.settings, pool)
+        .filter(|_| row.may_share());
     let wanted = Wanted { project, usage: &usage, pool, memory_mib, sharing, only: one.slot };
     let slot = slots::choose(state, pools, &runner, wanted)?;
-    Ok(slot.map(|slot| Open { code, row, runner, slot, address, settings }))
+    Ok(slot.map(|slot| Open { code, row, runner, slot, address, revision }))
 }
 
 fn tell(attempts: Vec<Option<u32>>) -> WorkOutcome {

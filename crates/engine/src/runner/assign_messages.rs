@@ -84,7 +84,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     else {
         return Ok(None);
     };
-    let settings = newest(state, &code)?.settings;
+    let settings = newest(state, &code)?.settings.clone();
     let Some(fit) = image::admit(state, &runner, &settings) else {
         return Ok(None);
     };
@@ -226,8 +226,8 @@ fn take(
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
     slots::take(state, pools, &mut runner, &mut row, chosen)?;
     super::grace::set_terms(&mut runner, &mut row, &settings);
-    hand_out(state, &mut code, task, &mut row, (holder, runner.version().cloned()), address)?;
-    state.save_runner(&slot.runner, &runner);
+    hand_out(state, &mut code, task, row, (holder, runner.version().cloned()), address)?;
+    state.save_runner(&slot.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;
     Ok(MessageTask::Began { task, held })

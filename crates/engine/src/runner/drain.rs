@@ -50,7 +50,7 @@ fn change(
         None => return Ok(()),
     };
     let row = RunnerRow { drained, ..known };
-    state.save_runner(runner, &row);
+    state.save_runner(runner, row.clone());
     if row.has_vacancy() {
         state.effects.add(Effect::TasksWaiting);
     }

@@ -141,7 +141,7 @@ fn change(
         grace: None,
         ..known
     };
-    state.save_runner(runner, &row);
+    state.save_runner(runner, row.clone());
     if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
         holders::elect(state, runner, report, row.drained || row.is_stopping())?;
     }

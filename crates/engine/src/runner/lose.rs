@@ -121,7 +121,7 @@ fn lose_tasks(
         forget(state, code)?;
     }
     let row = RunnerRow { lost: true, ..row };
-    state.save_runner(runner, &row);
+    state.save_runner(runner, row.clone());
     if row.is_present() {
         return Ok(row);
     }

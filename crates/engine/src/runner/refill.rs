@@ -37,6 +37,8 @@ const CODES_MAX: usize = 64;
 const QUEUES_MAX: usize = 64;
 /// The workers of one project; for deployed code, all runners and workers.
 const RUNNERS_MAX: usize = 128;
+/// From cluster version 5. An entry can have the reports of several commands, and all of their slots.
+const ASSIGNMENTS_MAX: usize = 4 * PLACES_COUNT_MAX;
 /// Runners, waiting tasks and their lists that are read per entry.
 const STEPS_MAX: usize = 2_048;
 /// Tasks of one priority and pool that are read with one scan.
@@ -150,9 +152,11 @@ impl Round {
             self.read_line(state, CodeId(number_at(&key, 1)?), None)?;
         }
         self.defer_queues(state)?;
+        let is_v5 = state.is_at_least(ClusterVersion::V5);
+        let assignments_max = if is_v5 { ASSIGNMENTS_MAX } else { PLACES_COUNT_MAX };
         while let Some(first) = self.first(state.now()) {
             let (index, head) = self.take_turn(state, first)?;
-            within(self.assigned.len() + 1, PLACES_COUNT_MAX)?;
+            within(self.assigned.len() + 1, assignments_max)?;
             let mut line = self.lines.swap_remove(index);
             let task = line.tasks.remove(head);
             let takers = self.takers(state, &line.code, &task.pool)?;

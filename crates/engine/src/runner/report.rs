@@ -23,6 +23,7 @@ use crate::runner::slots;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
+use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::lost::Loss;
@@ -184,7 +185,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             });
         }
     }
-    state.save_task(id, &row);
+    state.save_task(id, row);
     Ok(())
 }
 
@@ -205,9 +206,16 @@ fn give_up(
     becomes: impl FnOnce(&mut State, &mut OpenCode, TaskRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task's runner is missing", id.0.to_be_bytes());
-    let mut holder = state.find_runner(runner)?.ok_or_else(missing)?;
-    slots::release(state, &mut holder, &row)?;
-    state.save_runner(runner, &holder);
+    if state.is_at_least(ClusterVersion::V5) {
+        let release = |holder: &mut RunnerRow| slots::leave(holder, &row);
+        let closed = state.update_row(&runner::key(runner), RunnerRow::decode, release)?;
+        slots::count_closed(state, &row, closed.ok_or_else(missing)?)?;
+    } else {
+        // The hash chain covers the order of these writes.
+        let mut holder = state.find_runner(runner)?.ok_or_else(missing)?;
+        slots::release(state, &mut holder, &row)?;
+        state.save_runner(runner, holder);
+    }
     let mut code = state.code_of(&row)?;
     becomes(state, &mut code, row)?;
     state.save_code(&code)?;

@@ -98,16 +98,31 @@ pub(crate) fn release(
     runner: &mut RunnerRow,
     task: &TaskRow,
 ) -> Result<(), Fault> {
+    let has_closed = leave(runner, task);
+    count_closed(state, task, has_closed)
+}
+
+/// The runner's part of `release`. Returns whether the task was the last one in a shared slot.
+pub(super) fn leave(runner: &mut RunnerRow, task: &TaskRow) -> bool {
     match task.flow.slot.map(|number| runner.shared.leave(number, task.flow.own_concurrency)) {
         None => runner.give_back(task.project, task.memory_mib),
         Some(None) => {}
         Some(Some(closed)) => {
             runner.give_back(task.project, closed.memory_mib);
             runner.shares_graces &= !runner.shared.0.is_empty();
-            count_shared(state, task.project, -1)?;
+            return true;
         }
     }
-    Ok(())
+    false
+}
+
+/// The project's part of `release`, after `leave` has returned `has_closed`.
+pub(super) fn count_closed(
+    state: &mut State,
+    task: &TaskRow,
+    has_closed: bool,
+) -> Result<(), Fault> {
+    if has_closed { count_shared(state, task.project, -1) } else { Ok(()) }
 }
 
 fn count_shared(state: &mut State, project: u64, change: i64) -> Result<(), Fault> {

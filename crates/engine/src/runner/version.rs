@@ -73,17 +73,18 @@ pub(crate) fn count_end(state: &mut State, task: &TaskRow, end: End) -> Result<(
     let Some(id) = task.newest().and_then(|attempt| attempt.version.as_ref()) else {
         return Ok(());
     };
-    let Some(mut row) = read_versions::find(&state.rows, task.project, id)? else { return Ok(()) };
-    match end {
-        End::Complete => row.tasks.completed += 1,
-        End::Error | End::TimedOut => {
-            row.tasks.failed += 1;
-            row.last_failure_at = Some(state.now());
-        }
-        End::Cancelled => return Ok(()),
+    if end == End::Cancelled {
+        return Ok(());
     }
-    state.save_row(key(task.project, id), row);
-    Ok(())
+    let now = state.now();
+    let count = |row: &mut VersionRow| {
+        if end == End::Complete {
+            row.tasks.completed += 1;
+        } else {
+            (row.tasks.failed, row.last_failure_at) = (row.tasks.failed + 1, Some(now));
+        }
+    };
+    state.update_row(&key(task.project, id), VersionRow::decode, count).map(drop)
 }
 
 /// Applies `PauseVersion`.
@@ -126,7 +127,7 @@ fn change(state: &mut State, project: u64, id: &VersionId, row: &VersionRow) -> 
     for worker in workers.iter().filter(|worker| worker.version() == Some(id)) {
         let known = state.find_runner(&worker.id)?.expect("it was just listed");
         let changed = RunnerRow { drained: row.paused, ..known };
-        state.save_runner(&worker.id, &changed);
+        state.save_runner(&worker.id, changed.clone());
         if changed.has_vacancy() {
             state.effects.add(Effect::TasksWaiting);
         }

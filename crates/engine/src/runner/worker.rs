@@ -80,7 +80,10 @@ pub(super) fn admit(
     code: &CodeRow,
 ) -> Result<bool, Fault> {
     let Some(worker) = runner.worker() else { return Ok(!code.on_workers) };
-    Ok(code.on_workers
-        && worker.project == code.project
-        && read_workers::has_function(&state.rows, id, &read_workers::function_id(&code.name))?)
+    if !code.on_workers || worker.project != code.project {
+        return Ok(false);
+    }
+    let hash = || Ok::<_, Fault>(read_workers::function_id(&code.name));
+    let function = state.function_ids.get(code.name.as_str().as_bytes(), hash)?;
+    read_workers::has_function(&state.rows, id, &function)
 }

@@ -78,21 +78,33 @@ struct Slot {
     visibility: Visibility,
 }
 
-#[derive(Default)]
+/// Few kinds of rows are here, and most kinds have one row. With a map for each first byte of a key,
+/// most searches therefore compare one key or none.
 pub(crate) struct Decoded {
-    slots: BTreeMap<Key, Slot>,
-    /// Bit `n` is set if a key here may start with the byte `n`, modulo 128. Most reads and writes
-    /// are of other kinds of rows, and this spares them a search.
-    tags: u128,
+    by_tag: Box<[BTreeMap<Key, Slot>; 256]>,
 }
 
-fn tag_of(key: &[u8]) -> u128 {
-    1 << (key.first().unwrap_or(&0) % 128)
+impl Default for Decoded {
+    fn default() -> Decoded {
+        Decoded { by_tag: Box::new([const { BTreeMap::new() }; 256]) }
+    }
+}
+
+fn tag_of(key: &[u8]) -> usize {
+    key.first().map_or(0, |tag| usize::from(*tag))
 }
 
 impl Decoded {
     fn slot(&self, key: &[u8]) -> Option<&Slot> {
-        (self.tags & tag_of(key) != 0).then(|| self.slots.get(&Key::new(key)))?
+        let slots = &self.by_tag[tag_of(key)];
+        (!slots.is_empty()).then(|| slots.get(&Key::new(key)))?
+    }
+
+    /// `visible`, to change it.
+    pub fn visible_mut<R: Row>(&mut self, key: &[u8]) -> Option<&mut R> {
+        let slot = self.by_tag[tag_of(key)].get_mut(&Key::new(key))?;
+        let row: &mut dyn Any = &mut *slot.row;
+        row.downcast_mut().filter(|_| slot.visibility == Visibility::All)
     }
 
     /// The row under `key`, whatever its visibility.
@@ -108,14 +120,14 @@ impl Decoded {
 
     /// The rows that a scan of `from..to` must see, in ascending order. Requires `from < to`.
     pub fn visible_in(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (&[u8], &dyn Row)> {
-        let range = self.slots.range(Key::new(from)..Key::new(to));
+        let (maps, keys) = (&self.by_tag[tag_of(from)..=tag_of(to)], Key::new(from)..Key::new(to));
+        let range = maps.iter().flat_map(move |slots| slots.range(keys.clone()));
         let visible = range.filter(|(_, slot)| slot.visibility == Visibility::All);
         visible.map(|(key, slot)| (key.bytes(), &*slot.row))
     }
 
     pub fn save<R: Row>(&mut self, key: &[u8], row: R, visibility: Visibility) {
-        self.tags |= tag_of(key);
-        match self.slots.entry(Key::new(key)) {
+        match self.by_tag[tag_of(key)].entry(Key::new(key)) {
             Entry::Vacant(entry) => drop(entry.insert(Slot { row: Box::new(row), visibility })),
             Entry::Occupied(entry) => {
                 let slot = entry.into_mut();
@@ -128,17 +140,20 @@ impl Decoded {
 
     /// Forgets the row under `key`, if there is one.
     pub fn discard(&mut self, key: &[u8]) {
-        self.slots.remove(&Key::new(key));
+        self.by_tag[tag_of(key)].remove(&Key::new(key));
     }
 
     /// Removes all rows, and returns them encoded, in ascending order of key.
     pub fn take(&mut self) -> impl Iterator<Item = (Key, Vec<u8>)> + use<> {
-        std::mem::take(self).slots.into_iter().map(|(key, Slot { row, visibility })| {
-            let bytes = row.to_bytes();
-            if cfg!(feature = "invariants") && visibility == Visibility::All {
-                assert!(row.is_decoded_from(&bytes), "encoding loses nothing of {row:?}");
-            }
-            (key, bytes)
-        })
+        let used = self.by_tag.iter_mut().filter(|slots| !slots.is_empty());
+        Vec::from_iter(used.map(std::mem::take)).into_iter().flatten().map(
+            |(key, Slot { row, visibility })| {
+                let bytes = row.to_bytes();
+                if cfg!(feature = "invariants") && visibility == Visibility::All {
+                    assert!(row.is_decoded_from(&bytes), "encoding loses nothing of {row:?}");
+                }
+                (key, bytes)
+            },
+        )
     }
 }

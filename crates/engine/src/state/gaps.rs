@@ -121,11 +121,11 @@ mod tests {
         let mut rows = Overlay::new(Box::new(Starts(starts.clone())));
         let all = [b"a1", b"a2", b"a3"];
         for key in all {
-            rows.put(Table::Index, key.into(), Vec::new());
+            rows.put(Table::Index, key, Vec::new());
         }
         for key in all {
             assert_eq!(keys(&mut rows, b"a", 1), [key]);
-            rows.delete(Table::Index, key.into());
+            rows.delete(Table::Index, key);
         }
         for _ in 0..3 {
             assert!(keys(&mut rows, b"a", 1).is_empty());

@@ -11,14 +11,17 @@ pub(crate) mod decoded;
 pub(crate) mod digest;
 mod gaps;
 pub(crate) mod key;
+mod memo;
 pub(crate) mod overlay;
 mod sorted;
 pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bessemer_model::limits::{DEAD_LETTER_MOVES_MAX, RESERVE_BYTES_MAX, RESERVE_COUNT_MAX};
 use bessemer_model::work::task_group::TaskGroupId;
+use bessemer_model::work::worker::FunctionId;
 use bessemer_model::{
     AttemptId, ClusterVersion, Effect, GroupId, LaneSeq, MessageId, Metadata, Millis, NodeId,
     Position, ProjectId, QueueName, Rejection, StoreId,
@@ -35,8 +38,10 @@ use crate::state::budget::Budget;
 use crate::state::core::Core;
 use crate::state::decoded::{Row, Visibility};
 use crate::state::key::Key;
+use crate::state::memo::Memo;
 use crate::state::overlay::Overlay;
 use crate::state::window::{ReadyWindows, WINDOW_READ, Window, Windows};
+use crate::tables::code::RevisionRow;
 use crate::tables::flow::{Entry, Sorted};
 use crate::tables::lane::LaneRow;
 use crate::tables::message::{self, MessageRow};
@@ -73,6 +78,10 @@ pub(crate) struct State {
     /// Functions, each with a key or else an empty one, that have not seen a change of their shared
     /// limit yet. Empty between requests.
     pub stale_limits: BTreeSet<(bessemer_model::CodeId, Box<str>)>,
+    /// By their bytes. Every task reads its revision several times.
+    pub revisions: Memo<Arc<RevisionRow>>,
+    /// By the function's name.
+    pub function_ids: Memo<FunctionId>,
     ready: ReadyWindows,
     sorted: Windows<(StoreId, Sorted), Entry>,
     due: Window<Key>,
@@ -152,6 +161,8 @@ impl State {
             due_groups: BTreeSet::new(),
             resized: BTreeSet::new(),
             stale_limits: BTreeSet::new(),
+            revisions: Memo::default(),
+            function_ids: Memo::default(),
             ready: ReadyWindows::default(),
             sorted: Windows::default(),
             due: timers_from(core.log_time),
@@ -208,11 +219,28 @@ impl State {
 
     /// Writes a row of `Table::Row`. From cluster version 5, the row stays decoded until the entry
     /// ends, and every read sees it. The hash chain of earlier versions covers each write of it.
-    pub fn save_row(&mut self, key: Vec<u8>, row: impl Row) {
+    pub fn save_row(&mut self, key: impl AsRef<[u8]>, row: impl Row) {
         match self.visibility() {
-            Visibility::All => self.rows.save(&key, row, Visibility::All),
+            Visibility::All => self.rows.save(key.as_ref(), row, Visibility::All),
             Visibility::Typed => self.rows.put(Table::Row, key, row.to_bytes()),
         }
+    }
+
+    /// Changes a row of `Table::Row` as a read and `save_row` would, but without a copy if it is
+    /// decoded already. Returns `None` if the row is missing.
+    pub fn update_row<R: Row + Clone, T>(
+        &mut self,
+        key: &[u8],
+        decode: fn(&[u8]) -> Result<R, DecodeError>,
+        change: impl FnOnce(&mut R) -> T,
+    ) -> Result<Option<T>, Fault> {
+        if let Some(row) = self.rows.saved_mut(key) {
+            return Ok(Some(change(row)));
+        }
+        let Some(mut row) = read(&self.rows, Table::Row, key, decode)? else { return Ok(None) };
+        let outcome = change(&mut row);
+        self.save_row(key, row);
+        Ok(Some(outcome))
     }
 
     fn visibility(&self) -> Visibility {

@@ -102,23 +102,23 @@ impl Overlay {
     }
 
     /// Puts a row that may be there already.
-    pub fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
-        self.set(table, &key, Some(value), Below::Maybe, false);
+    pub fn put(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
+        self.set(table, key.as_ref(), Some(value), Below::Maybe, false);
     }
 
     /// Puts a row that is not there now.
-    pub fn insert(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
-        self.set(table, &key, Some(value), Below::Absent, false);
+    pub fn insert(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
+        self.set(table, key.as_ref(), Some(value), Below::Absent, false);
     }
 
     /// Deletes a row; a missing one is nothing.
-    pub fn delete(&mut self, table: Table, key: Vec<u8>) {
-        self.set(table, &key, None, Below::Maybe, false);
+    pub fn delete(&mut self, table: Table, key: impl AsRef<[u8]>) {
+        self.set(table, key.as_ref(), None, Below::Maybe, false);
     }
 
     /// Deletes a row that was put exactly once.
-    pub fn delete_once(&mut self, table: Table, key: Vec<u8>) {
-        self.set(table, &key, None, Below::Maybe, true);
+    pub fn delete_once(&mut self, table: Table, key: impl AsRef<[u8]>) {
+        self.set(table, key.as_ref(), None, Below::Maybe, true);
     }
 
     /// Puts a row of `Table::Row`, which stays decoded until `encode_rows`.
@@ -129,6 +129,11 @@ impl Overlay {
     /// What `save` has put under `key`, even if other reads do not see it yet.
     pub fn saved<R: Row>(&self, key: &[u8]) -> Option<&R> {
         self.decoded.find(key)
+    }
+
+    /// The same for a row that every read sees.
+    pub fn saved_mut<R: Row>(&mut self, key: &[u8]) -> Option<&mut R> {
+        self.decoded.visible_mut(key)
     }
 
     /// Deletes a row of `Table::Row` that `save` may have put with any visibility.
@@ -439,10 +444,10 @@ mod tests {
     fn a_scan_merges_both_and_hides_the_deleted() {
         let mut overlay = Overlay::new(Box::new(below(&["b", "d", "f"])));
         for key in ["a", "c", "d", "g"] {
-            overlay.put(Table::Row, key.into(), "over".into());
+            overlay.put(Table::Row, key, "over".into());
         }
-        overlay.delete(Table::Row, "b".into());
-        overlay.delete(Table::Row, "h".into());
+        overlay.delete(Table::Row, "b");
+        overlay.delete(Table::Row, "h");
         assert_eq!(keys(&overlay), "acdfg");
         assert_eq!(overlay.get(Table::Row, b"d").unwrap().as_deref(), Some(&b"over"[..]));
         assert_eq!(overlay.list(Table::Row, b"b", b"g", 2).unwrap().len(), 2);
@@ -457,8 +462,8 @@ mod tests {
             overlay.save(key.as_bytes(), usage(1), Visibility::All);
         }
         overlay.save(b"c", usage(2), Visibility::Typed);
-        overlay.delete(Table::Row, "h".into());
-        overlay.put(Table::Row, "e".into(), "bytes".into());
+        overlay.delete(Table::Row, "h");
+        overlay.put(Table::Row, "e", "bytes".into());
         assert_eq!(keys(&overlay), "abdefg");
         let all = overlay.list(Table::Row, b"a", b"z", 4).unwrap();
         let values = Vec::from_iter(all.into_iter().map(|(_, value)| value));
@@ -480,14 +485,14 @@ mod tests {
     #[test]
     fn what_lives_and_dies_between_commits_is_never_written() {
         let mut overlay = Overlay::new(Box::new(below(&["b"])));
-        overlay.insert(Table::Row, "a".into(), "1".into());
-        overlay.put(Table::Row, "a".into(), "2".into());
-        overlay.delete(Table::Row, "a".into());
-        overlay.insert(Table::Body, "a".into(), "1".into());
-        overlay.delete_once(Table::Body, "a".into());
-        overlay.delete(Table::Row, "b".into());
-        overlay.insert(Table::Row, "b".into(), "again".into());
-        overlay.delete(Table::Row, "b".into());
+        overlay.insert(Table::Row, "a", "1".into());
+        overlay.put(Table::Row, "a", "2".into());
+        overlay.delete(Table::Row, "a");
+        overlay.insert(Table::Body, "a", "1".into());
+        overlay.delete_once(Table::Body, "a");
+        overlay.delete(Table::Row, "b");
+        overlay.insert(Table::Row, "b", "again".into());
+        overlay.delete(Table::Row, "b");
         assert_eq!(overlay.pending_bytes(), PENDING_BYTES);
         let batch = overlay.take();
         assert_eq!(batch.writes, [Write::Delete { table: Table::Row, key: b"b".to_vec() }]);
@@ -496,15 +501,15 @@ mod tests {
     #[test]
     fn a_rollback_gives_back_the_overlay_at_the_mark() {
         let mut overlay = Overlay::new(Box::new(below(&["b", "c"])));
-        overlay.insert(Table::Row, "a".into(), "1".into());
-        overlay.delete(Table::Row, "b".into());
+        overlay.insert(Table::Row, "a", "1".into());
+        overlay.delete(Table::Row, "b");
         let (before, before_bytes) = (overlay.rows.clone(), overlay.pending_bytes());
         overlay.mark();
-        overlay.delete(Table::Row, "a".into());
-        overlay.put(Table::Row, "b".into(), "2".into());
-        overlay.insert(Table::Row, "d".into(), "2".into());
-        overlay.delete(Table::Row, "d".into());
-        overlay.delete(Table::Row, "c".into());
+        overlay.delete(Table::Row, "a");
+        overlay.put(Table::Row, "b", "2".into());
+        overlay.insert(Table::Row, "d", "2".into());
+        overlay.delete(Table::Row, "d");
+        overlay.delete(Table::Row, "c");
         assert_eq!(keys(&overlay), "b");
         overlay.rollback();
         assert_eq!((&overlay.rows, overlay.pending_bytes()), (&before, before_bytes));

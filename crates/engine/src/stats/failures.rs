@@ -54,7 +54,7 @@ pub(crate) fn retried(
         let Some(later) = state.find_task(id)?.filter(|it| it.original == original) else { break };
         next = later.again;
         if next.is_none() && resolve(state, id, &later)? {
-            state.save_task(id, &TaskRow { again: Some(retry), ..later });
+            state.save_task(id, TaskRow { again: Some(retry), ..later });
         }
     }
     Ok(())

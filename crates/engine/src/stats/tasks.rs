@@ -192,18 +192,19 @@ fn add_usage(
 ) -> Result<(), Fault> {
     let day = day_of(state.now());
     let mut key = stats::usage_key(row.project, day, row.code_name.as_str());
-    let mut known = read(&state.rows, Table::Row, &key, stats::decode_usage)?;
-    if known.is_none() {
-        if counters.usage_day != day {
-            (counters.usage_day, counters.usage_rows) = (day, 0);
-        }
-        if counters.usage_rows < USAGE_CODES_PER_DAY_MAX {
-            counters.usage_rows += 1;
-            prune_usage(state, row.project, day, counters)?;
-        } else {
-            key = stats::usage_key(row.project, day, "");
-            known = read(&state.rows, Table::Row, &key, stats::decode_usage)?;
-        }
+    if state.update_row(&key, stats::decode_usage, |totals| totals.merge(one))?.is_some() {
+        return Ok(());
+    }
+    if counters.usage_day != day {
+        (counters.usage_day, counters.usage_rows) = (day, 0);
+    }
+    let mut known = None;
+    if counters.usage_rows < USAGE_CODES_PER_DAY_MAX {
+        counters.usage_rows += 1;
+        prune_usage(state, row.project, day, counters)?;
+    } else {
+        key = stats::usage_key(row.project, day, "");
+        known = read(&state.rows, Table::Row, &key, stats::decode_usage)?;
     }
     let mut totals = known.unwrap_or_default();
     totals.merge(one);

@@ -44,7 +44,7 @@ impl OpenJournal {
             next = row.again;
             if other != id && row.run(other) == run && !row.flow.steps.has_journal {
                 row.flow.steps.has_journal = true;
-                state.save_task(other, &row);
+                state.save_task(other, row);
                 tries += 1;
             }
         }
@@ -134,7 +134,7 @@ pub(crate) fn begin_run(state: &mut State, id: TaskId) -> Result<(), Fault> {
     let mut task = state.find_task(id)?.ok_or_else(missing)?;
     leave(state, id, &task)?;
     (task.flow.steps.run, task.flow.steps.has_journal) = (Some(id), false);
-    state.save_task(id, &task);
+    state.save_task(id, task);
     Ok(())
 }
 

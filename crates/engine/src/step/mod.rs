@@ -293,7 +293,7 @@ fn change(state: &mut State, target: Target, step: &Step, write: Write) -> Resul
         task.flow.steps.wait = Some(Box::new(wait));
     }
     if joins || deadline.is_some() {
-        state.save_task(id, &task);
+        state.save_task(id, task);
     }
     match write {
         Write::Nothing => journal.save(state),

@@ -19,7 +19,7 @@ use crate::tables::code_flow::CodeFlow;
 use crate::tables::code_move::Move;
 use crate::tables::code_policy::CodePolicy;
 use crate::tables::refill::Recent;
-use crate::tables::{bytes_key, number_key};
+use crate::tables::{bytes_key, number_key, short_key};
 
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added. Those of the settings come first, and differ from it.
@@ -77,7 +77,7 @@ pub(crate) enum Registration {
 }
 
 /// What a revision says, and since when.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RevisionRow {
     pub created_at: Millis,
     pub settings: CodeSettings,
@@ -102,8 +102,8 @@ pub(crate) fn unknown_names(project: u64) -> Vec<u8> {
     number_key(b'?', project)
 }
 
-pub(crate) fn key(code: CodeId) -> Vec<u8> {
-    number_key(b'c', code.0)
+pub(crate) fn key(code: CodeId) -> [u8; 9] {
+    short_key(b'c', code.0)
 }
 
 pub(crate) fn pinned_key(code: CodeId, revision: u32) -> Vec<u8> {

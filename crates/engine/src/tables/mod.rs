@@ -121,6 +121,13 @@ pub(crate) fn number_key(tag: u8, number: u64) -> Vec<u8> {
     key
 }
 
+/// `number_key` without an allocation, for the rows that every task reads many times.
+pub(crate) fn short_key(tag: u8, number: u64) -> [u8; 9] {
+    let mut key = [tag; 9];
+    key[1..].copy_from_slice(&number.to_be_bytes());
+    key
+}
+
 /// A tag, a number, then bytes.
 pub(crate) fn bytes_key(tag: u8, number: u64, rest: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(9 + rest.len());

@@ -27,7 +27,7 @@ use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
 use crate::tables::source::{self, BatchRow, Source};
 use crate::tables::task_flow::TaskFlow;
-use crate::tables::{bytes_key, number_key};
+use crate::tables::{bytes_key, number_key, short_key};
 
 const VERSION: u8 = 1;
 /// Tags of the fields that format 2 added.
@@ -172,8 +172,8 @@ pub(crate) struct Holder {
     pub incarnation: u64,
 }
 
-pub(crate) fn key(task: TaskId) -> Vec<u8> {
-    number_key(b'J', task.0)
+pub(crate) fn key(task: TaskId) -> [u8; 9] {
+    short_key(b'J', task.0)
 }
 
 /// In `Table::Row`: the id of the newest unfinished task with this unique value.

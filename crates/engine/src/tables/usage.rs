@@ -12,7 +12,7 @@ use crate::fault::DecodeError;
 use crate::tables::closed::Closed;
 use crate::tables::function_history::Totals;
 use crate::tables::history::Retention;
-use crate::tables::number_key;
+use crate::tables::short_key;
 use crate::tables::stats::{Embedded, TaskCounters};
 
 const VERSION: u8 = 1;
@@ -78,8 +78,8 @@ pub(crate) struct WorkUsage {
     pub key_settings: u64,
 }
 
-pub(crate) fn key(project: u64) -> Vec<u8> {
-    number_key(b'w', project)
+pub(crate) fn key(project: u64) -> [u8; 9] {
+    short_key(b'w', project)
 }
 
 impl WorkUsage {

@@ -5,14 +5,11 @@
 
 use bessemer_model::work::{End, HANDLER_ERROR, NewTask, Ran, TaskOptions};
 use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
-use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::json;
 use crate::state::{OpenProject, State};
-use crate::tables::code::{RevisionRow, revision_key};
-use crate::tables::read;
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::task::life::begin;
 use crate::task::submit::fresh;
@@ -65,11 +62,9 @@ pub(super) fn handler(
         return Ok(None);
     }
     let number = if row.flow.is_unpinned { code.row.revision } else { row.revision };
-    let revision =
-        read(&state.rows, Table::Row, &revision_key(code.id, number), RevisionRow::decode)?;
-    let Some((name, project)) = revision.and_then(|it| it.settings.on_abort.zip(it.project)) else {
-        return Ok(None);
-    };
+    let revision = state.find_revision(code.id, number)?;
+    let named = revision.and_then(|it| it.settings.on_abort.clone().zip(it.project.clone()));
+    let Some((name, project)) = named else { return Ok(None) };
     let project = state.find_project(&project)?.filter(|it| it.row.number == row.project);
     Ok(project.map(|project| (project, name)))
 }

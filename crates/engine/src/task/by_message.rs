@@ -45,7 +45,7 @@ pub(crate) fn add_pushed(state: &mut State, id: TaskId, message: &MessageRow) ->
         let mut row = state.find_task(id)?.expect("it was just created");
         add(state, id, &mut row, vec![message.id]);
         row.flow.provenance = runs([message.details.provenance.clone()]);
-        state.save_task(id, &row);
+        state.save_task(id, row);
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ pub(crate) fn change(state: &mut State, task: TaskId, mut row: TaskRow) -> Resul
     if let Some(holder) = row.holder() {
         state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task });
     }
-    state.save_task(task, &row);
+    state.save_task(task, row);
     Ok(())
 }
 

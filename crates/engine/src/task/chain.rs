@@ -7,7 +7,6 @@ use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
-use bessemer_seam::kv::Table;
 
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
@@ -16,8 +15,7 @@ use crate::loops::graph::{Outputs, Step};
 use crate::push::settings::check_destination;
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::state::{OpenProject, State};
-use crate::tables::code::{self, RevisionRow};
-use crate::tables::read;
+use crate::tables::code::RevisionRow;
 use crate::tables::task::TaskRow;
 use crate::task::input::{self, Input};
 use crate::task::source::{self, Failed, Fate};
@@ -60,12 +58,11 @@ pub(crate) fn hand_over(
     if !state.is_at_least(ClusterVersion::V2) || ran.end == End::Cancelled || row.again.is_some() {
         return Ok(());
     }
-    let key = code::revision_key(row.code, row.revision);
-    let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
-    let Some(RevisionRow { settings, project: Some(project), .. }) = revision else {
+    let revision = state.find_revision(row.code, row.revision)?;
+    let Some(RevisionRow { settings, project: Some(project), .. }) = revision.as_deref() else {
         return Ok(());
     };
-    let project = state.find_project(&project)?;
+    let project = state.find_project(project)?;
     let Some(mut project) = project.filter(|project| project.row.number == row.project) else {
         return Ok(());
     };
@@ -79,7 +76,8 @@ pub(crate) fn hand_over(
         let handed = forward(state, &mut project, to, message, for_task)?;
         Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
     };
-    if let Some(to) = settings.on_success.filter(|_| ran.end == End::Complete && !fate.is_given_up)
+    if let Some(to) =
+        settings.on_success.clone().filter(|_| ran.end == End::Complete && !fate.is_given_up)
     {
         let body = ran.result.as_ref().map(|result| result.body.clone()).unwrap_or_default();
         let message = of_task(row, body, read_input(state, id, row)?.attributes, &fate);
@@ -94,7 +92,9 @@ pub(crate) fn hand_over(
             ran.end = End::Error;
         }
     }
-    if let Some(to) = settings.on_failure.filter(|_| !row.cancelled && row.retries_left == 0) {
+    if let Some(to) =
+        settings.on_failure.clone().filter(|_| !row.cancelled && row.retries_left == 0)
+    {
         let end = if ran.end == End::TimedOut { "timeout" } else { "error" };
         for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);

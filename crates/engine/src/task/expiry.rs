@@ -65,7 +65,7 @@ pub(crate) fn come_due(state: &mut State, timer: &Timer, id: TaskId) -> Result<(
     row.flow.is_overdue = true;
     let is_queued = matches!(row.state, TaskState::Delayed { .. } | TaskState::Waiting);
     if !is_queued || !applies(&row) || state.has_ended(row.project)? {
-        state.save_task(id, &row);
+        state.save_task(id, row);
         return Ok(());
     }
     cancel::end_queued(state, id, row, MESSAGE)?;

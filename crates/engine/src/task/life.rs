@@ -202,7 +202,7 @@ pub(super) fn enter(
     } else {
         wait(state, code, id, &mut row)?;
     }
-    state.save_task(id, &row);
+    state.save_task(id, row);
     Ok(())
 }
 
@@ -270,7 +270,7 @@ pub(crate) fn come_due(state: &mut State, timer: &Timer, id: TaskId) -> Result<(
     }
     let mut code = state.code_of(&row)?;
     end_delay(state, &mut code, id, &mut row)?;
-    state.save_task(id, &row);
+    state.save_task(id, row);
     state.save_code(&code)
 }
 
@@ -307,19 +307,21 @@ pub(crate) fn requeue(
     leave_line(state, code, id, &mut row, Exit::Removed)?;
     unknown::adopt(state, code, id, &mut row)?;
     wait(state, code, id, &mut row)?;
-    state.save_task(id, &row);
+    state.save_task(id, row);
     Ok(())
 }
 
-/// Gives a waiting task to a runner: its next attempt. The caller counts it there.
+/// Gives a waiting task to a runner, and returns the number of that attempt. The caller counts it
+/// there.
 pub(crate) fn hand_out(
     state: &mut State,
     code: &mut OpenCode,
     id: TaskId,
-    row: &mut TaskRow,
+    mut task: TaskRow,
     (holder, version): (Holder, Option<VersionId>),
     egress_address: Option<core::net::Ipv4Addr>,
-) -> Result<(), Fault> {
+) -> Result<u32, Fault> {
+    let row = &mut task;
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
     assert_eq!(row.revision, code.row.revision_for(row.revision), "its move was applied");
     leave_line(state, code, id, row, Exit::Started)?;
@@ -351,8 +353,9 @@ pub(crate) fn hand_out(
         egress_address,
         version,
     });
-    state.save_task(id, row);
-    Ok(())
+    let attempt = task.attempt();
+    state.save_task(id, task);
+    Ok(attempt)
 }
 
 /// Whether a task that a runner has counts towards the limit of its code.
@@ -422,7 +425,7 @@ pub(crate) fn lose(
         need(state, &row, 1)?;
     }
     wait(state, code, id, &mut row)?;
-    state.save_task(id, &row);
+    state.save_task(id, row);
     Ok(())
 }
 
@@ -509,7 +512,7 @@ pub(crate) fn finish(
         abort::submit(state, code, (id, &mut row), reason)?;
     }
     source::end(state, &mut row, &ran)?;
-    state.save_task(id, &row);
+    state.save_task(id, row.clone());
     // Its group and its schedule must not wait for a retry that has ended first.
     row.again = next;
     let result = ran.result.as_deref().filter(|_| !row.flow.has_error);

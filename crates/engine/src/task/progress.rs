@@ -42,7 +42,7 @@ fn check(
 }
 
 fn change(state: &mut State, task: TaskId, row: TaskRow) {
-    state.save_task(task, &row);
+    state.save_task(task, row);
 }
 
 fn tell() -> Outcome {

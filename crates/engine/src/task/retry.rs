@@ -184,7 +184,7 @@ pub(crate) fn link_again(
 ) -> Result<(), Fault> {
     failures::retried(state, (task, &row), again)?;
     row.again = Some(again);
-    state.save_task(task, &row);
+    state.save_task(task, row);
     Ok(())
 }
 

@@ -77,8 +77,9 @@ pub(super) fn record(
     retry: TaskId,
 ) -> Result<(), Fault> {
     parent.again = Some(retry);
-    state.save_task(id, &parent);
-    stats::retried(state, parent.project)
+    let project = parent.project;
+    state.save_task(id, parent);
+    stats::retried(state, project)
 }
 
 /// Lets the retry of a task that is ending start, or cancels it with that task. Returns it unless

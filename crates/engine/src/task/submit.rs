@@ -205,7 +205,7 @@ pub(crate) fn make(
 pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fresh, Fault> {
     let revision = newest(state, code)?;
     let timeout = defaults::timeout(state, &revision, task.timeout)?;
-    let settings = revision.settings;
+    let settings = &revision.settings;
     let is_v3 = state.is_at_least(ClusterVersion::V3);
     let flow = TaskFlow {
         key: task.options.key,

@@ -129,7 +129,7 @@ fn replace(
         once::remember(state, id, &row);
         expiry::arm(state, id, &row);
         state.rows.put(Table::Body, task::payload_key(id), new.payload);
-        state.save_task(id, &row);
+        state.save_task(id, row);
         return Ok(());
     }
     life::take_out(state, code, id, &mut row)?;
@@ -190,6 +190,6 @@ pub(super) fn unblock(
         row.in_line_since = state.now();
         life::end_delay(state, code, id, &mut row)?;
     }
-    state.save_task(id, &row);
+    state.save_task(id, row);
     Ok(())
 }

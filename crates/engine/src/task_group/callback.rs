@@ -64,7 +64,7 @@ fn create(
         let mut task = state.find_task(id)?.expect("it was just created");
         let link = GroupLink { id: group.id, name: group.name.clone(), member: None };
         task.flow.group = Some(Box::new(link));
-        state.save_task(id, &task);
+        state.save_task(id, task);
         group.is_callback_pending = true;
         super::retry::supersede_callback(state, group, id)?;
     }

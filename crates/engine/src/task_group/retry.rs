@@ -277,7 +277,7 @@ fn rerun(
         result = read(&state.rows, Table::Body, &task::result_key(latest), decode_result)?;
     } else {
         row.flow.group = link;
-        state.save_task(latest, &row);
+        state.save_task(latest, row);
     }
     members::replace_try(state, &mut group.row, (index, &mut member), latest);
     if let Some(result) = result {

@@ -148,8 +148,11 @@ fn a_function_without_a_worker_blocks_nothing() {
 
 #[test]
 fn the_placer_continues_beyond_the_bound_of_an_entry() {
-    let mut world = world("code f | submit f a*100 | submit f b");
-    assert!(entry(&mut world, "join a 200").ends_with("t100@a placer"));
+    let mut world = world("code f | submit f a*400 | submit f b");
+    assert!(entry(&mut world, "join a 500").ends_with("t400@a placer"));
+    let mut world = World::empty();
+    say_all(&mut world, "init 4 | project | code f | submit f a*100 | submit f b | refill");
+    assert!(entry(&mut world, "join a 500").ends_with("t100@a placer"));
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Versions of an application's code, as its workers report them. They need cluster version 5.
 
+use std::sync::Arc;
+
 use crate::rejection::Rejection;
 use crate::work::application::check_identifier;
 
 /// Identifies a version within its project, as `APPLICATION/NAME`. Both parts are identifiers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct VersionId(Box<str>);
+pub struct VersionId(Arc<str>);
 
 impl VersionId {
     /// Rejects: `SettingInvalid`.
@@ -18,7 +20,8 @@ impl VersionId {
     /// The inverse of `as_str`.
     pub fn parse(text: &str) -> Option<VersionId> {
         let (application, name) = text.split_once('/')?;
-        VersionId::new(application, name).ok()
+        check_identifier("application name", application).ok()?;
+        check_identifier("version", name).ok().map(|()| VersionId(text.into()))
     }
 
     pub fn as_str(&self) -> &str {
