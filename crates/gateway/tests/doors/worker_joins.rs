@@ -133,7 +133,7 @@ async fn a_successor_in_a_result_needs_the_token_and_the_permission_of_its_attem
     let mut earlier = (0, String::new());
     for (is_own_token, code, refusal) in [
         (true, "next", None),
-        (false, "next", Some("token")),
+        (false, "next", Some("Unauthorized")),
         (true, "payroll", Some("invoke:payroll")),
     ] {
         let submitted = call("POST", "tasks", r#"{"tasks":[{"code":"mail"}]}"#).await;

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .._client import Client
 from .._metadata import real_parent
 from .._values import encode
 from . import _state
@@ -22,7 +21,7 @@ BYTES_MAX = 128 << 10
 def is_offered(app: Any, variables: Mapping[str, str]) -> bool:
     # With the old defaults, an unknown successor must fail its predecessor.
     is_known = "BESSEMER_SUCCESSOR" in variables and "BESSEMER_TOKEN" in variables
-    return is_known and _state.has_new_defaults(app) and not Client._substitute
+    return is_known and _state.has_new_defaults(app)
 
 
 def allow(call: _state.Call, task: Any) -> None:
