@@ -1,11 +1,13 @@
-"""The soak's loads on workers, Celery, concurrent instances, durable steps and notifications."""
+"""The soak's loads on workers, Celery, `serve`, the outbox, limits, steps and notifications."""
 
+import collections
 import contextlib
 import json
 import os
 import pathlib
 import subprocess
 import sys
+import time
 import uuid
 import zipfile
 from collections.abc import Callable
@@ -13,6 +15,7 @@ from collections.abc import Callable
 import bessemer
 import celery
 import soak_celery
+import soak_shop
 import soak_tasks
 import testkit as clusters
 from loads import Api
@@ -22,11 +25,13 @@ BATCH = 5
 WAIT_S = 60
 # Seconds between the starts of two rounds. Celery's memory levels off after about 200 rounds.
 INTERVALS_S = {"worker": 5, "Celery": 2, "concurrent": 5, "steps": 5, "notifications": 10}
+INTERVALS_S |= {"Celery chains": 5, "shared limit": 5, "outbox": 5, "retention": 5}
 NODE_ENVIRONMENT = {"BESSEMER_NOTIFY_INTERVAL_MS": "1000", "BESSEMER_NOTIFY_CLEAR_AFTER_MS": "1000"}
 # No process is recycled, because that would hide a leak.
 WORKERS = {
-    "sdk-worker": "soak_tasks --app soak --processes 2 --threads 4",
-    "celery-worker": "--celery soak_celery:app -c 2",
+    "sdk-worker": "soak_tasks --app soak --processes 2 --threads 4 --python PYTHON",
+    "celery-worker": "--celery soak_celery:app -c 2 --python PYTHON",
+    "serve-worker": "--app soak-shop --processes 2 -- PYTHON -m soak_shop",
 }
 CONCURRENT = """import time
 running = set()
@@ -66,6 +71,13 @@ def chord(_: Api) -> int:
     return len(bodies) + 1
 
 
+def chain(_: Api) -> int:
+    body = uuid.uuid4().hex
+    result = celery.chain(soak_celery.join.s([body]), soak_celery.upper.s()).delay()
+    expect("result", result.get(timeout=WAIT_S), body.upper())
+    return 2
+
+
 def concurrent(api: Api) -> int:
     """Counts only tasks that ended beside another in their process, so serial runs are a stall."""
     bodies = new_bodies()
@@ -101,12 +113,16 @@ class Jobs:
         self.cluster, self.receiver = cluster, receiver
         self.workers: dict[str, subprocess.Popen[bytes]] = {}
         self.notified = 0
+        # The time and the id of tasks with a short retention that have ended, oldest first.
+        self.ended: collections.deque[tuple[float, str]] = collections.deque()
 
     def set_up(self, at_end: contextlib.ExitStack) -> None:
         cli, info = self.cluster.cli, self.cluster.info
         access = {"BESSEMER_URL": ",".join(self.cluster.urls)}
         access |= {"BESSEMER_PROJECT": info["project_id"], "BESSEMER_TOKEN": info["token"]}
+        access["SOAK_DATABASE"] = str(self.cluster.directory / "shop.sqlite")
         os.environ.update(access)  # For the SDK and Celery in this process.
+        self.database, self.outbox = soak_shop.open_outbox()
         soak_celery.app.set_default()
         package = self.cluster.directory / "overlap.zip"
         with zipfile.ZipFile(package, "w") as archive:
@@ -114,6 +130,7 @@ class Jobs:
         flags = f"--runtime python --handler overlap.run --instance-concurrency {BATCH}"
         cli("code", "upload", "concurrent", package, *flags.split())
         cli("notify", "add", "soak", "--kind=queue_paused", "--url", self.receiver.url("/notify"))
+        cli("queue", "create", "confirmations")
         token = json.loads(cli("token", "create", "--worker", "--json").stdout)["token"]
         for name in WORKERS:
             self.start_worker(name, access | {"BESSEMER_TOKEN": token}, at_end)
@@ -124,9 +141,10 @@ class Jobs:
         directory.mkdir()
         modules = f"{pathlib.Path(__file__).resolve().parent}:{clusters.ROOT}/sdk/python/src"
         env = env | {"PYTHONPATH": modules, "TMPDIR": str(directory)}
-        command = [os.path.abspath(self.cluster.binary), "worker", *WORKERS[name].split()]
+        words = [sys.executable if word == "PYTHON" else word for word in WORKERS[name].split()]
+        command = [os.path.abspath(self.cluster.binary), "worker", *words]
         with contextlib.chdir(directory):
-            worker = clusters.spawn(*command, "--python", sys.executable, log=log, env=env)
+            worker = clusters.spawn(*command, log=log, env=env)
         self.workers[name] = worker
         at_end.callback(worker.wait, 90)
         at_end.callback(worker.terminate)
@@ -145,10 +163,59 @@ class Jobs:
         return {
             "worker": functions,
             "Celery": chord,
+            "Celery chains": chain,
+            "shared limit": self.shared_limit,
+            "retention": self.retention,
+            "outbox": self.submit_orders,
             "concurrent": concurrent,
             "steps": steps,
             "notifications": self.notify,
         }
+
+    def shared_limit(self, _: Api) -> int:
+        """Each round has a new key, whose rows must not stay."""
+        key = uuid.uuid4().hex
+        functions = soak_shop.charge, soak_shop.refund, soak_shop.charge, soak_shop.refund
+        handles = [function.options(key=key).submit(key) for function in functions]
+        expect("results", [one.result(WAIT_S) for one in handles], [key] * len(handles))
+        self.ended.extend((time.monotonic(), one.id) for one in handles)
+        return len(handles)
+
+    def retention(self, api: Api) -> int:
+        """Counts the tasks that are gone after their retention, while newer ones are kept."""
+        if not self.ended:
+            return 0
+        newest, now, expired = self.ended[-1][1], time.monotonic(), set[str]()
+        while self.ended[0][0] + soak_shop.KEEP_S + 5 < now:
+            expired.add(self.ended.popleft()[1])
+        lists = [
+            api.call("GET", f"/tasks?code={name}&per_page=100") for name in ("charge", "refund")
+        ]
+        kept = {task["id"] for listed in lists for task in listed["tasks"]}
+        expect("expired tasks that are kept", expired & kept, set())
+        expect("the newest task is kept", newest in kept, True)
+        return len(expired)
+
+    def submit_orders(self, _: Api) -> int:
+        """A connection announces no commit, so a sweeper of the worker sends these rows."""
+        orders = new_bodies()
+        with self.database.connect() as connection:
+            self.outbox.submit(connection, soak_shop.confirm.call("rolled back"))
+            connection.rollback()
+            for order in orders:
+                self.outbox.submit(connection, soak_shop.confirm.call(order))
+            connection.commit()
+        confirmed: list[str] = []
+
+        def are_confirmed() -> bool:
+            for message in bessemer.Queue("confirmations").reserve(BATCH):
+                confirmed.append(message.body)
+                message.ack()
+            return len(confirmed) >= BATCH
+
+        clusters.wait_until("the orders are confirmed", WAIT_S, are_confirmed, 0.5)
+        expect("confirmations", sorted(confirmed), orders)
+        return BATCH
 
     def new_notifications(self) -> list[str]:
         """Delivery is at least once, and a repeat has the same id."""
