@@ -21,7 +21,7 @@ build_dist() {
     flags=("-Cprofile-use=$PROFILE")
   else
     skipped "profile-guided optimization" \
-      "llvm-profdata $(llvm_version) is missing: rustup component add llvm-tools"
+      "llvm-profdata $(llvm_version) is missing: rustup component add llvm-tools, or apt install llvm-$(llvm_version)"
   fi
   must_step "release build" 1450 cargo_build_dist "$TARGET" "${flags[@]}"
   BINARY=$DIST

@@ -1,12 +1,13 @@
 """A Celery task's successor, which the cluster creates in the entry that ends the task."""
 
+import contextlib
 import pathlib
 import uuid
 
 import pytest
 
 from celery import chain
-from celery.exceptions import WorkerLostError
+from celery.exceptions import TaskRevokedError, WorkerLostError
 from kombu.exceptions import OperationalError
 from testkit import wait_until
 from testkit.celery import CeleryTest
@@ -21,6 +22,12 @@ class Chains(CeleryTest):
         first.kwargs["watch"] = successor
         result = chain(first, second.set(task_id=successor)).delay()
         return result.parent, result
+
+    def refused(self):
+        """A signature whose function has no room."""
+        with contextlib.suppress(OperationalError):
+            self.tasks.narrow.apply_async([0], countdown=3600)
+        return self.tasks.narrow.s()
 
     def lines(self, name):
         path = pathlib.Path(self.directory, name)
@@ -58,8 +65,7 @@ class Chains(CeleryTest):
         self.assertNotIn("task", self.ok(self.call("GET", f"{self.v1}/references/{second.id}")))
 
     def test_a_refused_successor_fails_with_the_reason_and_calls_its_errback(self):
-        self.tasks.narrow.apply_async([0], countdown=3600)
-        refused = self.tasks.narrow.s().on_error(self.tasks.on_error.s())
+        refused = self.refused().on_error(self.tasks.on_error.s())
         result = chain(self.tasks.add.s(1), refused, self.tasks.add.s()).delay()
         with pytest.raises(OperationalError, match="max_unfinished"):
             result.get(60)
@@ -70,3 +76,25 @@ class Chains(CeleryTest):
     def test_a_successor_that_was_refused_for_a_moment_still_runs(self):
         # Its predecessor takes the function's only place until it has ended.
         self.assertEqual(chain(self.tasks.single.s(1), self.tasks.single.s()).delay().get(60), 3)
+
+    def test_a_refusal_is_a_final_failure_even_if_it_cannot_be_passed_on(self):
+        # The errback is refused too, and this worker cannot read the second message.
+        for refused in (
+            self.refused().on_error(self.refused()),
+            self.refused().set(serializer="pickle"),
+        ):
+            _, second = self.pair(self.tasks.add.s(1), refused)
+            with pytest.raises(OperationalError, match="max_unfinished"):
+                second.get(60)
+            helper = self.ended(self.task_of(second)["id"])
+            self.assertEqual((helper["state"], helper.get("again")), ("error", None))
+            self.assertIn(f"narrow[{second.id}] was not submitted", helper["message"])
+
+    def test_cancelling_the_helper_of_a_refused_successor_revokes_the_successor(self):
+        self.ok(self.call("POST", f"{self.v1}/codes/celery.aborted.chains/pause", {}))
+        self.addCleanup(self.call, "POST", f"{self.v1}/codes/celery.aborted.chains/resume", {})
+        first, second = self.pair(self.tasks.add.s(1), self.refused())
+        self.assertEqual(first.get(60), 2)
+        self.ok(self.call("POST", f"{self.v1}/tasks/{self.task_of(second)['id']}/cancel", {}))
+        with pytest.raises(TaskRevokedError):
+            second.get(60)

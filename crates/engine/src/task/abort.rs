@@ -9,6 +9,7 @@ use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::json;
+use crate::reference::link;
 use crate::state::{OpenProject, State};
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::task::life::begin;
@@ -43,7 +44,7 @@ pub(super) fn submit(
     match state.named_code(row.project, &name)? {
         Some(target) => {
             let payload = payload(id, row, reason);
-            create(state, &project, target, (id, row), payload)
+            create(state, &project, target, (id, row), payload, "")
         }
         None => {
             chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
@@ -70,12 +71,14 @@ pub(super) fn handler(
 }
 
 /// Creates the task of `target`, which is the `on_abort` of the task `id`. The caller saves that.
+/// `reference` is empty, or has passed `link::check`.
 pub(super) fn create(
     state: &mut State,
     project: &OpenProject,
     mut target: OpenCode,
     (id, row): (TaskId, &mut TaskRow),
     payload: String,
+    reference: &str,
 ) -> Result<(), Fault> {
     assert_ne!(target.id, row.code, "an upload cannot name itself in on_abort");
     let task = NewTask {
@@ -87,11 +90,12 @@ pub(super) fn create(
         pool: row.pool.clone(),
         label: row.label.clone(),
         trace: row.trace.clone(),
-        options: TaskOptions::default(),
+        options: TaskOptions { reference: reference.into(), ..TaskOptions::default() },
     };
     let mut new = fresh(state, &target, task)?;
     (new.parent, new.flow.handles_abort) = (Some(id), true);
     let created = begin(state, &mut target, new)?;
+    link::attach(state, (row.project, reference), created, false)?;
     row.handed_to.get_or_insert(HandedTo::Task(created));
     state.save_code(&target)
 }

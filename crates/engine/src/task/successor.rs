@@ -9,6 +9,7 @@ use bessemer_model::{AttemptId, TaskId};
 
 use crate::fault::{Fault, Refusal};
 use crate::json;
+use crate::reference::link;
 use crate::state::State;
 use crate::tables::task::TaskRow;
 use crate::task::{abort, chain, submit};
@@ -36,13 +37,25 @@ pub(crate) fn hand_over(
             Err(Refusal::Rejected(_)) => {}
         }
         if let Some(target) = state.named_code(row.project, &name)? {
-            abort::create(state, &project, target, (id, &mut row), payload(id, &task))?;
+            let (payload, reference) = (payload(id, &task), reference(state, row.project, &task)?);
+            abort::create(state, &project, target, (id, &mut row), payload, reference)?;
             return Ok(row);
         }
     }
     chain::note(&mut ran.message, "The successor", "It needs a function in on_abort");
     ran.end = End::Error;
     Ok(row)
+}
+
+/// The task of `on_abort` stands for the successor, so that those who wait for the successor's
+/// reference see that task fail or get cancelled. Empty if the reference cannot be used.
+fn reference<'a>(state: &State, project: u64, task: &'a NewTask) -> Result<&'a str, Fault> {
+    let name = &*task.options.reference;
+    match link::check(state, project, name) {
+        Ok(()) if !link::is_cancelled(state, project, name)? => Ok(name),
+        Ok(()) | Err(Refusal::Rejected(_)) => Ok(""),
+        Err(Refusal::Fault(fault)) => Err(fault),
+    }
 }
 
 /// It has no field `task`, so that a handler that does not know this reason fails, instead of

@@ -1,6 +1,7 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
-//! `raised` makes the result a handler's exception. `next=CODE:TASK` is a successor.
+//! `raised` makes the result a handler's exception. `next=CODE:TASK` is a successor,
+//! whose reference is its code's name.
 
 use bessemer_model::work::{RetryHint, TaskResult};
 use bessemer_seam::retry_hint;
@@ -20,7 +21,11 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
     let [body, location, failed, next] =
         PARTS.map(|part| words.iter().find_map(|word| word.strip_prefix(part)));
     body.or(location).or(failed).or(next)?;
-    let next = next.and_then(|word| word.split_once(':'));
+    let successor = next.and_then(|word| word.split_once(':')).map(|(code, word)| {
+        let mut task = Box::new(crate::work_words::task(code, word));
+        task.options.reference = code.into();
+        task
+    });
     let failed = failed.into_iter().flat_map(|list| list.split(','));
     let failed = failed.map(|item| {
         let (name, hint) = item.split_once(':').unwrap_or((item, ""));
@@ -33,7 +38,7 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
         failed_messages: failed.clone().map(|(id, _)| id).collect(),
         retry_hints: failed.filter_map(|(id, hint)| Some((id, hint?))).collect(),
-        successor: next.map(|(code, task)| Box::new(crate::work_words::task(code, task))),
+        successor,
         ..TaskResult::default()
     }))
 }

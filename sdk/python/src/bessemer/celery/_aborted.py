@@ -7,6 +7,7 @@ It also gets a successor that the cluster could not create when its predecessor 
 
 from __future__ import annotations
 
+import contextlib
 import signal
 from collections.abc import Callable
 from typing import Any
@@ -16,10 +17,12 @@ from celery import states
 from celery.app.task import Context
 from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
+from kombu.exceptions import ContentDisallowed
 
 from .. import _operations as operations
+from .._client import LOG
 from .._context import ATTEMPT, Attempt
-from .._errors import Rejected
+from .._errors import PermanentError, Rejected
 from .._schemas import Task
 from .._values import bytes_field
 from . import _execute, _internals, _message, _names, _state, _submit
@@ -40,17 +43,33 @@ def handler(app: Any) -> Callable[[Any, Any], Any]:
 
 
 def submit_successor(app: Any, event: Event) -> None:
-    """Submits it again. If the cluster still refuses, the task fails with that error."""
+    """Submits it again. If the cluster still refuses, both that task and this one fail."""
     payload = _message.parse(event["payload"])
-    task = {**_submit.new_task(app, payload, event["pool"]), "once": event["once"]}
+    # An earlier attempt may have stored the failure, and callers may have acted on that.
+    meta = app.backend.get_task_meta(payload["id"], cache=False)
+    error = meta["result"]
+    if meta["status"] != states.FAILURE:
+        try:
+            task = _submit.new_task(app, payload, event["pool"])
+            return _submit.send(app, [{**task, "once": event["once"]}])
+        except Rejected as refusal:
+            error = refusal
     try:
-        _submit.send(app, [task])
-    except Rejected as error:
-        message = _message.decode(app, payload, payload["task"], "")
-        canvas = _message.load(message)[2]
-        context = Context({**message.headers, **canvas, "delivery_info": message.delivery_info})
         with _state.once(f"{event['predecessor']}/failed"):
-            app.backend.mark_as_failure(payload["id"], error, request=context)
+            app.backend.mark_as_failure(payload["id"], error, request=context_of(app, payload))
+    except Exception:
+        LOG.exception("The failure of %s[%s] was not passed on.", payload["task"], payload["id"])
+    # An automatic retry could still run the task, after its caller has seen it fail.
+    raise PermanentError(f"{payload['task']}[{payload['id']}] was not submitted. {error}")
+
+
+def context_of(app: Any, payload: dict[str, Any]) -> Any:
+    """Without the canvas, if this worker does not accept the message's serializer."""
+    message = _message.decode(app, payload, payload["task"], "")
+    fields = {**message.headers, "delivery_info": message.delivery_info}
+    with contextlib.suppress(ContentDisallowed):
+        fields.update(_message.load(message)[2])
+    return Context(fields)
 
 
 def is_abort_function(name: str) -> bool:
