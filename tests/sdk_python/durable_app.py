@@ -99,3 +99,19 @@ def sharing_token(log):
 @bessemer.task
 def parent(n):
     return bessemer.wait_tasks("children", [ship.call(n), ship.call(-n)])
+
+
+@bessemer.task
+def stubborn(log):
+    """Ignores a cancellation until the gate opens."""
+    effect(log, "child")
+    while not os.path.exists(f"{log}.gate"):
+        with contextlib.suppress(BaseException):
+            time.sleep(0.05)
+    return "done"
+
+
+@bessemer.task
+def guardian(log):
+    effect(log, "parent")
+    return bessemer.wait_tasks("children", [stubborn.call(log)])

@@ -188,6 +188,16 @@ class OnWorker(Everywhere, StepTest):
         self.assertRegex(output, rf"{handle.id} suspended in \d+ ms: approved")
         self.assertTrue(handle.cancel())
 
+    def test_a_retried_parent_waits_until_its_cancelled_child_has_stopped(self):
+        handle = self.suspended(self.begin("guardian"), "children")
+        wait_until("the child runs", 60, lambda: "child" in self.effects())
+        self.assertTrue(handle.cancel())
+        again = handle.retry()
+        wait_until("the parent runs again", 60, lambda: self.effects().count("parent") == 2)
+        pytest.raises(bessemer.ResultTimeout, again.result, 0.5)
+        self.log.with_suffix(".gate").touch()
+        self.assertEqual(again.result(60), ["done"])
+
 
 @pytest.mark.slow
 class Lifecycle(StepTest):

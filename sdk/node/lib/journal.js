@@ -3,7 +3,7 @@
 // its result.
 
 const { createHash } = require("node:crypto");
-const { setImmediate } = require("node:timers/promises");
+const { setImmediate, setTimeout: pause } = require("node:timers/promises");
 const { Client, send } = require("./client.js");
 const { completed, isAttached } = require("./context.js");
 const { Rejected, StepError, isRejected } = require("./errors.js");
@@ -15,6 +15,7 @@ const operations = require("./operations.js");
 /** @import { BeginWaitRequest, Step } from "./schemas.js" */
 
 const ROWS_MAX = 1000;
+const BUSY_MS = 500;
 const SUSPENDED = Symbol("suspended");
 
 /** The task's own cluster, whatever `configure` has selected. */
@@ -171,6 +172,8 @@ class Journal {
       return await send(target, request, { token: this.#variables.BESSEMER_TOKEN });
     } catch (cause) {
       if (!(cause instanceof Rejected)) throw cause;
+      // A reopened wait can run its children again only once the cancelled ones have stopped.
+      if (isRejected(cause, "TaskGroupBusy")) return pause(BUSY_MS).then(() => this.#send(request));
       // An earlier wait was opened, but its response was lost.
       if (isRejected(cause, "TaskSuspending")) this.#suspend();
       const isPermanent = [400, 413].includes(cause.status) || cause.code === "RunBusy";

@@ -193,6 +193,12 @@ test("with scripted nodes", async (t) => {
     assert.deepEqual([await attempt(one), requests], [1, []]);
   });
 
+  await t.test("a wait is repeated while its cancelled children are stopping", async () => {
+    const failures = [[409, "TaskGroupBusy"]];
+    await attempt(() => sleep("a", 1), { failures });
+    assert.deepEqual(requests, ["list", "a", "a"]);
+  });
+
   await t.test("a save continues through a failover, and the step runs once", async () => {
     let calls = 0;
     const failures = [["lost"], [503, "NoLeader"]];

@@ -30,6 +30,7 @@ STEPS_MAX = 1000
 NAME_BYTES_MAX = 255
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.001, 0.05
+BUSY_SECONDS = 0.5
 
 
 class Suspended(BaseException):
@@ -170,7 +171,7 @@ class Journal:
 
     async def write(self, io: Io, request: Request[schemas.Step]) -> schemas.Step:
         try:
-            row = await self.attempt.client._call(io, request)
+            row = await self.send(io, request)
         except Rejected as error:
             if error.code == "TaskSuspending":  # The response to an earlier wait was not read.
                 self.suspend()
@@ -180,6 +181,16 @@ class Journal:
         if row["state"] == "open":
             self.suspend(row["name"])
         return row
+
+    async def send(self, io: Io, request: Request[schemas.Step]) -> schemas.Step:
+        """A reopened wait can run its children again only once the cancelled ones have stopped."""
+        while True:
+            try:
+                return await self.attempt.client._call(io, request)
+            except Rejected as error:
+                if error.code != "TaskGroupBusy":
+                    raise
+            await io.sleep(BUSY_SECONDS)
 
     async def drain(self, io: Io) -> None:
         """Lets running steps save their results: `gather` raises without waiting for them."""

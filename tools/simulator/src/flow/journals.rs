@@ -237,6 +237,15 @@ impl<'a> Replay<'a> {
                 ("signals after the timeout", true)
             }
             Rejection::TaskEnded { .. } => ("signals to ended runs", self.has_ended(task, at)),
+            // The SDKs repeat the wait until the cancelled children have stopped.
+            Rejection::TaskGroupBusy { group } => {
+                let mut children = self.history.tasks.values();
+                let is_busy = children.any(|child| {
+                    text(&child.payload, "awaited") == &**group
+                        && child.ended.is_none_or(|(ended_at, _)| ended_at >= at)
+                });
+                ("waits reopened before their children stopped", is_busy)
+            }
             _ => ("steps rejected otherwise", false),
         };
         self.findings.count(proof, true);
