@@ -143,6 +143,7 @@ impl Model {
         let Request { project: id, retry, origin, command } = request;
         request.check_version(self.version)?;
         if let Some(attempt) = origin.as_ref().and_then(|origin| origin.attempt) {
+            self.security.settle_doubt(attempt, told);
             self.fence(id, attempt)?;
         }
         let of_group = matches!(

@@ -25,6 +25,11 @@ pub struct Security {
     pub audit: Vec<AuditEvent>,
     /// Number and runner of each task's attempt, from its assignment until it ends or is lost.
     attempts: BTreeMap<TaskId, (u32, RunnerId)>,
+    /// Whether any function has had a `disconnect_grace`.
+    pub(super) has_graces: bool,
+    /// Tasks whose runner's lease has expired while a grace may keep their attempt. Check T5 decides
+    /// whether it should, so the log is believed until it first rejects the attempt.
+    in_doubt: BTreeSet<TaskId>,
     /// Project number of each task. No outcome names that of a scheduled or retried one.
     owners: BTreeMap<TaskId, u64>,
 }
@@ -43,6 +48,23 @@ impl Security {
 
     pub(super) fn lose_runner(&mut self, runner: &RunnerId) {
         self.attempts.retain(|_, (_, holder)| holder != runner);
+    }
+
+    pub(super) fn expire_lease(&mut self, runner: &RunnerId) {
+        if !self.has_graces {
+            return self.lose_runner(runner);
+        }
+        let held = self.attempts.iter().filter(|(_, (_, holder))| holder == runner);
+        self.in_doubt.extend(held.map(|(task, _)| *task));
+    }
+
+    /// Ends an attempt that is in doubt, if the log has rejected its request.
+    pub(super) fn settle_doubt(&mut self, AttemptId { task, number }: AttemptId, told: &Told) {
+        let is_current = self.attempts.get(&task).is_some_and(|(current, _)| *current == number);
+        let has_ended = *told == Err(Rejection::AttemptEnded { task });
+        if is_current && has_ended && self.in_doubt.remove(&task) {
+            self.attempts.remove(&task);
+        }
     }
 }
 
@@ -67,7 +89,7 @@ impl Model {
         command: &WorkCommand,
         told: &WorkOutcome,
     ) {
-        let Security { attempts: current, owners, .. } = &mut self.security;
+        let Security { attempts: current, owners, in_doubt, .. } = &mut self.security;
         let mut own = |task: TaskId, id: &ProjectId| {
             owners.extend(self.projects.get(id).map(|project| (task, project.number)));
         };
@@ -76,6 +98,9 @@ impl Model {
             (WorkCommand::AssignTasks { assignments }, WorkOutcome::Assigned { attempts }) => {
                 for (one, attempt) in assignments.iter().zip(attempts) {
                     current.extend(attempt.map(|number| (one.task, (number, one.runner.clone()))));
+                    if attempt.is_some() {
+                        in_doubt.remove(&one.task);
+                    }
                 }
             }
             (WorkCommand::AssignMessages { slots }, WorkOutcome::MessagesAssigned { tasks }) => {
@@ -174,5 +199,28 @@ impl Model {
             SecurityCommand::Record | SecurityCommand::RecordActivity { .. } => {}
         }
         Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_grace_keeps_an_attempt_beyond_its_lease_and_never_after_a_rejection() {
+        let (task, runner) = (TaskId(1), RunnerId::new("a"));
+        let (attempt, ended) =
+            (AttemptId { task, number: 1 }, Err(Rejection::AttemptEnded { task }));
+        for has_graces in [false, true] {
+            let mut security = Security { has_graces, ..Security::default() };
+            security.attempts.insert(task, (1, runner.clone()));
+            security.settle_doubt(attempt, &ended);
+            assert!(security.attempts.contains_key(&task), "its lease has not expired");
+            security.expire_lease(&runner);
+            security.settle_doubt(attempt, &Ok(Outcome::Done));
+            assert_eq!(security.attempts.contains_key(&task), has_graces);
+            security.settle_doubt(attempt, &ended);
+            assert!(security.attempts.is_empty());
+        }
     }
 }

@@ -71,6 +71,7 @@ impl Model {
                 WorkCommand::PutCode { name, settings, .. },
                 WorkOutcome::CodePut { id: code, .. },
             ) => {
+                self.security.has_graces |= settings.disconnect_grace.is_some();
                 let code =
                     Code { id: *code, retry_delay: settings.retry_delay, is_warm: settings.warm };
                 let project = self.projects.get_mut(id);
@@ -115,7 +116,8 @@ impl Model {
                 let stopping = capabilities.as_ref().is_some_and(|it| it.stopping);
                 self.work.runners.entry(runner.clone()).and_modify(|it| it.stopping |= stopping);
                 let known = self.work.runners.get(runner).copied();
-                if known.is_some_and(|known| !known.lost && known.boot != *boot) {
+                if known.is_some_and(|known| known.boot != *boot) {
+                    self.security.lose_runner(runner);
                     self.lose_all(runner);
                 }
                 let joins = known.map_or(0, |known| known.joins) + 1;
@@ -158,6 +160,7 @@ impl Model {
                 let known = self.work.runners.get_mut(runner);
                 if let Some(known) = known.filter(|known| !known.lost && known.joins == *joins) {
                     known.lost = true;
+                    self.security.expire_lease(runner);
                     self.lose_all(runner);
                 }
             }
@@ -253,7 +256,6 @@ impl Model {
     }
 
     fn lose_all(&mut self, runner: &RunnerId) {
-        self.security.lose_runner(runner);
         let tasks = self.work.tasks.iter();
         let its = tasks.filter(|(_, task)| task.runner.as_ref() == Some(runner));
         let its: Vec<TaskId> = its.map(|(id, _)| *id).collect();
