@@ -173,7 +173,10 @@ class Journal {
     } catch (cause) {
       if (!(cause instanceof Rejected)) throw cause;
       // A reopened wait can run its children again only once the cancelled ones have stopped.
-      if (isRejected(cause, "TaskGroupBusy")) return pause(BUSY_MS).then(() => this.#send(request));
+      if (isRejected(cause, "TaskGroupBusy")) {
+        await pause(BUSY_MS, undefined, {});
+        return this.#send(request);
+      }
       // An earlier wait was opened, but its response was lost.
       if (isRejected(cause, "TaskSuspending")) this.#suspend();
       const isPermanent = [400, 413].includes(cause.status) || cause.code === "RunBusy";

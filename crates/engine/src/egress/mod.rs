@@ -41,5 +41,5 @@ pub(crate) fn apply(
 }
 
 fn save(state: &mut State, registry: &Registry) {
-    state.rows.put(Table::Row, REGISTRY_KEY.to_vec(), registry.encode());
+    state.rows.put(Table::Row, REGISTRY_KEY, registry.encode());
 }

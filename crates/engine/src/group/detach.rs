@@ -62,7 +62,7 @@ pub(crate) fn group(state: &mut State, detach: &Detach<'_>) -> Result<(), Fault>
             (entry.holder, entry.revoked) = (None, None);
             entry.owner.is_some()
         });
-        state.rows.put(Table::Row, egress::REGISTRY_KEY.to_vec(), registry.encode());
+        state.rows.put(Table::Row, egress::REGISTRY_KEY, registry.encode());
     }
     if state.group.0 == 0 && state.is_at_least(ClusterVersion::V2) {
         let event = AuditEvent {
@@ -88,7 +88,7 @@ fn skip_ids(state: &mut State) -> Result<(), Fault> {
     state.core.next_generation += gap(state.core.next_generation, GENERATION_BITS);
     let number = state.next_number()?;
     let last = number + gap(number % (1 << MESSAGE_SEQ_BITS), MESSAGE_SEQ_BITS);
-    state.rows.put(Table::Row, usage::LAST_NUMBER.to_vec(), last.to_be_bytes().to_vec());
+    state.rows.put(Table::Row, usage::LAST_NUMBER, last.to_be_bytes().to_vec());
     Ok(())
 }
 

@@ -47,7 +47,7 @@ const READ_AHEAD_MAX: usize = 32;
 const PROMOTED_AFTER: Millis = Millis::from_secs(300);
 
 pub(crate) fn enable(state: &mut State, unavailable: &[NodeId]) -> Outcome {
-    state.rows.put(Table::Row, refill::KEY.to_vec(), refill::encode(unavailable));
+    state.rows.put(Table::Row, refill::KEY, refill::encode(unavailable));
     state.effects.add(Effect::TasksWaiting);
     Outcome::Done
 }

@@ -38,7 +38,7 @@ pub(crate) fn append(
         }
         state.rows.insert(Table::Row, audit::key(number), row.encode());
     }
-    state.rows.put(Table::Row, audit::NEWEST.to_vec(), number.to_be_bytes().to_vec());
+    state.rows.put(Table::Row, audit::NEWEST, number.to_be_bytes().to_vec());
     Ok(())
 }
 

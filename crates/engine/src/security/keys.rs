@@ -23,7 +23,7 @@ pub(crate) fn check(state: &State, ciphertext: &[u8]) -> Result<Option<KeyId>, R
 }
 
 pub(crate) fn activate(state: &mut State, key: KeyId) {
-    state.rows.put(Table::Row, secret::ACTIVE_KEY.to_vec(), secret::encode_key(key));
+    state.rows.put(Table::Row, secret::ACTIVE_KEY, secret::encode_key(key));
 }
 
 pub(super) fn rotate(state: &mut State, from: Option<KeyId>, key: KeyId) -> Result<(), Refusal> {

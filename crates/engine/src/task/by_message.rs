@@ -92,7 +92,7 @@ pub(crate) fn remove(state: &mut State, id: TaskId, row: &TaskRow) {
 pub(crate) fn start(state: &mut State) -> Result<(), Fault> {
     if let Some(mut value) = state.rows.get(Table::Row, usage::LAST_NUMBER)? {
         value.extend(state.core.next_sequence.to_be_bytes());
-        state.rows.put(Table::Row, UPGRADE_KEY.to_vec(), value);
+        state.rows.put(Table::Row, UPGRADE_KEY, value);
     }
     Ok(())
 }
