@@ -29,6 +29,10 @@ class Chains(CeleryTest):
             self.tasks.narrow.apply_async([0], countdown=3600)
         return self.tasks.narrow.s()
 
+    def helper_of(self, result):
+        found = self.ok(self.call("GET", f"{self.v1}/references/{result.id}"))
+        return found.get("task", {}).get("id")
+
     def lines(self, name):
         path = pathlib.Path(self.directory, name)
         return path.read_text().split() if path.exists() else []
@@ -98,3 +102,16 @@ class Chains(CeleryTest):
         self.ok(self.call("POST", f"{self.v1}/tasks/{self.task_of(second)['id']}/cancel", {}))
         with pytest.raises(TaskRevokedError):
             second.get(60)
+
+    def test_retrying_the_failed_helper_submits_the_successor_and_continues_the_chain(self):
+        blocker = self.tasks.single.apply_async([0], countdown=3600)
+        result = chain(self.tasks.add.s(1), self.tasks.single.s(), self.tasks.add.s()).delay()
+        helper = self.ended(wait_until("the refusal", 60, lambda: self.helper_of(result.parent)))
+        self.assertEqual(helper["state"], "error")
+        blocker.revoke()
+        self.ok(self.call("POST", f"{self.v1}/tasks/{helper['id']}/retry", {}))
+
+        def last_result():
+            return self.app.backend.get_task_meta(result.id, cache=False)["result"]
+
+        wait_until("the chain has ended", 60, lambda: last_result() == 4)
