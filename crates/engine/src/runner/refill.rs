@@ -37,7 +37,7 @@ const CODES_MAX: usize = 64;
 const QUEUES_MAX: usize = 64;
 /// The workers of one project; for deployed code, all runners and workers.
 const RUNNERS_MAX: usize = 128;
-/// From cluster version 5. An entry can have the reports of several commands, and all of their slots.
+/// From cluster version 5. A busy worker has four report commands in flight, which can share an entry.
 const ASSIGNMENTS_MAX: usize = 4 * PLACES_COUNT_MAX;
 /// Runners, waiting tasks and their lists that are read per entry.
 const STEPS_MAX: usize = 2_048;
