@@ -19,6 +19,7 @@ pub use crate::beanstalkd::fuzz::commands as beanstalkd;
 use crate::console::cookies;
 pub use crate::grpc::fuzz::call;
 pub use crate::grpc::rpcs::served_paths;
+pub use crate::grpc::successor::fuzz::successor;
 use crate::handlers::{redrive, stats};
 use crate::limits::{BodyReader, HttpOptions};
 use crate::listen::Doors;

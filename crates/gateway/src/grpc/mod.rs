@@ -26,7 +26,7 @@ mod runners;
 mod serve;
 mod status;
 mod streamed;
-mod successor;
+pub(crate) mod successor;
 mod upload;
 
 pub(crate) use door::Door;

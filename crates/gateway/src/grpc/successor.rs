@@ -5,10 +5,13 @@
 //! untrusted bytes from submitting anything.
 //! Invariant: neither the token nor the request stays in a result that starts with `PREFIX`.
 
-use bessemer_model::AttemptId;
+#[cfg(feature = "fuzz")]
+pub(crate) mod fuzz;
+
 use bessemer_model::limits::{SUCCESSOR_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::text::abridged;
 use bessemer_model::work::{End, Event, NewTask, Report};
+use bessemer_model::{AttemptId, Quota};
 use bessemer_service::{Service, ServiceError};
 use bessemer_wire_core::v1::SubmitTasksRequest;
 
@@ -26,8 +29,7 @@ pub(super) async fn unwrap(service: &Service, report: &mut Report) -> Result<(),
     let Some(mut result) = ran.result.take_if(|it| it.body.starts_with(PREFIX)) else {
         return Ok(());
     };
-    let mut lines = result.body[PREFIX.len()..].splitn(3, |byte| *byte == b'\n');
-    let [token, request, own] = std::array::from_fn(|_| lines.next().unwrap_or_default());
+    let [token, request, own] = split(&result.body[PREFIX.len()..]);
     match authorized(service, attempt, token, request).await {
         Ok(task) => {
             (result.body, result.successor) = (own.to_vec(), Some(Box::new(task)));
@@ -46,6 +48,12 @@ pub(super) async fn unwrap(service: &Service, report: &mut Report) -> Result<(),
     Ok(())
 }
 
+/// The token, the request and the task's own result. A part that is missing is empty.
+fn split(after_prefix: &[u8]) -> [&[u8]; 3] {
+    let mut lines = after_prefix.splitn(3, |byte| *byte == b'\n');
+    std::array::from_fn(|_| lines.next().unwrap_or_default())
+}
+
 async fn authorized(
     service: &Service,
     attempt: AttemptId,
@@ -54,12 +62,16 @@ async fn authorized(
 ) -> Result<NewTask, Refusal> {
     let caller = service.authenticate_reporter(&String::from_utf8_lossy(token), attempt).await?;
     let project = caller.project().ok_or(ServiceError::Unauthorized)?;
+    let task = parse(request, &service.quota(project)?)?;
+    Ok(service.authorize_successor(&caller, project, task).await?)
+}
+
+fn parse(request: &[u8], quota: &Quota) -> Result<NewTask, Refusal> {
     if request.len() > SUCCESSOR_BYTES_MAX {
         return Err(Refusal::TooLarge { bytes_max: SUCCESSOR_BYTES_MAX });
     }
     let Ok([task]) = <[_; 1]>::try_from(json::request::<SubmitTasksRequest>(request)?.tasks) else {
         return Err(Refusal::Bad("The request must have exactly one task".into()));
     };
-    let task = new_task(task, &service.quota(project)?)?;
-    Ok(service.authorize_successor(&caller, project, task).await?)
+    new_task(task, quota)
 }

@@ -37,6 +37,11 @@ fn any_call_ends_with_a_status() {
 }
 
 #[test]
+fn a_successor_leaves_only_the_tasks_own_result() {
+    check("worker_output", [0], 1000, fuzz::successor);
+}
+
+#[test]
 fn every_operation_is_served() {
     let operations = BTreeSet::from_iter(SPECS.iter().map(|spec| spec.rpc));
     assert_eq!(BTreeSet::from_iter(fuzz::served_paths()), operations, "RPCS must list each rpc");
