@@ -6,8 +6,11 @@ tasks record that in a file outside the cluster.
 """
 
 import collections
+import functools
 import signal
+import urllib.parse
 
+from testkit.balancer import Balancer
 from workloads.machines import FAIR_CPU, Machines
 
 CODE = "graces"
@@ -22,12 +25,25 @@ class Graces(Machines):
     name, pool = "graces", "graces"
 
     def set_up(self):
+        scheme = "https" if self.lab.tls else "http"
+        places = range(len(self.lab.urls))
+        self.balancers = [Balancer(functools.partial(self.node, place), scheme) for place in places]
+        for balancer in self.balancers:
+            self.at_end.callback(balancer.close)
         self.start_machines(2, FAIR_CPU)
         self.ledger, self.ids = self.dir / "ledger", []
         self.ledger.touch()
         settings = {"at_most_once": True, "disconnect_grace_ms": GRACE_MS, "pool": self.pool}
         command = COMMAND.format(ledger=self.ledger)
         self.request("PUT", f"codes/{CODE}", {"command": command, **settings})
+
+    def urls(self):
+        """These runners never restart, so their addresses must outlast the replacement of nodes."""
+        return [balancer.url for balancer in self.balancers]
+
+    def node(self, place):
+        urls = self.lab.urls
+        return urllib.parse.urlsplit(urls[place % len(urls)]).netloc
 
     def clients(self):
         return [self.submit, self.pause]

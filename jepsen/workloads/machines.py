@@ -27,9 +27,13 @@ class Machines(Workload):
         self.machines = [self.machine(number) for number in range(count)]
         self.at_end.callback(self.stop_machines)
 
+    def urls(self):
+        """The nodes that a runner is given when it starts."""
+        return self.lab.urls
+
     def machine(self, number):
         name = f"{self.pool}-{number}"
-        command = [*self.lab.without_disks(), self.lab.binary, "runner", "--nodes", ",".join(self.lab.urls), "--name", name,
+        command = [*self.lab.without_disks(), self.lab.binary, "runner", "--nodes", ",".join(self.urls()), "--name", name,
                    "--dir", str(self.dir / name), *self.words]
         with open(self.dir / f"{name}.log", "wb") as log:
             return self.parent.submit(subprocess.Popen, command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,

@@ -3,17 +3,23 @@
 import contextlib
 import socket
 import threading
+from collections.abc import Callable
+
+CONNECT_TIMEOUT_S = 5
 
 
 class Balancer:
-    """Forwards connections on loopback to `target`, until it is closed."""
+    """Forwards connections on loopback to `target`, until it is closed.
 
-    def __init__(self, target: str) -> None:
-        host, port = target.split(":")
-        self.target = (host, int(port))
+    `target` is `HOST:PORT`, or a function that returns that for each new connection.
+    """
+
+    def __init__(self, target: str | Callable[[], str], scheme: str = "http") -> None:
+        self.target = target
         self.listener = socket.create_server(("127.0.0.1", 0))
-        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.url = f"{scheme}://127.0.0.1:{self.listener.getsockname()[1]}"
         self.connections: list[tuple[socket.socket, socket.socket]] = []
+        self.lock = threading.Lock()
         self.silent_count = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -24,17 +30,29 @@ class Balancer:
     def accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                ends = self.listener.accept()[0], socket.create_connection(self.target)
-                number = len(self.connections)
-                self.connections.append(ends)
-                for pair in ends, ends[::-1]:
-                    threading.Thread(target=self.forward, args=[number, *pair], daemon=True).start()
+                client = self.listener.accept()[0]
+                threading.Thread(target=self.connect, args=[client], daemon=True).start()
+
+    def connect(self, client: socket.socket) -> None:
+        host, port = (self.target() if callable(self.target) else self.target).split(":")
+        try:
+            server = socket.create_connection((host, int(port)), CONNECT_TIMEOUT_S)
+        except OSError:
+            client.close()
+            return
+        server.settimeout(None)
+        with self.lock:
+            number = len(self.connections)
+            self.connections.append((client, server))
+        threading.Thread(target=self.forward, args=[number, server, client], daemon=True).start()
+        self.forward(number, client, server)
 
     def forward(self, number: int, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
                 if number >= self.silent_count:
                     sink.sendall(data)
+        with contextlib.suppress(OSError):
             if number >= self.silent_count:
                 sink.shutdown(socket.SHUT_WR)
 
