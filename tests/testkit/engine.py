@@ -179,8 +179,14 @@ class Engine:
         ]
         log = open(self.directory / "log", "a")
         self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
-        answers = lambda: subprocess.run(self.words("version"), capture_output=True).returncode == 0  # noqa: E731
-        wait_until(f"the engine answers; its log is {log.name}", 60, answers)
+        wait_until(f"the engine answers; its log is {log.name}", 60, self.answers)
+
+    def answers(self) -> bool:
+        """Whether the engine serves requests. Raises `Failed` with its log if it has exited."""
+        if (status := self.process.poll()) is not None:
+            log = (self.directory / "log").read_text(errors="replace")
+            raise Failed(f"the engine exited with status {status}; its log ends:\n{log[-3000:]}")
+        return subprocess.run(self.words("version"), capture_output=True).returncode == 0
 
     def words(self, *words):
         return ["docker", "--host", f"unix://{self.socket}", *words]
@@ -218,10 +224,14 @@ class Engine:
 
     def kill(self):
         # It takes a part of itself along, which the next one must not take for alive.
-        inner = int((self.socket.parent / "exec/containerd/containerd.pid").read_text())
+        inner_file = self.socket.parent / "exec/containerd/containerd.pid"
+        inner = int(inner_file.read_text())
         self.process.kill()
         self.process.wait(under_load(60))
         wait_until("all of it is gone", 20, lambda: not pathlib.Path(f"/proc/{inner}").exists())
+        # Docker does not start if another process has reused an id in one of these files.
+        inner_file.unlink()
+        (self.directory / "pid").unlink()
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
