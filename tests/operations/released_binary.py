@@ -57,6 +57,16 @@ class ReleasedCluster(CurrentCluster):
     def launch(cls, owner: ClusterTest) -> list[Node]:
         return start_released_node(owner)
 
+    # In these tests a current worker creates the functions, which otherwise a released one does.
+    def test_python_rollback(self) -> None:
+        self.deploy_functions("python", *reversed(UPGRADE))
+
+    def test_node_rollback(self) -> None:
+        self.deploy_functions("node", *reversed(UPGRADE))
+
+    def test_celery_of_current_workers(self) -> None:
+        self.deploy_celery(UPGRADE[1], UPGRADE[1])
+
 
 class DeployToReleasedCluster(test_released_sdks.EmbeddedSdks):
     """The current CLI deploys an application with the current SDK, and a released node runs it."""

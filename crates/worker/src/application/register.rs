@@ -89,9 +89,13 @@ impl Registration {
 
     async fn apply(&self, mut session: Session, mut lock: Lock) -> anyhow::Result<Plan> {
         let (plan, _) = self.plan(&mut session).await?;
+        // Nodes of 0.4.0 refuse a report that names a version, and they can be members until
+        // cluster version 5, before which the name is not recorded anyway.
+        let listed = session.call(v1::ListApplicationsRequest::default()).await?;
+        let version = if listed.cluster_version < 5 { "" } else { self.version.id.name() };
         let mut applier =
             Applier::new(session, lock.clone(), &self.app, self.version.git_commit.to_string());
-        applier.worker_version = Some(self.version.id.name().to_owned());
+        applier.worker_version = Some(version.to_owned());
         applier.run(&plan, |step| eprintln!("{}", escaped(&step.line()))).await?;
         lock.record_registration(self.digest.clone()).await?;
         Ok(plan)
