@@ -48,7 +48,7 @@ library_mutants() { grep -rhoE 'planted\("[^"]+"\)' "$ROOT/tools/simulator/mutan
 in_library() { library_mutants | grep -qxF "$1"; }
 in_containers() { grep -qF "\"$1\" \"runner/containers/" "$ROOT/crates/seam/src/mutants.rs"; }
 
-on_machines() { grep -qE "\"$1\" \"(storage|bessemer|transport|runner/process)/" "$ROOT/crates/seam/src/mutants.rs"; }
+on_machines() { grep -qE "\"$1\" \"(storage|host|runner/process)/" "$ROOT/crates/seam/src/mutants.rs"; }
 
 build_mutants() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET cargo build --profile mutants --quiet --locked \

@@ -286,7 +286,7 @@ pub const IN_LIBRARY: &str = "openraft/";
 const IN_CONTAINERS: &str = "runner/containers/";
 
 /// The same for those that need real machines: what the simulation has instead is without them (`jepsen/planted.py`).
-const ON_MACHINES: [&str; 3] = ["storage/", "bessemer/", "runner/process/"];
+const ON_MACHINES: [&str; 3] = ["storage/", "host/", "runner/process/"];
 
 impl About {
     /// Whether the simulation can find it.
