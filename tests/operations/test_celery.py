@@ -26,7 +26,8 @@ class CeleryTest(ClusterTest):
 
     def start_balancer(self) -> str:
         addresses = {f"10.0.0.{node.id}:8080": node.http for node in self.nodes}
-        return self.enterContext(nginx.from_manual("load-balancers.md", self.directory, addresses))
+        proxy = nginx.from_manual("load-balancers.md", self.directory, addresses, number=2)
+        return self.enterContext(proxy)
 
     def failed_polls(self) -> int:
         lines = (self.directory / "access.log").read_text().splitlines()

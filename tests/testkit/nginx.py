@@ -31,12 +31,14 @@ http {
 
 
 @contextlib.contextmanager
-def from_manual(page: str, directory: pathlib.Path, addresses: dict[str, str]) -> Iterator[str]:
-    """Changes only the addresses in the page's first example. Yields the proxy's own."""
+def from_manual(
+    page: str, directory: pathlib.Path, addresses: dict[str, str], number: int = 1
+) -> Iterator[str]:
+    """Changes only the addresses in the page's example with that number. Yields the proxy's own."""
     if not shutil.which("nginx"):
         raise unittest.SkipTest("nginx is not installed")
     port = free_ports(1)
-    example = (ROOT / "docs" / page).read_text().split("```nginx\n")[1].split("```")[0]
+    example = (ROOT / "docs" / page).read_text().split("```nginx\n")[number].split("```")[0]
     for old, new in (addresses | {"listen 8080": f"listen 127.0.0.1:{port}"}).items():
         assert old in example, old
         example = example.replace(old, new)
