@@ -90,6 +90,20 @@ class Incident(Base):
 
 
 @pytest.mark.slow
+class LostTasks(Base):
+    def test_a_version_is_not_blamed_for_a_task_that_was_lost_with_its_worker(self):
+        waits = TASKS % 'open("started", "w").close(); __import__("time").sleep(600)'
+        source = waits.replace("retries=0", "retries=0, at_most_once=True")
+        worker = self.release(source, "--release", "v1", "--drain-secs", "0")
+        task = self.submit("ship", "A")
+        wait_until("the task starts", 60, (self.work / "started").exists)
+        worker.stop()
+        self.assertIn("Lost after it may have started", self.ended(task)["message"])
+        self.assertIsNone(self.attention("tasks_failed").get("version"))
+        [group] = self.json("task", "failures")["groups"]
+        self.assertFalse(group.get("versions"))
+
+
 class Parents(Base):
     def test_a_good_version_is_not_blamed_for_a_child_and_its_parent_is_retried(self):
         # Tokens decide which version runs which function.

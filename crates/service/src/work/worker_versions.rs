@@ -67,10 +67,12 @@ impl Service {
     }
 }
 
-/// The version on which a task failed, unless it only passed on the failure of another task, which
-/// may have run on any version.
+/// The version on which a task failed. A task that was lost with its worker says nothing about the
+/// code, and neither does one that only passed on the failure of another task, which may have run
+/// on any version.
 pub(super) fn suspect(failed: &TaskView) -> Option<&VersionId> {
-    failed.version().filter(|_| !failure::is_inherited(&failed.message))
+    let was_lost = failed.attempts.last().is_some_and(|attempt| attempt.lost);
+    failed.version().filter(|_| !was_lost && !failure::is_inherited(&failed.message))
 }
 
 /// The earliest version in which a failure's cause was found.
