@@ -237,7 +237,8 @@ newest_python() {
   local VENV=$CACHE/python-$PYTHON_NEWEST/venv PATH=$CACHE/python-$PYTHON_NEWEST/bin:$PATH
   add_python "$PYTHON_NEWEST"
   make_venv "$VENV" "$ROOT/tests/requirements.txt"
-  run_pytest 3600 -n "$TEST_WORKERS" "$ROOT/tests/sdk_python"
+  # The tests of the Rust client need its example programs, which the optimized build does not have.
+  run_pytest 3600 -n "$TEST_WORKERS" "$ROOT/tests/sdk_python" --ignore "$ROOT/tests/sdk_python/test_rust_serve.py"
 }
 
 # Go clients from the proto files and from the OpenAPI document, by the commands of the manual.
