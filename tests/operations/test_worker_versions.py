@@ -104,6 +104,7 @@ class LostTasks(Base):
         self.assertFalse(group.get("versions"))
 
 
+@pytest.mark.slow
 class Parents(Base):
     def test_a_good_version_is_not_blamed_for_a_child_and_its_parent_is_retried(self):
         # Tokens decide which version runs which function.
