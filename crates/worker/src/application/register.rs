@@ -37,6 +37,14 @@ pub async fn run_time_ms_max(session: &mut Session) -> anyhow::Result<Option<u64
     }
 }
 
+/// What a registration must write, and the state of the cluster that it was derived from.
+struct Planned {
+    plan: Plan,
+    /// Whether this version of the application was registered before.
+    is_known: bool,
+    cluster_version: u32,
+}
+
 impl Registration {
     /// Waits for the cluster and the application's lock without a limit. Reports to standard error.
     pub async fn register(&mut self, session: &mut Session) -> anyhow::Result<()> {
@@ -62,7 +70,7 @@ impl Registration {
     }
 
     async fn attempt(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let (mut plan, is_known) = self.plan(session).await?;
+        let Planned { mut plan, is_known, .. } = self.plan(session).await?;
         if !is_known || !plan.is_empty() {
             let lock = Lock::take(session.clone(), &self.app, Duration::ZERO).await?;
             let result = tokio::select! {
@@ -88,11 +96,10 @@ impl Registration {
     }
 
     async fn apply(&self, mut session: Session, mut lock: Lock) -> anyhow::Result<Plan> {
-        let (plan, _) = self.plan(&mut session).await?;
+        let Planned { plan, cluster_version, .. } = self.plan(&mut session).await?;
         // Nodes of 0.4.0 refuse a report that names a version, and they can be members until
         // cluster version 5, before which the name is not recorded anyway.
-        let listed = session.call(v1::ListApplicationsRequest::default()).await?;
-        let version = if listed.cluster_version < 5 { "" } else { self.version.id.name() };
+        let version = if cluster_version < 5 { "" } else { self.version.id.name() };
         let mut applier =
             Applier::new(session, lock.clone(), &self.app, self.version.git_commit.to_string());
         applier.worker_version = Some(version.to_owned());
@@ -117,11 +124,11 @@ impl Registration {
         }
     }
 
-    /// What to write, and whether this version was registered before.
-    async fn plan(&self, session: &mut Session) -> anyhow::Result<(Plan, bool)> {
+    async fn plan(&self, session: &mut Session) -> anyhow::Result<Planned> {
         // Before the resources, which then include all that this registration wrote.
-        let all = session.call(v1::ListApplicationsRequest::default()).await?.applications;
-        let is_known = all
+        let v1::ListApplicationsResponse { applications, cluster_version, .. } =
+            session.call(v1::ListApplicationsRequest::default()).await?;
+        let is_known = applications
             .iter()
             .any(|it| it.name == self.app.name && it.registrations.contains(&self.digest));
         let live = self.read_live(session).await?;
@@ -131,7 +138,7 @@ impl Registration {
         }
         let switches = live.environment.as_ref().is_some_and(|it| *it != self.app.environment);
         if self.applies || switches || !is_known {
-            return Ok((planned?, is_known));
+            return Ok(Planned { plan: planned?, is_known, cluster_version });
         }
         let is_missing = |id: &Id| {
             let found = live.resources.get(id);
@@ -156,7 +163,7 @@ impl Registration {
                 differences.join("; ")
             ));
         }
-        Ok((plan, true))
+        Ok(Planned { plan, is_known, cluster_version })
     }
 
     /// A token that may only work is enough if all functions are registered.
