@@ -1,5 +1,6 @@
-"""A worker and the SDK behind the manual's nginx configuration, while a node is frozen."""
+"""Workers behind nginx: the manual's configuration, and those that do not forward gRPC."""
 
+import contextlib
 import json
 import os
 import signal
@@ -7,8 +8,10 @@ import sys
 
 import pytest
 
-from testkit import ROOT, binary, dev_cluster, execute, nginx, own_environment, spawn
+from testkit import ROOT, binary, dev_cluster, execute, free_ports, nginx, own_environment, spawn
 from worker_command_support import Worker
+
+pytestmark = pytest.mark.slow
 
 TASKS = """
 import bessemer
@@ -22,12 +25,61 @@ if __name__ == "__main__":
 """
 
 
-@pytest.mark.slow
-def test_jobs_run_while_nginx_passes_over_a_frozen_node(tmp_path, request):
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with dev_cluster(tmp_path_factory.mktemp("nginx") / "cluster", tls=True) as started:
+        yield started
+
+
+def environment(cluster, url):
+    return own_environment() | {
+        "BESSEMER_URL": url,
+        "BESSEMER_CA_FILE": cluster.info["ca_file"],
+        "BESSEMER_PROJECT": cluster.info["project_id"],
+        "BESSEMER_TOKEN": cluster.info["token"],
+        "PYTHONPATH": str(ROOT / "sdk/python/src"),
+    }
+
+
+@pytest.fixture
+def start_worker(cluster, tmp_path):
     (tmp_path / "tasks.py").write_text(TASKS)
-    cluster = dev_cluster(tmp_path / "cluster", tls=True).__enter__()
-    request.addfinalizer(cluster.__exit__)
     token = json.loads(cluster.cli("token", "create", "--worker", "--json").stdout)["token"]
+    with contextlib.ExitStack() as workers:
+
+        def start(url):
+            log = tmp_path / f"worker-{url.rsplit(':', 1)[1]}.log"
+            command = ["env", "-C", tmp_path, binary(), "worker", "tasks", "--processes=1"]
+            env = environment(cluster, url) | {"BESSEMER_TOKEN": token}
+            worker = Worker(spawn(*command, log=log, env=env), log)
+            workers.callback(worker.remove)
+            return worker
+
+        yield start
+
+
+def test_a_worker_says_that_a_proxy_does_not_forward_grpc(cluster, start_worker, tmp_path):
+    certificate = cluster.directory / "node-1/node.pem"
+    ports = {listen: free_ports(1) for listen in ("", "http2", "ssl", "ssl http2")}
+    config = f"""
+        ssl_certificate {certificate};
+        ssl_certificate_key {certificate.with_suffix(".key")};
+    """
+    for listen, port in ports.items():
+        config += f"""server {{
+            listen 127.0.0.1:{port} {listen};
+            location / {{ proxy_pass {cluster.info["nodes"][0]["http"]}; proxy_http_version 1.1; }}
+        }}"""
+    with nginx.running(config, tmp_path, ports[""]):
+        workers = [
+            start_worker(f"{'https' if 'ssl' in listen else 'http'}://127.0.0.1:{port}")
+            for listen, port in ports.items()
+        ]
+        for worker in workers:
+            worker.prints("If it is a load balancer, it must forward gRPC over HTTP/2")
+
+
+def test_jobs_run_while_nginx_avoids_a_frozen_node(cluster, start_worker, tmp_path, request):
     # nginx tries the servers in the order of the configuration, so the first one is a follower.
     leader = cluster.wait_leader()
     nodes = sorted(cluster.info["nodes"], key=lambda node: node["id"] == leader)
@@ -45,18 +97,9 @@ def test_jobs_run_while_nginx_passes_over_a_frozen_node(tmp_path, request):
     request.addfinalizer(lambda: os.kill(nodes[0]["pid"], signal.SIGCONT))
 
     with nginx.from_manual("load-balancers.md", tmp_path, replaced) as address:
-        env = own_environment() | {
-            "BESSEMER_URL": f"https://{address}",
-            "BESSEMER_CA_FILE": cluster.info["ca_file"],
-            "BESSEMER_PROJECT": cluster.info["project_id"],
-            "BESSEMER_TOKEN": cluster.info["token"],
-            "PYTHONPATH": str(ROOT / "sdk/python/src"),
-        }
-        log = tmp_path / "worker.log"
-        command = ["env", "-C", tmp_path, binary(), "worker", "tasks", "--processes=1"]
-        worker = Worker(spawn(*command, log=log, env=env | {"BESSEMER_TOKEN": token}), log)
-        request.addfinalizer(worker.remove)
-        worker.ready()
+        worker = start_worker(f"https://{address}").ready()
+        env = environment(cluster, f"https://{address}")
         assert execute(sys.executable, tmp_path / "tasks.py", env=env).stdout == "[0, 2, 4]\n"
         assert worker.stop() == 0
-    assert "upstream timed out" in (tmp_path / "nginx.log").read_text()
+    log = (tmp_path / "nginx.log").read_text().splitlines()
+    assert any("upstream timed out" in line and "grpcs://" in line for line in log)

@@ -1,4 +1,4 @@
-"""nginx on loopback, with an example of the manual."""
+"""nginx on loopback, with an example of the manual or another configuration."""
 
 import contextlib
 import pathlib
@@ -35,15 +35,22 @@ def from_manual(
     page: str, directory: pathlib.Path, addresses: dict[str, str], number: int = 1
 ) -> Iterator[str]:
     """Changes only the addresses in the page's example with that number. Yields the proxy's own."""
-    if not shutil.which("nginx"):
-        raise unittest.SkipTest("nginx is not installed")
     port = free_ports(1)
     example = (ROOT / "docs" / page).read_text().split("```nginx\n")[number].split("```")[0]
     for old, new in (addresses | {"listen 8080": f"listen 127.0.0.1:{port}"}).items():
         assert old in example, old
         example = example.replace(old, new)
     assert "10.0.0." not in example, "the example's own addresses must never be contacted"
-    (directory / "bessemer.conf").write_text(example)
+    with running(example, directory, port):
+        yield f"127.0.0.1:{port}"
+
+
+@contextlib.contextmanager
+def running(config: str, directory: pathlib.Path, port: int) -> Iterator[None]:
+    """Runs nginx with `config` in its `http` block, and waits until it listens on `port`."""
+    if not shutil.which("nginx"):
+        raise unittest.SkipTest("nginx is not installed")
+    (directory / "bessemer.conf").write_text(config)
     (directory / "nginx.conf").write_text(NGINX_CONF)
     log = directory / "nginx.log"
     nginx = spawn("nginx", "-p", directory, "-c", "nginx.conf", "-e", "stderr", log=log)
@@ -55,7 +62,7 @@ def from_manual(
 
     try:
         wait_until("nginx listens", 30, listens)
-        yield f"127.0.0.1:{port}"
+        yield
     finally:
         nginx.kill()
         nginx.wait(60)

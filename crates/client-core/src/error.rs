@@ -38,6 +38,9 @@ const TLS_FAILED: &str = "TlsFailed";
 const TLS_REQUIRED: &str = "TlsRequired";
 /// What a server calls a request that is more than it takes. It ends a stream.
 pub(crate) const TOO_LARGE: &str = "RequestTooLarge";
+/// What tonic reports for an HTTP/1.1 response, and for an HTTP/2 response whose body is not gRPC.
+/// The second has no error type, so both are recognized by their text.
+const NOT_GRPC: [&str; 2] = ["frame with invalid size", "invalid compression flag"];
 
 impl Error {
     pub(crate) fn new(code: &str, detail: &str, outcome: Outcome) -> Error {
@@ -75,7 +78,13 @@ impl From<Status> for Error {
             return Error::new(TLS_FAILED, &cause.to_string(), Outcome::NotDone);
         }
         let Some(info) = status.get_details_error_info() else {
-            let detail = with_causes(&status);
+            let mut detail = with_causes(&status);
+            if NOT_GRPC.iter().any(|symptom| detail.contains(symptom)) {
+                detail = format!(
+                    "the server's response is not gRPC. If it is a load balancer, it must forward \
+                     gRPC over HTTP/2. The cause: {detail}"
+                );
+            }
             return Error::disconnected(&detail, outcome_without_details(&status));
         };
         let outcome = match info.metadata.get("outcome").map(String::as_str) {

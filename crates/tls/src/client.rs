@@ -15,7 +15,7 @@ use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{AlertDescription, ClientConfig, RootCertStore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
@@ -27,6 +27,8 @@ use crate::{Pem, Stream, provider};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const CA_FILE: &str = "the CA file";
+/// The name of HTTP/2 in the TLS handshake (ALPN).
+const HTTP2: &[u8] = b"h2";
 
 /// Loaded on the first `https://` connection. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
 pub(crate) static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
@@ -112,7 +114,7 @@ impl Connector {
     }
 
     pub fn http2(trust: Trust) -> Connector {
-        Connector { alpn: b"h2", ..Connector::http1(trust) }
+        Connector { alpn: HTTP2, ..Connector::http1(trust) }
     }
 
     /// Fails with [`TlsFailed`] if the server's certificate is refused or it does not use TLS.
@@ -142,6 +144,13 @@ impl Connector {
         result.map(Stream::tls).map_err(|error| match tls_error(&error) {
             Some(rustls::Error::InvalidMessage(_)) => {
                 let why = "the server does not use TLS. Use http://, or set its tls_cert_file";
+                TlsFailed(why.to_owned()).into()
+            }
+            Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol))
+                if self.alpn == HTTP2 =>
+            {
+                let why = "the server does not accept HTTP/2. If it is a load balancer, it must \
+                           forward gRPC over HTTP/2";
                 TlsFailed(why.to_owned()).into()
             }
             Some(error) => TlsFailed(explain(error, "the server", &trusted)).into(),
