@@ -15,7 +15,9 @@ class Develop(BuildTest):
 
     def test_each_template_works(self):
         for language in ("python", "node", "sh"):
-            self.bessemer("init", language, "--name", "app", cwd=self.new_directory(language))
+            directory = self.new_directory(language)
+            hint = self.bessemer("init", language, "--name", "app", cwd=directory).stderr
+            self.assertEqual("`bessemer worker`" in hint, language != "sh", hint)
             self.bessemer("deploy", cwd=self.work / language)
             self.assertIn("hello, Ada", self.output("code", "invoke", "hello", "Ada"))
 

@@ -113,7 +113,13 @@ pub fn run(args: &InitArgs) -> anyhow::Result<()> {
         written.with_context(|| format!("cannot create {file}"))?;
         print(format!("created {file}"));
     }
-    eprintln!("next: run `bessemer deploy`, then `bessemer code invoke hello Ada`");
+    let start = match args.language {
+        Language::Python | Language::Node => {
+            "run `bessemer worker` where the SDK is installed, or upload with `bessemer deploy`"
+        }
+        Language::Sh => "run `bessemer deploy`",
+    };
+    eprintln!("next: {start}\nthen: run `bessemer code invoke hello Ada`");
     Ok(())
 }
 
