@@ -25,9 +25,9 @@ if __name__ == "__main__":
 """
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with dev_cluster(tmp_path_factory.mktemp("nginx") / "cluster", tls=True) as started:
+@pytest.fixture
+def cluster(tmp_path):
+    with dev_cluster(tmp_path / "cluster", tls=True) as started:
         yield started
 
 
