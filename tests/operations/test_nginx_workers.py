@@ -1,4 +1,4 @@
-"""Workers behind nginx: the manual's configuration, and those that do not forward gRPC."""
+"""Workers behind nginx: the manual's configuration, and the errors when a call is not forwarded."""
 
 import contextlib
 import json
@@ -77,6 +77,21 @@ def test_a_worker_says_that_a_proxy_does_not_forward_grpc(cluster, start_worker,
         ]
         for worker in workers:
             worker.prints("If it is a load balancer, it must forward gRPC over HTTP/2")
+
+
+def test_a_worker_says_that_a_proxy_cannot_reach_a_node(start_worker, tmp_path):
+    closed = free_ports(1)
+    actions = {502: f"grpc_pass 127.0.0.1:{closed}", 503: "return 503", 504: "return 504"}
+    ports = {status: free_ports(1) for status in actions}
+    config = "".join(
+        f"server {{ listen 127.0.0.1:{port} http2; location / {{ {actions[status]}; }} }}"
+        for status, port in ports.items()
+    )
+    with nginx.running(config, tmp_path, ports[502]):
+        workers = [start_worker(f"http://127.0.0.1:{port}") for port in ports.values()]
+        for status, worker in zip(ports, workers, strict=True):
+            worker.prints(f"a load balancer responded with {status} ")
+            assert "must forward gRPC" not in worker.output()
 
 
 def test_jobs_run_while_nginx_avoids_a_frozen_node(cluster, start_worker, tmp_path, request):

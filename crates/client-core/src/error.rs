@@ -41,6 +41,9 @@ pub(crate) const TOO_LARGE: &str = "RequestTooLarge";
 /// What tonic reports for an HTTP/1.1 response, and for an HTTP/2 response whose body is not gRPC.
 /// The second has no error type, so both are recognized by their text.
 const NOT_GRPC: [&str; 2] = ["frame with invalid size", "invalid compression flag"];
+/// A load balancer that is set up correctly sends an error page with one of these statuses while
+/// the nodes are down.
+const NO_NODE: [&str; 3] = ["502 Bad Gateway", "503 Service Unavailable", "504 Gateway Timeout"];
 
 impl Error {
     pub(crate) fn new(code: &str, detail: &str, outcome: Outcome) -> Error {
@@ -78,13 +81,7 @@ impl From<Status> for Error {
             return Error::new(TLS_FAILED, &cause.to_string(), Outcome::NotDone);
         }
         let Some(info) = status.get_details_error_info() else {
-            let mut detail = with_causes(&status);
-            if NOT_GRPC.iter().any(|symptom| detail.contains(symptom)) {
-                detail = format!(
-                    "the server's response is not gRPC. If it is a load balancer, it must forward \
-                     gRPC over HTTP/2. The cause: {detail}"
-                );
-            }
+            let detail = explained(with_causes(&status));
             return Error::disconnected(&detail, outcome_without_details(&status));
         };
         let outcome = match info.metadata.get("outcome").map(String::as_str) {
@@ -93,6 +90,22 @@ impl From<Status> for Error {
             Some(_) | None => Outcome::Unknown,
         };
         Error::new(&info.reason, status.message(), outcome)
+    }
+}
+
+/// Names the likely cause if `detail` describes a response that is not gRPC.
+fn explained(detail: String) -> String {
+    if !NOT_GRPC.iter().any(|symptom| detail.contains(symptom)) {
+        return detail;
+    }
+    match NO_NODE.iter().find(|status| detail.contains(*status)) {
+        Some(status) => {
+            format!("a load balancer responded with {status}. Check that it can reach a node")
+        }
+        None => format!(
+            "the server's response is not gRPC. If it is a load balancer, it must forward gRPC \
+             over HTTP/2. The cause: {detail}"
+        ),
     }
 }
 

@@ -266,7 +266,7 @@ fn silent(longest: Duration) -> Error {
 }
 
 fn left() -> Error {
-    Error::disconnected("The client failed over to another node", Outcome::Unknown)
+    Error::disconnected("The client is reconnecting after a failed call", Outcome::Unknown)
 }
 
 /// The parts of a package. When a node fails, the download resumes at the next one.
