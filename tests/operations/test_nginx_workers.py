@@ -71,12 +71,13 @@ def test_a_worker_says_that_a_proxy_does_not_forward_grpc(cluster, start_worker,
             location / {{ proxy_pass {cluster.info["nodes"][0]["http"]}; proxy_http_version 1.1; }}
         }}"""
     with nginx.running(config, tmp_path, ports[""]):
-        workers = [
-            start_worker(f"{'https' if 'ssl' in listen else 'http'}://127.0.0.1:{port}")
+        workers = {
+            listen: start_worker(f"{'https' if 'ssl' in listen else 'http'}://127.0.0.1:{port}")
             for listen, port in ports.items()
-        ]
-        for worker in workers:
+        }
+        for worker in workers.values():
             worker.prints("If it is a load balancer, it must forward gRPC over HTTP/2")
+        assert workers["ssl"].process.wait(60) == 8
 
 
 def test_a_worker_says_that_a_proxy_cannot_reach_a_node(start_worker, tmp_path):
