@@ -18,26 +18,28 @@ impl ClusterVersion {
     /// Release 3e918f0.
     pub const V1: ClusterVersion = ClusterVersion(1);
     /// Release 0.2.0.
-    ///
-    /// Adds `extend`, project rate limits, short-lived idempotency keys, cluster settings, clock
-    /// rewinds, the reason why an attempt was lost, quotas for tasks, webhook headers, stacks,
-    /// writable roots, runner capabilities, pausing and running schedules, scoped and operator
-    /// tokens, secrets, task credentials, the audit log, message metadata, push queues, alerts,
-    /// redrive, task results and destinations, routes, egress, draining runners, the
-    /// cluster-wide pause, access keys, FIFO queues, deduplication, priorities, burying, queue
-    /// pauses, tags, and move tasks.
     pub const V2: ClusterVersion = ClusterVersion(2);
-    /// Release 0.3.0. `docs/upgrades.md` lists what it adds.
+    /// Release 0.3.0.
     pub const V3: ClusterVersion = ClusterVersion(3);
-    /// Release 0.4.0. `docs/upgrades.md` lists what it adds.
+    /// Release 0.4.0.
     pub const V4: ClusterVersion = ClusterVersion(4);
-    /// Not released. Every change to what `apply` writes or rejects needs it.
+    /// Release 0.5.0.
     pub const V5: ClusterVersion = ClusterVersion(5);
+    /// Not released. Every change to what `apply` writes or rejects needs it.
+    pub const V6: ClusterVersion = ClusterVersion(6);
+    /// Below this version, a node only replays, replicates and lets an operator upgrade. Code
+    /// outside the engine can therefore assume every feature of this version.
+    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::V5;
     /// The newest version that a release supports. Its rules and formats are frozen, like those of
     /// all older versions.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V4;
-    /// The newest version that this program supports; it supports all older ones too.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V5;
+    pub const RELEASED: ClusterVersion = ClusterVersion::V5;
+    /// The newest version that this program supports. It replays the logs of all older ones.
+    pub const NEWEST: ClusterVersion = ClusterVersion::V6;
+
+    /// Whether a cluster at this version serves clients and runs tasks.
+    pub fn is_served(self) -> bool {
+        self >= ClusterVersion::OLDEST_SERVED
+    }
 }
 
 impl fmt::Display for ClusterVersion {

@@ -1,6 +1,6 @@
 """Tasks, groups and queues on a Bessemer cluster."""
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 from . import hooks
 from ._client import Client
