@@ -30,6 +30,8 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        // reqwest uses the process's provider. The error only says that one is installed already.
+        rustls::crypto::ring::default_provider().install_default().ok();
         let client = ReqwestConnector::default().connect(options)?;
         Ok(HttpClient::new(Transport { client, connector: self.clone() }))
     }
@@ -55,8 +57,8 @@ impl Connector {
         AwsAuthorizer::new(&credential, "s3", &settings::region())
             .with_sign_payload(!is_on("AWS_UNSIGNED_PAYLOAD"))
             .with_request_payer(is_on("AWS_REQUEST_PAYER"))
-            .authorize(request, digest.as_deref());
-        Ok(())
+            .try_authorize(request, digest.as_deref())
+            .map_err(permanent)
     }
 
     /// Sends `DeleteObject`, and returns the status and the body of the response.

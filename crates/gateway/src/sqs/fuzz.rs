@@ -69,6 +69,7 @@ fn check_encodings(text: &str) {
     let is_start = |event| matches!(event, Event::Start(tag) if tag.name().as_ref() == b"B");
     assert!((0..3).any(|_| is_start(reader.read_event().expect("it is XML"))));
     let escaped = reader.read_text(quick_xml::name::QName(b"B")).expect("it is XML");
+    let escaped = escaped.decode().expect("it is UTF-8");
     assert!(!escaped.contains('<'));
     let read = quick_xml::escape::unescape(&escaped).expect("its references are valid");
     assert!(read == text || !is_xml_text(text), "{read:?} was {text:?}");
