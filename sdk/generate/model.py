@@ -82,7 +82,7 @@ class Operation:
 
 @dataclass(frozen=True)
 class Setting:
-    """A row of crates/cli/src/commands/deploy/keys.rs."""
+    """A row of crates/deploy/src/keys.rs."""
 
     key: str
     path: str

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 import typescript
 from model import Api, Schema, Setting, without_null
 
-HEADER = "Generated from crates/cli/src/commands/deploy/keys.rs by sdk/generate. Do not edit."
+HEADER = "Generated from crates/deploy/src/keys.rs by sdk/generate. Do not edit."
 # The order shows in `describe` and in errors. The other settings follow in the manifest's order.
 SDK_FIRST = "retries retry_delay retry_delay_max timeout priority pool memory_mib warm_min".split()
 UNBOUNDED = 2**32 - 1

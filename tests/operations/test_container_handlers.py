@@ -107,7 +107,7 @@ class ContainerHandlers(OwnNode, ProjectTest):
         self.assert_stop_leaves_nothing()
 
     def test_lambda_compat_and_the_import_hook(self) -> None:
-        hook = ROOT / "crates/cli/src/commands/deploy/build/sitecustomize.py"
+        hook = ROOT / "crates/deploy/src/build/sitecustomize.py"
         files = {
             "app.py": HANDLER,
             "dataclasses.py": "raise SyntaxError",

@@ -1,9 +1,8 @@
 //! What the definitions of all commands share.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
 use clap::Subcommand;
-
-use crate::client::access::Access;
-use crate::exit::{Exit, ended};
 
 /// The end of a command's help. Each of `lines` is a command line without `bessemer`.
 pub fn examples(lines: &[&str]) -> String {

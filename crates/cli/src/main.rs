@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use bessemer_cli::{exit, standalone};
+use bessemer_cli::standalone;
+use bessemer_connection::exit;
 
 fn main() -> ExitCode {
     let commit = option_env!("BESSEMER_BUILD_COMMIT").unwrap_or("unknown");

@@ -4,12 +4,12 @@
 
 use std::ffi::OsString;
 
+use bessemer_connection::exit::{Exit, ended};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::cli::{With, examples};
 use crate::commands::{bench, cluster, manual, runner};
-use crate::exit::{Exit, ended};
 use crate::overview::with_groups;
 use crate::tree::{ClientCommand, block_on};
 

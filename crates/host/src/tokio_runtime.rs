@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bessemer_cli::random::random_bytes;
+use bessemer_connection::random::random_bytes;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::Runtime;
@@ -109,7 +109,7 @@ pub fn read_clock(clock: ClockId) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bessemer_cli::random::random_hex;
+    use bessemer_connection::random::random_hex;
 
     #[test]
     fn tasks_run_on_as_many_threads_as_are_asked_for() {

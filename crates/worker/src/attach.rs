@@ -10,8 +10,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use bessemer_cli::client::cluster_file;
-use bessemer_cli::commands::deploy::MANIFEST;
+use bessemer_connection::cluster_file;
+use bessemer_deploy::manifest::MANIFEST;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use serde::Deserialize;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bessemer_client_core::{Error, Outcome, Runner};
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended, is_unavailable};
+use bessemer_connection::session::Session;
+use bessemer_host::systemd;
 
 use super::output::status;
-use bessemer_cli::client::access::Access;
-use bessemer_cli::client::session::Session;
-use bessemer_cli::exit::{Exit, ended, is_unavailable};
-use bessemer_host::systemd;
 
 /// Of one round over the nodes.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,14 +7,14 @@ use std::io;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 
+use bessemer_connection::exit::{Exit, ended};
+use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
+use tokio::process::Command;
+
 use crate::Worker;
 use crate::application::{Launch, Modules};
 use crate::parent::Parent;
 use crate::start::{on_startup_output, start_max};
-use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
-use tokio::process::Command;
-
-use bessemer_cli::exit::{Exit, ended};
 
 enum End {
     Exited(ExitStatus),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_cli::exit::{Exit, ended};
 use bessemer_client_core::{Error, Outcome};
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_host::heard::Watched;
 use bessemer_host::systemd;
 use bessemer_model::CodeName;

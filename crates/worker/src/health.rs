@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
+use bessemer_connection::http::Http;
+use bessemer_connection::transfer::Transfer;
+use bessemer_host::heard::Heard;
 use bessemer_host::ops;
+use bessemer_host::tokio_runtime::TokioRuntime;
 use bytes::Bytes;
 use hyper::Request;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
-
-use bessemer_cli::client::http::Http;
-use bessemer_cli::client::transfer::Transfer;
-use bessemer_host::heard::Heard;
-use bessemer_host::tokio_runtime::TokioRuntime;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 

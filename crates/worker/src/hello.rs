@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use bessemer_cli::commands::deploy::codes::{Described, Function};
-use bessemer_cli::commands::output::escaped;
+use bessemer_connection::terminal::escaped;
+use bessemer_deploy::codes::{Described, Function};
 use serde::Deserialize;
 
 /// Names that an error lists.

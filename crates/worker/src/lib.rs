@@ -26,7 +26,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::application::ApplicationArgs;
+use bessemer_connection::access::Access;
+use bessemer_host::telemetry::LogFormat;
+use bessemer_host::tokio_runtime::TokioRuntime;
+use bessemer_host::{abort_on_panic, systemd, telemetry};
 use bessemer_model::limits::{INSTANCE_CONCURRENCY_MAX, RUNNER_SLOTS_MAX};
 use bessemer_model::work::grace::GRACE_MAX;
 
@@ -37,10 +40,7 @@ use self::health::Health;
 use self::output::{Printer, status};
 use self::signals::Signals;
 use self::watch::Watcher;
-use bessemer_cli::client::access::Access;
-use bessemer_host::telemetry::LogFormat;
-use bessemer_host::tokio_runtime::TokioRuntime;
-use bessemer_host::{abort_on_panic, systemd, telemetry};
+use crate::application::ApplicationArgs;
 
 /// How long running tasks may delay a reload.
 const RELOAD_DRAIN_MAX: Duration = Duration::from_secs(5);

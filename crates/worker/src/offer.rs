@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_cli::commands::what::warn;
-use bessemer_cli::exit::{Exit, ended};
-use bessemer_cli::random::random_hex;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::random::random_hex;
+use bessemer_connection::terminal::warn;
 use bessemer_host::tokio_runtime::cores;
 use bessemer_model::limits::{
     INSTANCE_CONCURRENCY_MAX, RUNNER_POOLS_MAX, RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX,

@@ -9,6 +9,8 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bessemer_connection::terminal::escaped;
+use bessemer_host::heard::Watched;
 use bessemer_model::work::{
     End, Event, Grant, HeldTask, Job, Offer, Ran, Report, WarmPlan, WarmVersion,
 };
@@ -17,9 +19,6 @@ use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
-
-use bessemer_cli::commands::output::escaped;
-use bessemer_host::heard::Watched;
 
 const PENDING_BYTES_MAX: usize = 16 << 20;
 /// A longer line is printed in parts.

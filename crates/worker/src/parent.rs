@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use bessemer_cli::exit::{Exit, ended};
+use bessemer_connection::exit::{Exit, ended};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use serde_json::json;

@@ -4,12 +4,11 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_runner::process::is_abandoned;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::geteuid;
 use tempfile::TempDir;
-
-use bessemer_cli::exit::{Exit, ended};
 
 const PREFIX: &str = "bessemer-worker-";
 

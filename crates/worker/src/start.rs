@@ -7,7 +7,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_cli::exit::{Exit, ended};
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_model::work::Offer;
 use bessemer_runner::backend::Backend;
 use bessemer_runner::process::{Local, LocalProgram, Processes};

@@ -1,15 +1,17 @@
 //! Settings, CLI arguments and files, cgroup files, netlink responses, and the inputs of egress.
 //!
-//! Compiles these files of `bessemer` and `bessemer-cli` alone: the crates are slow to build.
+//! Compiles these files alone, because their crates are slow to build.
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../../crates/cli/src/commands/deploy/build"]
+extern crate self as bessemer_connection;
+
+#[path = "../../../crates/deploy/src/build"]
 mod build {
     pub(crate) mod fuzz;
     pub(crate) mod platform;
 
-    // This and `commands` replace what `platform.rs` imports from the rest of the CLI.
+    // These and `terminal` replace what `platform.rs` imports from its own crate and `connection`.
     #[derive(Default)]
     pub(crate) struct Source {
         platform: Option<String>,
@@ -18,13 +20,6 @@ mod build {
 
     fn invalid(why: String) -> anyhow::Error {
         anyhow::Error::msg(why)
-    }
-}
-mod commands {
-    pub(crate) mod what {
-        pub(crate) fn warn(text: &str) {
-            eprintln!("{text}");
-        }
     }
 }
 #[path = "../../../crates/bessemer/src/commands/cluster"]
@@ -42,10 +37,19 @@ mod config {
 mod syntax {
     pub(crate) mod attribute;
     pub(crate) mod egress_rule;
+    pub(crate) mod fuzz;
+}
+#[path = "../../../crates/connection/src"]
+mod connection {
+    pub(crate) mod fuzz;
+    pub(crate) mod text;
+    pub(crate) mod url;
+}
+#[path = "../../../crates/deploy/src/syntax"]
+mod files {
     pub(crate) mod env_file;
     pub(crate) mod fuzz;
     pub(crate) mod requirements;
-    pub(crate) mod url;
 }
 #[path = "../../../crates/bessemer/src/config/tasks"]
 mod tasks {
@@ -53,8 +57,11 @@ mod tasks {
     pub(crate) mod fuzz;
     pub(crate) mod user;
 }
-#[path = "../../../crates/cli/src/text.rs"]
-mod text;
+mod terminal {
+    pub(crate) fn warn(text: &str) {
+        eprintln!("{text}");
+    }
+}
 
 bessemer_fuzz::target!(|input| {
     bessemer_egress::fuzz::text(input);
@@ -69,5 +76,6 @@ bessemer_fuzz::target!(|input| {
     bessemer_shim::fuzz::netlink(input);
     syntax::fuzz::arguments(input);
     syntax::fuzz::attributes(input);
-    syntax::fuzz::file(input)
+    connection::fuzz::input(input);
+    files::fuzz::file(input)
 });

@@ -23,11 +23,11 @@ const HOMES: &[(&str, &[&str])] = &[
     // Its server lives in the gateway; the others hold types and the other end.
     ("tonic", &["gateway", "wire-core", "client", "client-core"]),
     // The simulator's own programs have options, too.
-    ("clap", &["bessemer", "cli", "simulator", "worker"]),
+    ("clap", &["bessemer", "cli", "connection", "simulator", "worker"]),
     ("bollard", &["runner"]),
     ("zip", &["package"]),
     ("croner", &["timetable"]),
-    ("jiff", &["timetable", "cli"]),
+    ("jiff", &["timetable", "cli", "deploy"]),
 ];
 
 pub fn check(workspace: &Workspace) -> Result<Vec<Finding>> {

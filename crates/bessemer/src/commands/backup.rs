@@ -12,11 +12,11 @@ pub mod restore;
 use std::path::PathBuf;
 
 use bessemer_backup::{Error, Identities, Location, Reader};
+use bessemer_connection::access::Access;
+use bessemer_connection::terminal::escaped;
 
 use self::progress::Progress;
-use super::output::escaped;
 use crate::cli::examples;
-use crate::client::access::Access;
 use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Subcommand)]

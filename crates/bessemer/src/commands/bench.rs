@@ -8,9 +8,9 @@ mod peers;
 use std::path::Path;
 
 use bessemer_cli::commands::bench as remote;
+use bessemer_connection::access::Access;
 
 use crate::cli::examples;
-use crate::client::access::Access;
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum BenchCommand {

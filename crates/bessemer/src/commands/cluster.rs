@@ -21,8 +21,8 @@ use bessemer_cli::commands::cluster::{RemoteCommand, run_remote};
 
 pub use self::report::quoted;
 use crate::cli::examples;
-use crate::client::access::Access;
 use crate::exit::{Exit, ended};
+use bessemer_connection::access::Access;
 
 const DEFAULT_OUT: &str = "bessemer-cluster";
 

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub use self::machine::ENVIRONMENT_FILE;
 pub use self::node::NodeExaminer;
 use crate::cli::examples;
-use crate::client::access::Access;
+use bessemer_connection::access::Access;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&[

@@ -5,8 +5,8 @@
 mod cli_page;
 mod config_page;
 
-use bessemer_cli::commands::deploy::settings_json;
 use bessemer_cli::commands::manual::{CompletionsArgs, ManArgs, completions, man};
+use bessemer_deploy::keys::settings_json;
 use clap::CommandFactory;
 
 use super::output;

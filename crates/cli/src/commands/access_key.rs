@@ -1,5 +1,8 @@
 //! `bessemer access-key`: credentials for SQS clients.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::pages::{Page, Paging};
 use bessemer_model::{Permission, ScopedAction, TokenId};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -12,9 +15,6 @@ use super::output::{dash_if_empty, hint_more, moment, row, show, table};
 use super::schedule::word;
 use super::token::{permission, texts, times};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
-use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum AccessKeyCommand {

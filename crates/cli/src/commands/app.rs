@@ -1,5 +1,8 @@
 //! `bessemer app`: the records that `bessemer deploy` keeps in the cluster.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
 use bessemer_model::work::application::ResourceKind;
 use bessemer_wire_core::v1::{
     Application, ApplicationResource, DeleteApplicationRequest, ListApplicationsRequest,
@@ -10,9 +13,6 @@ use super::app_history::{self, Name, RollbackArgs};
 use super::app_versions::{self, PauseArgs, Version};
 use super::output::{dash_if_empty, moment, row, show, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
 
 /// The holder and id of the lock that `forget` takes and releases in one request.
 const FORGET: &str = "bessemer app forget";

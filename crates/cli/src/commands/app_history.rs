@@ -4,18 +4,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_connection::access::Target;
+use bessemer_connection::exit::{Exit, ended, is_unavailable};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, escaped_json};
+use bessemer_deploy::manifest::{MANIFEST, application_name};
+use bessemer_deploy::{diff, lock, origin};
 use bessemer_wire_core::json::{Json, Side};
 use bessemer_wire_core::v1::{
     Deployment, DeploymentChange, GetCodeRequest, ListApplicationsRequest, ListDeploymentsRequest,
     ListTasksRequest, RollbackApplicationRequest, RollbackApplicationResponse,
 };
 
-use super::deploy::{self, MANIFEST};
-use super::output::{escaped, escaped_json, moment, print, show};
+use super::output::{moment, print, show};
 use super::task::{RetryFailed, retry_failed};
-use crate::client::access::Target;
-use crate::client::session::Session;
-use crate::exit::{Exit, ended, is_unavailable};
 
 /// Added to the request timeout, since a rollback commits one code package after another.
 const ROLLBACK_TIME: Duration = Duration::from_secs(120);
@@ -54,7 +56,7 @@ impl Name {
             return Ok(name);
         }
         if Path::new(MANIFEST).exists() {
-            let name = deploy::application_name(Path::new(MANIFEST));
+            let name = application_name(Path::new(MANIFEST));
             return name.context("the manifest is invalid; give the application's name");
         }
         let all = session.call(ListApplicationsRequest::default()).await?.applications;
@@ -116,7 +118,7 @@ fn lines(changes: &[DeploymentChange]) -> impl Iterator<Item = String> {
     changes.chunk_by(|one, next| (&one.kind, &one.name) == (&next.kind, &next.name)).map(|all| {
         let DeploymentChange { action, kind, name, .. } = &all[0];
         let settings = all.iter().filter(|change| !change.field.is_empty());
-        let details = Vec::from_iter(settings.map(deploy::detail)).join(", ");
+        let details = Vec::from_iter(settings.map(diff::detail)).join(", ");
         let colon = if details.is_empty() { "" } else { ": " };
         escaped(&format!("{action} {kind} {name}{colon}{details}"))
     })
@@ -128,7 +130,7 @@ pub async fn roll_back(target: &Target, args: RollbackArgs, json: bool) -> anyho
     let request = RollbackApplicationRequest {
         application: name.clone(),
         to: args.to.unwrap_or(0),
-        holder: deploy::holder(),
+        holder: origin::holder(),
         move_waiting: args.move_waiting,
         dry_run: true,
         ..Default::default()
@@ -141,7 +143,7 @@ pub async fn roll_back(target: &Target, args: RollbackArgs, json: bool) -> anyho
         }
         session.wait_longer(ROLLBACK_TIME);
         let request = RollbackApplicationRequest { to, dry_run, ..request };
-        let done = deploy::call_unlocked(&mut session, request, &name, wait).await;
+        let done = lock::call_unlocked(&mut session, request, &name, wait).await;
         result = done.map_err(|error| match is_unavailable(&error) {
             true => error.context("the rollback may be incomplete; run the command again"),
             false => error,

@@ -1,17 +1,17 @@
 //! `bessemer app versions`, `app pause-version` and `app resume-version`.
 
 use anyhow::Context;
+use bessemer_connection::exit::{Exit, ended, is_unavailable};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, escaped_json, warn};
 use bessemer_wire_core::json::{Json, Side};
 use bessemer_wire_core::v1::{
     ListTasksRequest, ListWorkersRequest, PauseWorkerVersionRequest, ResumeWorkerVersionRequest,
     TaskState, WorkerVersion,
 };
 
-use super::output::{dash_if_empty, escaped, escaped_json, moment, print, row, show, table};
+use super::output::{dash_if_empty, moment, print, row, show, table};
 use super::task::{RetryFailed, retry_failed};
-use super::what::warn;
-use crate::client::session::Session;
-use crate::exit::{Exit, ended, is_unavailable};
 
 #[derive(Debug, clap::Args)]
 pub struct Version {

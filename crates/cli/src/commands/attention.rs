@@ -1,5 +1,7 @@
 //! `bessemer attention`: the queues, code packages, schedules and quotas that need attention.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended, has_code};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     AttentionKind, GetProjectRequest, ListAttentionRequest, ListCodeStatsRequest,
@@ -7,8 +9,6 @@ use bessemer_wire_core::v1::{
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::exit::{Exit, ended, has_code};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&["attention", "attention --project shop --json"]))]

@@ -1,14 +1,14 @@
 //! `bessemer audit`: the log of administrative changes.
 
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::has_code;
+use bessemer_connection::pages::{Page, Paging};
 use bessemer_wire_core::v1::{
     AuditRecord, ListAuditRequest, ListAuditResponse, ListProjectAuditRequest,
 };
 
 use super::output::{dash_if_empty, hint_more, moment, row, show, table};
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::client::pages::{Page, Paging};
-use crate::exit::has_code;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum AuditCommand {

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use bessemer_connection::exit::has_code;
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::warn;
 use bessemer_wire_core::v1::{GetCodeRequest, MoveWaitingTasksRequest};
-
-use super::what::warn;
-use crate::client::session::Session;
-use crate::exit::has_code;
 
 /// Numbers of waiting and delayed tasks.
 #[derive(Clone, Copy, Debug, Default)]

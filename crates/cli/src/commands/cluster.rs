@@ -6,6 +6,9 @@ mod pause;
 
 use std::time::{Duration, Instant};
 
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::{Exit, code_of, ended, has_code};
+use bessemer_connection::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -16,9 +19,6 @@ use bessemer_wire_core::v1::{
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::client::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
-use crate::exit::{Exit, code_of, ended, has_code};
 
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// How long a node works on a change before it answers that the outcome is open.

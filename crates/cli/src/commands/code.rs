@@ -2,6 +2,12 @@
 
 use std::io::{self, Write};
 
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::warn;
+use bessemer_connection::text::whole_number;
 use bessemer_model::{Permission, work};
 use bessemer_wire_core::v1::{
     self, CancelTasksRequest, CodeSettings, DeleteCodeRequest, GetCodeRequest, GetPackageRequest,
@@ -18,13 +24,8 @@ use super::output::{dash_if_empty, or_dash, row, show, show_all, table};
 use super::results::{self, Destinations, InvokeArgs};
 use super::stats::{self, CodeListArgs, CodeStatsArgs};
 use super::webhook::{self, WebhookArgs};
-use super::what::{Packed, Previous, What, warn};
+use super::what::{Packed, Previous, What};
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
-use crate::exit::{Exit, ended, has_code};
-use crate::text::whole_number;
 
 const MORE_DEPENDENTS: &str =
     "there may be more dependents: the project is large, or this token may not read them";

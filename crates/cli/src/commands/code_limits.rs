@@ -1,14 +1,14 @@
 //! `bessemer code limits` and `code keys`, and the limit flags of `code upload`.
 
+use bessemer_connection::session::Session;
+use bessemer_deploy::keys::RETENTION;
 use bessemer_model::work::Rate;
 use bessemer_wire_core::diff::duration;
 use bessemer_wire_core::v1::{
     CodeLimits, GetCodeRequest, LimitSettings, ListCodeKeysRequest, SetCodeLimitsRequest,
 };
 
-use super::deploy::keys::RETENTION;
 use super::output::{dash_if_empty, or_dash, row, show, table};
-use crate::client::session::Session;
 
 /// Removes a limit.
 pub(super) const NONE: &str = "none";
@@ -134,7 +134,7 @@ pub async fn limits(session: &mut Session, args: LimitsArgs, json: bool) -> anyh
         let concurrency_max = code.settings.and_then(|settings| settings.concurrency_max);
         CodeLimits { concurrency_max, ..code.limits.unwrap_or_default() }
     };
-    let mut text = starts_table(super::limit::settings(limits.clone()));
+    let mut text = starts_table(bessemer_deploy::limits::settings(limits.clone()));
     let others = [
         ("limit", limits.limit.clone()),
         ("max_unfinished", limits.unfinished_max.map(|count| count.to_string())),

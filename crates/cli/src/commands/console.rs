@@ -2,14 +2,14 @@
 
 use std::process::{Command, Stdio};
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::http::{is_tls, url};
+use bessemer_connection::terminal::warn;
 use bessemer_wire_core::v1::GetProjectRequest;
 
 use super::output::print;
-use super::what::warn;
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::http::{is_tls, url};
-use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&["console --open", "console --context prod --admin"]))]

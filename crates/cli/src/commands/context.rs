@@ -4,15 +4,15 @@
 
 use std::path::{Path, PathBuf};
 
+use bessemer_connection::access::{addresses, confirm, read_token, token, trust};
+use bessemer_connection::contexts::{Context, Contexts};
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::http::url;
 use serde::Serialize;
 
 use super::output::{or_dash, print, row, table};
 use super::task::payload;
 use crate::cli::examples;
-use crate::client::access::{addresses, confirm, read_token, token, trust};
-use crate::client::contexts::{Context, Contexts};
-use crate::client::http::url;
-use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Args)]
 pub struct ContextArgs {

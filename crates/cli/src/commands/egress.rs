@@ -10,18 +10,19 @@ mod tables;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{
     AssignEgressRequest, EgressChange, EgressSource, GetProjectEgressRequest, ListEgressRequest,
     ProjectEgress, ReleaseEgressRequest, VerifyEgressRequest,
 };
 
 use self::rules::RulesCommand;
-use super::output::{escaped, show};
+use super::output::show;
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::client::session::Session;
-use crate::exit::{Exit, ended, has_code};
-use crate::text::whole_number;
 
 /// How long a node waits for runners to apply a change.
 const APPLY_WAIT: Duration = Duration::from_secs(10);

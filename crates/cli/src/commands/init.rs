@@ -7,11 +7,11 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::Context;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_deploy::manifest::MANIFEST;
 
-use super::deploy::MANIFEST;
 use super::output::print;
 use crate::cli::examples;
-use crate::exit::{Exit, ended};
 
 const NAME_BYTES_MAX: usize = 64;
 

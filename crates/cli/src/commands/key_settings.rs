@@ -1,5 +1,7 @@
 //! `bessemer limit key` and `bessemer code key`: the settings of single keys.
 
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{
     KeySettings, ListCodeKeySettingsRequest, ListKeySettingsResponse, ListLimitKeySettingsRequest,
     SetCodeKeyRequest, SetLimitKeyRequest,
@@ -7,8 +9,6 @@ use bessemer_wire_core::v1::{
 
 use super::code_limits::{NONE, concurrency, rate};
 use super::output::{or_dash, row, show, table};
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
 
 /// The name of what has the keys.
 pub enum Scope {

@@ -1,15 +1,15 @@
 //! `bessemer limit`: limits that several functions share.
 
+use bessemer_connection::access::Access;
+use bessemer_deploy::limits::settings;
 use bessemer_wire_core::v1::{
-    CodeLimits, DeleteLimitRequest, GetLimitRequest, Limit, LimitSettings, ListLimitsRequest,
-    SetLimitRequest,
+    DeleteLimitRequest, GetLimitRequest, Limit, LimitSettings, ListLimitsRequest, SetLimitRequest,
 };
 
 use super::code_limits::{StartFlags, concurrency, starts_table};
 use super::key_settings::{self, KeyArgs, Scope};
 use super::output::{moment, or_dash, row, show, table};
 use crate::cli::examples;
-use crate::client::access::Access;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum LimitCommand {
@@ -109,13 +109,6 @@ pub async fn run(command: LimitCommand, access: &Access) -> anyhow::Result<()> {
     let starts = starts_table(limit.settings.clone().unwrap_or_default());
     show(json, &limit, format!("{}\n\n{usage}", starts.trim_end()));
     Ok(())
-}
-
-/// The limits on starts, which a shared limit has too.
-pub fn settings(limits: CodeLimits) -> LimitSettings {
-    let CodeLimits { concurrency_max, key_concurrency, rate, burst, key_rate, key_burst, .. } =
-        limits;
-    LimitSettings { concurrency_max, key_concurrency, rate, burst, key_rate, key_burst }
 }
 
 fn state(limit: &Limit) -> String {

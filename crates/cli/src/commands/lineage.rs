@@ -1,12 +1,13 @@
 //! `bessemer task lineage` and `bessemer queue lineage`: one piece of work as an indented table.
 
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     GetMessageLineageRequest, GetTaskLineageRequest, Lineage, LineageStep,
 };
 
-use super::output::{dash_if_empty, escaped, moment, row, show, table};
-use crate::client::session::Session;
+use super::output::{dash_if_empty, moment, row, show, table};
 
 const DEPTH_MAX: u32 = 8;
 const ARGUMENTS_CHARS_MAX: usize = 60;

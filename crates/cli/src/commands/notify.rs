@@ -4,20 +4,19 @@
 
 use std::path::PathBuf;
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text;
+use bessemer_deploy::receivers::{FORMATS, variable, warn_of_format};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{self, Notification, NotificationFormat, NotificationSettings};
 use clap::{Arg, ArgAction};
 use jiff::{Span, SpanRelativeTo};
 
-use super::output::{dash_if_empty, escaped, moment, row, show, show_all, table};
+use super::output::{dash_if_empty, moment, row, show, show_all, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
-use crate::text;
-
-pub(super) const FORMATS: [&str; 7] =
-    ["json", "slack", "pagerduty", "teams", "google_chat", "discord", "mattermost"];
 
 #[derive(Debug, clap::Subcommand)]
 pub enum NotifyCommand {
@@ -122,35 +121,6 @@ fn millis(text: &str) -> Result<u64, &'static str> {
     let duration = span.and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
     let ms = duration.and_then(|it| it.as_millis().try_into().ok());
     ms.ok_or("expected a duration such as 30m, 2h or 1d")
-}
-
-/// A variable without surrounding white space; `None` if it is unset or empty.
-pub(super) fn variable(name: &str) -> Option<String> {
-    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
-}
-
-/// The format of the service that has URLs with such a path. Hosts vary, so they are not compared.
-fn format_of(url: &str) -> Option<NotificationFormat> {
-    let path: Vec<_> = url.split(['?', '#']).next()?.split('/').skip(3).collect();
-    Some(match path[..] {
-        ["services", team, _, _] if team.starts_with('T') => NotificationFormat::Slack,
-        ["api", .., "webhooks", id, _] if id.parse::<u64>().is_ok() => NotificationFormat::Discord,
-        ["v1", "spaces", _, "messages"] => NotificationFormat::GoogleChat,
-        [.., "workflows", _, "triggers", _, "paths", "invoke"] => NotificationFormat::Teams,
-        [.., "hooks", id] if id.len() == 26 => NotificationFormat::Mattermost,
-        ["v2", "enqueue"] => NotificationFormat::Pagerduty,
-        _ => return None,
-    })
-}
-
-/// The default format is released and stays JSON, so a URL that suggests another only gets this.
-pub(super) fn warn_of_format(settings: &NotificationSettings, remedy: impl Fn(&str) -> String) {
-    let is_json =
-        matches!(settings.format(), NotificationFormat::Unspecified | NotificationFormat::Json);
-    if let Some(format) = settings.url.as_deref().filter(|_| is_json).and_then(format_of) {
-        let (word, remedy) = (format.word(), remedy(format.word()));
-        eprintln!("warning: the format is json, but the URL looks like one for {word}; {remedy}");
-    }
 }
 
 impl AddArgs {
@@ -318,28 +288,4 @@ fn list_row(one: &Notification) -> [String; 7] {
     let (last, status) = (moment(one.last_success_at_ms), status.join("; "));
     let (format, open) = (one.format().word(), one.active.len());
     row![one.name, format, kinds, open, one.pending, last, dash_if_empty(&status)]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn notify_recognizes_a_service_by_its_path() {
-        for (path, expected) in [
-            ("services/T01/B02/abc", "slack"),
-            ("api/webhooks/123/abc?wait=true", "discord"),
-            ("api/v10/webhooks/123/abc", "discord"),
-            ("v1/spaces/AAA/messages?key=a/b", "google_chat"),
-            ("direct/workflows/1f/triggers/manual/paths/invoke?sig=a", "teams"),
-            ("chat/hooks/abcdefghijklmnopqrstuvwxyz", "mattermost"),
-            ("v2/enqueue", "pagerduty"),
-            ("api/webhooks/bessemer/alerts", ""),
-            ("hooks/alerts", ""),
-            ("", ""),
-        ] {
-            let found = format_of(&format!("https://receiver.test/{path}"));
-            assert_eq!(found.map_or("", Word::word), expected, "{path}");
-        }
-    }
 }

@@ -1,5 +1,9 @@
 //! `bessemer pool`: runner pools and their reservations.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::has_code;
+use bessemer_connection::session::Session;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{
     DeletePoolRequest, GetPoolDemandRequest, GetPoolTokenRequest, GetWorkerDemandRequest,
     ListPoolsRequest, ListRunnersRequest, Pool, PutPoolRequest, RunnerState,
@@ -8,10 +12,6 @@ use clap::builder::NonEmptyStringValueParser;
 
 use super::output::{or_dash, row, show, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::exit::has_code;
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum PoolCommand {

@@ -1,5 +1,7 @@
 //! `bessemer project`: the unit of isolation and of quotas.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::pages::{Page, Paging};
 use bessemer_wire_core::v1::{
     CreateProjectRequest, DeleteProjectRequest, GetProjectRequest, ListProjectsRequest,
     ListProjectsResponse, SetShareRequest,
@@ -8,8 +10,6 @@ use bessemer_wire_core::v1::{
 use super::output::{hint_more, row, show, show_all, table};
 use super::quota::{self, Limits};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ProjectCommand {

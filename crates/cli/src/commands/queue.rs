@@ -24,6 +24,11 @@ use std::time::Duration;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::Message as _;
 use bessemer_wire_core::v1::queue_patch::{DeadLetterChange, WorkerChange};
 use bessemer_wire_core::v1::{
@@ -40,11 +45,6 @@ use super::output::{hint_more, or_dash, row, show, show_all, table};
 use super::stats::duration;
 use super::{ms, stream};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum QueueCommand {
@@ -640,7 +640,7 @@ fn bodies(args: &PostArgs) -> anyhow::Result<Vec<String>> {
             let text = if path.as_os_str() == "-" {
                 stdin()?
             } else {
-                as_text(crate::text::read_file(path), &path.display().to_string())?
+                as_text(bessemer_connection::text::read_file(path), &path.display().to_string())?
             };
             Ok(text.lines().map(str::to_owned).collect())
         }
@@ -650,7 +650,7 @@ fn bodies(args: &PostArgs) -> anyhow::Result<Vec<String>> {
 }
 
 fn stdin() -> anyhow::Result<String> {
-    as_text(crate::text::read_stdin(), "standard input")
+    as_text(bessemer_connection::text::read_stdin(), "standard input")
 }
 
 fn as_text(read: io::Result<String>, what: &str) -> anyhow::Result<String> {

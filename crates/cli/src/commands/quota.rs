@@ -1,9 +1,9 @@
 //! `bessemer project quota`: shows a project's limits beside its usage, and sets them.
 
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{GetProjectRequest, Project, QuotaPatch, UpdateProjectRequest};
 
 use super::output::{or_dash, row, show, table};
-use crate::client::session::Session;
 
 /// The limits to change; all others stay as they are.
 #[derive(Debug, clap::Args)]

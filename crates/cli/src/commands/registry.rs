@@ -2,14 +2,14 @@
 
 use std::io::{self, IsTerminal};
 
+use bessemer_connection::access::Access;
+use bessemer_connection::terminal::warn;
 use bessemer_model::secret_value::white_space_warnings;
 use bessemer_wire_core::v1::{DeleteLoginRequest, ListLoginsRequest, PutLoginRequest};
 
 use super::output::{row, show, table};
 use super::task::payload;
-use super::what::warn;
 use crate::cli::examples;
-use crate::client::access::Access;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum RegistryCommand {

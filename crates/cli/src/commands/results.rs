@@ -3,16 +3,17 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{InvokeCodeRequest, TaskDestination};
 
 use super::code::Priority;
 use super::ms;
-use super::output::{escaped, print, show};
+use super::output::{print, show};
 use super::task::payload;
 use super::trace::TraceArgs;
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Args)]
 pub struct InvokeArgs {

@@ -1,5 +1,8 @@
 //! `bessemer route`: HTTP endpoints that run a code package or post to a queue.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::http::url;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     DeleteRouteRequest, EventFormat, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth,
@@ -9,9 +12,6 @@ use bessemer_wire_core::v1::{
 use super::ms;
 use super::output::{dash_if_empty, row, show, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::http::url;
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum RouteCommand {

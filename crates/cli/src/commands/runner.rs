@@ -4,6 +4,11 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListWorkersRequest, RunnerInfo,
@@ -11,11 +16,7 @@ use bessemer_wire_core::v1::{
 };
 
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::commands::output::{escaped, or_dash, row, show, table};
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
+use crate::commands::output::{or_dash, row, show, table};
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 

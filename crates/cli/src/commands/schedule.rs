@@ -1,5 +1,10 @@
 //! `bessemer schedule`: tasks at given times.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     CancelScheduleRequest, CatchUp, CreateSchedulesRequest, GetScheduleRequest,
@@ -14,11 +19,6 @@ use super::ms;
 use super::output::{dash_if_empty, moment, or_dash, row, show, show_all, table};
 use super::task::{self, payload};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ScheduleCommand {

@@ -4,6 +4,11 @@
 
 use std::collections::VecDeque;
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, code_of, has_code};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped_json;
 use bessemer_model::MessageRef;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_wire_core::reflect::Word;
@@ -15,12 +20,8 @@ use bessemer_wire_core::v1::{
 };
 use serde::Serialize;
 
-use super::output::{dash_if_empty, escaped_json, print, table};
+use super::output::{dash_if_empty, print, table};
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
-use crate::exit::{Exit, code_of, has_code};
 
 const TEXT_BYTES_MAX: usize = 256;
 /// Matches that one queue adds before the next has its turn.

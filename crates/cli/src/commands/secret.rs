@@ -5,6 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::warn;
+use bessemer_deploy::env_file;
 use bessemer_model::secret_value;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::Sensitive;
@@ -13,12 +18,7 @@ use bessemer_wire_core::v1::{
 };
 
 use super::output::{moment, print, row, show, table};
-use super::what::warn;
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::env_file;
-use crate::exit::{Exit, ended};
 
 /// A rotation commits once per value.
 const ROTATION_WAIT: Duration = Duration::from_secs(600);
@@ -185,7 +185,7 @@ impl LocalSecrets {
 fn read_value() -> anyhow::Result<String> {
     let text = match io::stdin().is_terminal() {
         true => rpassword::prompt_password("Value: ")?,
-        false => crate::text::read_stdin().map_err(|error| {
+        false => bessemer_connection::text::read_stdin().map_err(|error| {
             let why = format!("cannot read the value: {error}. Store binary data in base64");
             ended(Exit::Usage, why)
         })?,

@@ -1,10 +1,10 @@
 //! `bessemer token sign-ins` and `sign-out`: the people who are signed in to the console.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::terminal::warn;
 use bessemer_wire_core::v1::{EndSignInsRequest, ListSignInsRequest};
 
 use super::output::{moment, row, show, table};
-use super::what::warn;
-use crate::client::access::Access;
 
 pub async fn list(access: &Access) -> anyhow::Result<()> {
     let all = access.target()?.admin_session()?.call(ListSignInsRequest {}).await?;

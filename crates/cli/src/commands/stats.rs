@@ -1,15 +1,16 @@
 //! `bessemer stats`, `bessemer usage` and `bessemer code stats`: a project's statistics.
 
+use bessemer_connection::access::Access;
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
 use bessemer_wire_core::v1::{
     CodeSort, GetCodeStatsRequest, GetStatsRequest, ListCodeStatsRequest, ListUsageRequest,
     ListUsageResponse, ProjectStats, StatsPoint, StatsRange, UsageDay,
 };
 
-use super::output::{escaped, or_dash, print, row, show, table};
+use super::output::{or_dash, print, row, show, table};
 use super::schedule::word;
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
 
 const USAGE_PER_PAGE: u32 = 1_000;
 

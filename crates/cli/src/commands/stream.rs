@@ -8,6 +8,10 @@ use std::thread;
 use std::time::Duration;
 
 use bessemer_client_core::{Envelope, Error, Outcome, Queue};
+use bessemer_connection::access::Target;
+use bessemer_connection::exit::{Exit, code_of, ended, has_code, is_unavailable};
+use bessemer_connection::session::{NO_QUORUM, RETRY_WINDOW};
+use bessemer_connection::terminal::escaped_json;
 use bessemer_model::TraceContext;
 use bessemer_wire_core::json::{Json, Side};
 use bessemer_wire_core::v1::{GetQueueRequest, Message, NewMessage, QueuePatch};
@@ -15,11 +19,8 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::output::{escaped_json, or_dash, print};
+use super::output::{or_dash, print};
 use super::queue::body;
-use crate::client::access::Target;
-use crate::client::session::{NO_QUORUM, RETRY_WINDOW};
-use crate::exit::{Exit, code_of, ended, has_code, is_unavailable};
 
 /// Lines that were read, and messages that nobody has answered for yet.
 const AHEAD_MAX: usize = 1000;
@@ -79,7 +80,7 @@ pub async fn feed(
 ) -> anyhow::Result<()> {
     let (read, mut lines) = mpsc::channel(AHEAD_MAX);
     // It may wait for a line for ever: this program ends all the same.
-    thread::spawn(move || match crate::text::lines(io::stdin().lock()) {
+    thread::spawn(move || match bessemer_connection::text::lines(io::stdin().lock()) {
         Ok(mut lines) => lines.try_for_each(|line| read.blocking_send(line)),
         Err(error) => read.blocking_send(Err(error)),
     });

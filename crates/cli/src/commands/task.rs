@@ -12,6 +12,12 @@ use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::tasks::Piece;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_model::work::End;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -20,14 +26,9 @@ use bessemer_wire_core::v1::{
 
 use super::code::Priority;
 use super::ms;
-use super::output::{escaped, row, show, show_all, table};
+use super::output::{row, show, show_all, table};
 use super::trace::TraceArgs;
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::session::Session;
-use crate::client::tasks::Piece;
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
 
 /// Exit statuses for tasks that did not end by themselves, as of `timeout` and of a shell.
 const TIMED_OUT: i32 = 124;
@@ -238,9 +239,11 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             if args.follow || args.wait || args.wait_retries {
                 let submitted = format!("task {id} was submitted, but cannot be followed");
                 let waited = wait(session, id, args.follow, args.wait_retries).await;
-                return waited.map_err(|error| match crate::exit::has_code(&error, "Forbidden") {
-                    true => error.context(submitted),
-                    false => error,
+                return waited.map_err(|error| {
+                    match bessemer_connection::exit::has_code(&error, "Forbidden") {
+                        true => error.context(submitted),
+                        false => error,
+                    }
                 });
             }
             // One id, in the same JSON as `task retry`.
@@ -350,7 +353,7 @@ async fn hints(mut session: Session, id: &str) -> Infallible {
 /// `text`, or standard input for `-`.
 pub fn payload(text: &str) -> anyhow::Result<String> {
     match text {
-        "-" => crate::text::read_stdin()
+        "-" => bessemer_connection::text::read_stdin()
             .map_err(|e| ended(Exit::Usage, format!("standard input cannot be read: {e}"))),
         text => Ok(text.to_owned()),
     }

@@ -2,6 +2,10 @@
 
 use std::io::{self, IsTerminal};
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::has_code;
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::terminal::warn;
 use bessemer_model::{Permission, ScopedAction};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -12,11 +16,7 @@ use bessemer_wire_core::v1::{
 use super::expiry::Expiry;
 use super::output::{dash_if_empty, hint_more, moment, or_dash, row, show, table};
 use super::schedule::word;
-use super::what::warn;
 use crate::cli::examples;
-use crate::client::access::Access;
-use crate::client::pages::{Page, Paging};
-use crate::exit::has_code;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TokenCommand {

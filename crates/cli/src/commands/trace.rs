@@ -1,9 +1,8 @@
 //! The trace context of commands that post messages or start tasks.
 
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_model::TraceContext;
 use bessemer_model::trace::VARIABLES;
-
-use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Args)]
 pub struct TraceArgs {

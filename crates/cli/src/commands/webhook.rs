@@ -1,5 +1,7 @@
 //! `bessemer code webhook`: a URL that can start one code package and do nothing else.
 
+use bessemer_connection::access::Target;
+use bessemer_connection::terminal::warn;
 use bessemer_model::permission::pool_resource;
 use bessemer_model::{Permission, ScopedAction};
 use bessemer_wire_core::http::path_and_query;
@@ -7,8 +9,6 @@ use bessemer_wire_core::v1::{CreateTokenRequest, GetCodeRequest};
 
 use super::expiry::Expiry;
 use super::output::print;
-use super::what::warn;
-use crate::client::access::Target;
 
 #[derive(Debug, clap::Args)]
 pub struct WebhookArgs {

@@ -1,17 +1,18 @@
 //! What a task runs, as the command line says it: for an upload, and for a run on this machine.
 
 use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::terminal::warn;
+use bessemer_deploy::packing::{has_shebang, pack_error};
 use bessemer_model::runtimes;
 use bessemer_model::work::CodeSettings;
-use bessemer_package::{Entry, Error, pack, pack_contents};
+use bessemer_package::{Entry, pack, pack_contents};
 use clap::builder::NonEmptyStringValueParser;
 
 use super::missing_dependencies;
-use crate::exit::{Exit, ended};
 
 /// What the file that a folder starts with is usually called.
 const ENTRY_STEMS: [&str; 5] = ["run", "main", "__main__", "index", "worker"];
@@ -143,7 +144,7 @@ impl What {
         }
         env.sort();
         let config = match &self.config {
-            Some(path) => crate::text::read_file(path)
+            Some(path) => bessemer_connection::text::read_file(path)
                 .with_context(|| format!("cannot read {}", path.display()))?,
             None => String::new(),
         };
@@ -212,17 +213,6 @@ impl What {
     }
 }
 
-pub(super) fn pack_error(error: Error) -> anyhow::Error {
-    match error {
-        Error::Invalid(why) => ended(Exit::Usage, why),
-        Error::Io(error) => anyhow::Error::new(error).context("cannot write the zip"),
-    }
-}
-
-pub fn warn(warning: &str) {
-    eprintln!("warning: {warning}");
-}
-
 /// The name of the one file in `folder` that is obviously the program.
 fn entry_point(folder: &Path) -> anyhow::Result<PathBuf> {
     let entries = folder.read_dir().with_context(|| format!("cannot read {}", folder.display()))?;
@@ -253,14 +243,6 @@ fn entry_point(folder: &Path) -> anyhow::Result<PathBuf> {
 
 fn runtime_of(path: &Path) -> Option<&'static str> {
     runtimes::of_extension(&path.file_name()?.to_string_lossy())
-}
-
-/// Whether a file begins with `#!`, possibly after a byte order mark. Packing reports read errors.
-pub(super) fn has_shebang(path: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = path.is_file().then(|| File::open(path)?.take(5).read_to_end(&mut start));
-    let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
-    matches!(read, Some(Ok(_))) && start.starts_with(b"#!")
 }
 
 fn is_zip(path: &Path) -> bool {

@@ -4,8 +4,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use bessemer_cli::commands::deploy::app::{Id, Kind, Spec};
-use bessemer_cli::commands::deploy::plan::{Change, Plan, Step};
+use bessemer_deploy::app::{Id, Kind, Spec};
+use bessemer_deploy::plan::{Change, Plan, Step};
 
 /// Starts the prefix of every Celery application.
 pub const PREFIX: &str = "beat.";

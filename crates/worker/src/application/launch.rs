@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use bessemer_cli::commands::deploy::build::python::Python;
-use bessemer_cli::commands::deploy::build::{Language, Source, invalid, node, read};
+use bessemer_deploy::build::python::Python;
+use bessemer_deploy::build::{Language, Source, invalid, node, read};
 use rustix::fs::{Access, access};
 
 const DJANGO_SETTINGS: &str = "DJANGO_SETTINGS_MODULE";

@@ -21,14 +21,16 @@ use self::launch::CELERY_MODULE;
 pub use self::launch::{Launch, Modules};
 pub use self::register::run_time_ms_max;
 use crate::hello::Hello;
-use bessemer_cli::commands::deploy::app::{App, Kind};
-use bessemer_cli::commands::deploy::build::find_listing;
-use bessemer_cli::commands::deploy::codes::{self, Described};
-use bessemer_cli::commands::deploy::document::{Node, Problems};
-use bessemer_cli::commands::deploy::plan::Options;
-use bessemer_cli::commands::deploy::{MANIFEST, git_commit, keys, read_manifest, triggers};
-use bessemer_cli::commands::what::warn;
-use bessemer_cli::exit::{Exit, ended};
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::terminal::warn;
+use bessemer_deploy::app::{App, Kind};
+use bessemer_deploy::build::find_listing;
+use bessemer_deploy::codes::{self, Described};
+use bessemer_deploy::document::{Node, Problems};
+use bessemer_deploy::manifest::{MANIFEST, read_manifest};
+use bessemer_deploy::origin::git_commit;
+use bessemer_deploy::plan::Options;
+use bessemer_deploy::{keys, triggers};
 
 /// Without a manifest. A directory's name would change between releases and machines.
 const NAME_DEFAULT: &str = "worker";

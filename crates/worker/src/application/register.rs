@@ -6,18 +6,17 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_connection::exit::{Exit, code_of, ended, has_code, is_unavailable};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, warn};
+use bessemer_deploy::app::{Id, Kind, Spec};
+use bessemer_deploy::apply::Applier;
+use bessemer_deploy::live::Live;
+use bessemer_deploy::lock::Lock;
+use bessemer_deploy::plan::{CELERY_HANDLER, Plan, Step};
 use bessemer_wire_core::v1;
 
 use super::{Registration, beat};
-use bessemer_cli::client::session::Session;
-use bessemer_cli::commands::deploy::app::{Id, Kind, Spec};
-use bessemer_cli::commands::deploy::apply::Applier;
-use bessemer_cli::commands::deploy::live::Live;
-use bessemer_cli::commands::deploy::lock::Lock;
-use bessemer_cli::commands::deploy::plan::{CELERY_HANDLER, Plan, Step};
-use bessemer_cli::commands::output::escaped;
-use bessemer_cli::commands::what::warn;
-use bessemer_cli::exit::{Exit, code_of, ended, has_code, is_unavailable};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(300);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -48,7 +47,7 @@ struct Planned {
 impl Registration {
     /// Waits for the cluster and the application's lock without a limit. Reports to standard error.
     pub async fn register(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        bessemer_cli::commands::deploy::adapt_to_version_4(&mut self.app, session).await;
+        bessemer_deploy::app::adapt_to_version_4(&mut self.app, session).await;
         let mut has_waited = false;
         loop {
             let started = Instant::now();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_backup::{Error, Location, Saved};
+use bessemer_connection::access::Access;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt;
@@ -10,7 +11,6 @@ use hyper::body::Incoming;
 
 use super::progress::Progress;
 use super::{failed, report};
-use crate::client::access::Access;
 use crate::commands::node::signaled;
 
 /// A healthy node sends something every few seconds.

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use bessemer_backup::Identities;
+use bessemer_connection::terminal::escaped;
 
-use crate::commands::output::escaped;
 use crate::exit::{Exit, ended};
 
 /// Reads the file once, so that it can be a pipe.
 pub fn read(path: Option<&Path>) -> anyhow::Result<Option<Identities>> {
     let Some(path) = path else { return Ok(None) };
-    let text = bessemer_cli::text::read_file(path).map_err(|error| error.to_string());
+    let text = bessemer_connection::text::read_file(path).map_err(|error| error.to_string());
     text.and_then(|text| Identities::parse(&text)).map(Some).map_err(|why| {
         let path = path.display().to_string();
         // The key itself may have been given in place of its file.

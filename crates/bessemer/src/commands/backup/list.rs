@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bessemer_backup::{Entry, Error, Location};
+use bessemer_connection::access::Access;
+use bessemer_connection::terminal::{escaped, escaped_json};
 use bessemer_wire_core::v1::{BackupStatus, GetBackupStatusRequest};
 use indicatif::HumanBytes;
 use serde_json::json;
 
 use super::{failed, location, report};
-use crate::client::access::Access;
-use crate::commands::output::{escaped, escaped_json, moment, print, row, show, table};
+use crate::commands::output::{moment, print, row, show, table};
 use crate::exit::{Exit, ended};
 
 pub async fn run(target: Option<&str>, access: &Access) -> anyhow::Result<()> {

@@ -1,10 +1,11 @@
 //! Describes one backup, as text and as JSON.
 
 use bessemer_backup::{Location, Manifest, Summary};
+use bessemer_connection::terminal::{escaped, escaped_json};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use crate::commands::output::{dash_if_empty, escaped, escaped_json, moment, print};
+use crate::commands::output::{dash_if_empty, moment, print};
 
 /// The fields of the manifest, after `location` and `bytes`.
 pub fn to_json(location: &Location, bytes: u64, manifest: Option<&Manifest>) -> Value {

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use bessemer_backup::{Identities, Location, Manifest, Reader};
+use bessemer_connection::terminal::escaped;
 use bessemer_model::{DataId, NodeId};
 use bessemer_replica::reseed::{self, Seed};
 use bessemer_seam::kv::{Kv, WriteBatch};
@@ -17,7 +18,7 @@ use serde::Serialize;
 use super::failed;
 use super::progress::Progress;
 use crate::commands::node::offline::{self, Pauses, Start, States};
-use crate::commands::output::{escaped, moment, print};
+use crate::commands::output::{moment, print};
 use crate::config::{self, MemberConfig, NodeConfig};
 use crate::exit::{Exit, ended};
 use crate::random::random_bytes;

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_connection::access::{Access, confirm};
+use bessemer_connection::terminal::escaped;
 use bessemer_model::{GroupId, NodeId};
 use bessemer_replica::reseed::{self, Seed, Survivor};
 use bessemer_seam::consensus::Member;
@@ -17,10 +19,9 @@ use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::usage;
-use crate::client::access::{Access, confirm};
 use crate::commands::node::offline::{self, Pauses, Start, States};
 use crate::commands::node::open::open_log;
-use crate::commands::output::{escaped, moment, print, row, table};
+use crate::commands::output::{moment, print, row, table};
 use crate::config::{MemberConfig, NodeConfig};
 use crate::random::random_bytes;
 

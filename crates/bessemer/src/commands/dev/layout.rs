@@ -9,12 +9,12 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bessemer_connection::cluster_file::write_private;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::containers::Containers;
-use crate::client::cluster_file::write_private;
 use crate::config::{self, MemberConfig, Names, NodeConfig};
 use crate::exit::{Exit, ended};
 use crate::random::{random_bytes, random_hex};

@@ -18,13 +18,13 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context;
+use bessemer_connection::access::trust;
+use bessemer_connection::cluster_file::{self, ClusterFile, NodeEntry};
+use bessemer_connection::session::Session;
 
 use self::containers::Containers;
 use self::layout::DevDir;
 use self::supervisor::{Credentials, Supervisor};
-use crate::client::access::trust;
-use crate::client::cluster_file::{self, ClusterFile, NodeEntry};
-use crate::client::session::Session;
 use crate::commands::cluster::quoted;
 use crate::config::LogFormat;
 use crate::random::random_hex;

@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_connection::http::Http;
+use bessemer_connection::session::Session;
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::reflect::Object;
 use bessemer_wire_core::v1::{
@@ -14,8 +16,6 @@ use hyper::{Request, StatusCode};
 
 use super::layout::Plan;
 use super::supervisor::Credentials;
-use crate::client::http::Http;
-use crate::client::session::Session;
 use crate::exit::{Exit, code_of, ended};
 
 /// Replaying a long log takes its time; beyond this something is wrong.

@@ -1,10 +1,10 @@
 //! The access key of a development cluster. `cluster.json` keeps it from run to run.
 
+use bessemer_connection::cluster_file::SqsEntry;
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{CreateAccessKeyRequest, ListAccessKeysRequest, Role};
 
 use super::ready::{Waiting, ask_until};
-use crate::client::cluster_file::SqsEntry;
-use crate::client::session::Session;
 use crate::exit::has_code;
 
 const KEY_NAME: &str = "dev";

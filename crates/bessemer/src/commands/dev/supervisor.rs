@@ -9,15 +9,15 @@ use std::os::fd::OwnedFd;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use bessemer_cli::commands::console;
+use bessemer_connection::cluster_file::{self, ClusterFile, NodeEntry, SqsEntry};
 use rustix::process::Signal;
 use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
 use tokio::task::JoinSet;
 
 use super::child;
 use super::layout::DevDir;
-use crate::client::cluster_file::{self, ClusterFile, NodeEntry, SqsEntry};
 use crate::exit::{Exit, ended};
-use bessemer_cli::commands::console;
 
 /// A dead node comes back after this long.
 const RESTART_AFTER: Duration = Duration::from_secs(1);

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::Context;
+use bessemer_connection::cluster_file::write_private;
 use bessemer_tls::identity::node_uri;
 use bessemer_tls::issue::{Ca, Validity};
 
 use super::layout::{DevDir, HOST};
-use crate::client::cluster_file::write_private;
 use crate::config::NodeConfig;
 
 const CA_DAYS: u16 = 3650;

@@ -1,11 +1,11 @@
 //! The token for `bessemer worker` on a development cluster. `cluster.json` keeps it between runs.
 
 use bessemer_cli::commands::token::{texts, worker_permissions};
+use bessemer_connection::session::Session;
 use bessemer_model::{Permission, ScopedAction};
 use bessemer_wire_core::v1::{CreateTokenRequest, ListTokensRequest};
 
 use super::ready::{Waiting, ask_until};
-use crate::client::session::Session;
 use crate::exit::has_code;
 
 /// `known` if the project of `session` still has it, or else a new token. `None`, after a warning,

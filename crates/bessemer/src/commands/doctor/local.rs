@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_client_core::Outcome;
+use bessemer_connection::access::{addresses, trust};
+use bessemer_connection::session::Session;
 use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::{Check, Finding, Status, machine as judge};
 use bessemer_model::NodeId;
@@ -23,8 +25,6 @@ use super::machine::{
 use super::probes;
 use super::remote::ask;
 use super::report::{Report, Scope};
-use crate::client::access::{addresses, trust};
-use crate::client::session::Session;
 use crate::commands::runner;
 use crate::config::{self, NodeConfig, NodeFlags, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
@@ -272,7 +272,7 @@ fn own_session(config: &NodeConfig) -> anyhow::Result<Session> {
         None if config.admin_token_file.as_os_str().is_empty() => {
             anyhow::bail!("it has no admin token")
         }
-        None => crate::client::access::read_token(&config.admin_token_file)?,
+        None => bessemer_connection::access::read_token(&config.admin_token_file)?,
     };
     let session = Session::new(&addresses(&[config.own_url()])?, &token);
     Ok(match config.tls_ca_file.as_os_str().is_empty() {

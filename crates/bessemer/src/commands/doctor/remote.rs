@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bessemer_connection::access::Target;
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::{Session, TLS_FAILED};
 use bessemer_doctor::cluster::{self, Survey};
 use bessemer_doctor::machine::clock_against_own;
 use bessemer_doctor::{Check, Finding, Status, services};
@@ -20,9 +23,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::now_ms;
 use super::report::{Report, Scope};
-use crate::client::access::Target;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::{Session, TLS_FAILED};
 use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Without quorum, a node takes a second to accept an operator token.

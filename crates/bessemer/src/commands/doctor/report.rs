@@ -1,10 +1,11 @@
 //! The findings of one run: their text, their JSON and the exit code.
 
+use bessemer_connection::terminal::{escaped, escaped_json};
 use bessemer_doctor::{Finding, Status, counted, node_names};
 use bessemer_wire_core::reflect::Word;
 use serde_json::{Value, json};
 
-use crate::commands::output::{escaped, escaped_json, print};
+use crate::commands::output::print;
 use crate::exit::{Exit, ended};
 
 /// What a finding is about.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use bessemer_connection::session::Session;
 use bessemer_doctor::smoke::{Trial, excluded};
 use bessemer_doctor::{Check, Finding, Status};
 use bessemer_model::Millis;
@@ -20,7 +21,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::session::Session;
 use crate::exit::{Exit, code_of, ended, has_code};
 use crate::random::random_hex;
 

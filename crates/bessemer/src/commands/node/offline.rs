@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use bessemer_connection::terminal::escaped_json;
 use bessemer_model::Millis;
 use bessemer_replica::reseed::Seeded;
 use bessemer_seam::state_store::StateStore;
@@ -11,7 +12,7 @@ use rustix::fs::Mode;
 use serde::Serialize;
 
 use super::open::open_states;
-use crate::commands::output::{escaped_json, print};
+use crate::commands::output::print;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::open_files::Budget;
 

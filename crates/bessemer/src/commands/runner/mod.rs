@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bessemer_cli::commands::runner::RunnerCommand;
 use bessemer_client_core::{Client, Error, Outcome, Runner};
+use bessemer_connection::http::url;
 use bessemer_host::abort_on_panic;
 use bessemer_host::heard::{Heard, Watched};
 use bessemer_remote::{Packages, Remote};
@@ -21,7 +22,6 @@ use prometheus_client::registry::Registry;
 
 use self::machine::machine;
 use super::node::{Runners, signaled};
-use crate::client::http::url;
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;

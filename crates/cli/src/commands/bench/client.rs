@@ -6,13 +6,13 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_connection::random::random_hex;
 use bessemer_tls::client::Trust;
 use serde::Deserialize;
 
 use super::cycle::{BAD_RESPONSE, Cycle, StepError, record};
 use super::exchange::Exchange;
 use super::report::{Step, Tally};
-use crate::random::random_hex;
 
 /// What a client does over and over.
 pub struct Work {

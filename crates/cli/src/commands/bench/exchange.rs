@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
+use bessemer_connection::http::url;
 use bessemer_tls::Stream;
 use bessemer_tls::client::{Connector, Trust};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-
-use crate::client::http::url;
 
 const HEADERS_MAX: usize = 32;
 /// Room for the answers of small requests.

@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use aws_credential_types::Credentials;
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::random::random_hex;
 use bessemer_wire_core::http::path_and_query;
 use bessemer_wire_core::v1::{DeleteQueueRequest, GetQueueRequest, PutQueueRequest};
 use tokio::task::JoinSet;
@@ -32,9 +35,6 @@ use self::sqs::SqsClient;
 use self::streams::StreamClient;
 use super::output;
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::exit::{Exit, ended};
-use crate::random::random_hex;
 
 /// Clients of one connection: each has two streams, and a node takes 250 at once.
 const CLIENTS_PER_CONNECTION_MAX: usize = 100;

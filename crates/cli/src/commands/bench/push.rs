@@ -10,6 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::random::random_hex;
 use bessemer_wire_core::v1::{
     DeleteQueueRequest, PushPatch, PutQueueRequest, QueuePatch, Subscriber, Subscribers,
 };
@@ -24,10 +27,7 @@ use tokio::time::{Instant, sleep};
 use super::client::{posted, whole};
 use super::exchange::Exchange;
 use super::queue_path;
-use crate::client::access::Access;
 use crate::commands::output;
-use crate::exit::{Exit, ended};
-use crate::random::random_hex;
 
 /// Messages per client that may be posted and not yet delivered.
 const WINDOW: usize = 4;

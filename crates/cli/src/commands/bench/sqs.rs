@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
+use bessemer_connection::exit::{Exit, ended};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -15,7 +16,6 @@ use super::client::{Work, random_body, whole};
 use super::cycle::{BAD_RESPONSE, Cycle, StepError, record};
 use super::exchange::Exchange;
 use super::report::{Step, Tally};
-use crate::exit::{Exit, ended};
 
 /// Well within the 15 minutes for which a signature is valid.
 const SIGNATURE_AGE_MAX: Duration = Duration::from_secs(60);

@@ -8,12 +8,12 @@ use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
 
 use bessemer_client_core::{Consumer, Error, Outcome, Producer, Queue};
+use bessemer_connection::random::random_bytes;
 use bytes::Bytes;
 use tokio::time::{Sleep, sleep, sleep_until, timeout_at};
 
 use super::pace::Pace;
 use super::report::{Step, Tally};
-use crate::random::random_bytes;
 
 /// A client that was refused does not hammer.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

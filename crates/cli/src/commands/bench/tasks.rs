@@ -7,6 +7,10 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::random::random_hex;
+use bessemer_connection::session::Session;
 use bessemer_package::pack;
 use bessemer_wire_core::v1::{
     CancelTasksRequest, CodeSettings, DeleteCodeRequest, ListTasksRequest, NewTask, PutCodeRequest,
@@ -14,11 +18,7 @@ use bessemer_wire_core::v1::{
 };
 use serde::Serialize;
 
-use crate::client::access::Access;
-use crate::client::session::Session;
 use crate::commands::output;
-use crate::exit::{Exit, ended};
-use crate::random::random_hex;
 
 /// Between two tasks that are timed: each finds an idle runner.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -1,8 +1,8 @@
 //! `bessemer cluster pause|resume`: stop and restart task starts and push deliveries.
 
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{ClusterPause, PauseClusterRequest, ResumeClusterRequest};
 
-use crate::client::session::Session;
 use crate::commands::output::show;
 
 #[derive(Clone, Copy, Debug, clap::Args)]

@@ -1,60 +1,34 @@
 //! `bessemer deploy`: makes a project match an application's manifest.
 //!
-//! `app` reads the manifest, `live` the cluster, `plan` compares them, and `apply` writes.
-//! Invariant: nothing is written before a plan without problems exists, and none of a deploy's
-//! state is on this machine.
+//! Its flags and output are here. Crate `deploy` reads the manifest, plans and writes.
 
-pub mod app;
-pub mod apply;
-mod arity;
-pub mod build;
-pub mod codes;
-mod diff;
-pub mod document;
-mod history;
-pub mod keys;
-mod limits;
-pub mod live;
-pub mod lock;
-mod notifications;
-mod pending;
-pub mod plan;
-mod schema;
-mod setting;
-#[cfg(test)]
-mod tests;
-pub mod triggers;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use bessemer_connection::access::{Access, Target};
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, escaped_json, warn};
+use bessemer_deploy::app::{App, Id, Kind, Spec, adapt_to_version_4};
+use bessemer_deploy::apply::{self, Applier};
+use bessemer_deploy::document::Node;
+use bessemer_deploy::live::Live;
+use bessemer_deploy::lock::Lock;
+use bessemer_deploy::manifest::{MANIFEST, directory, read_manifest};
+use bessemer_deploy::notifications::NotificationPlan;
+use bessemer_deploy::origin::git_commit;
+use bessemer_deploy::plan::{Change, Options, Plan, Step};
+use bessemer_deploy::{build, codes, keys};
 use bessemer_wire_core::v1::RevisionPolicy;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use self::app::{App, Id, Kind, Spec};
-use self::apply::Applier;
-pub use self::diff::detail;
-use self::document::Node;
-pub use self::keys::settings_json;
-use self::live::Live;
-use self::lock::Lock;
-pub use self::lock::{call_unlocked, holder};
-use self::notifications::NotificationPlan;
-use self::plan::{Change, Options, Plan, Step};
 use super::backlog::{self, Backlog};
-use super::output::{escaped, escaped_json, print};
-use super::what::warn;
+use super::output::print;
 use crate::cli::examples;
-use crate::client::access::{Access, Target};
-use crate::client::session::Session;
-use crate::exit::{Exit, ended};
-
-pub const MANIFEST: &str = "bessemer.app.toml";
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = examples(&[
@@ -72,8 +46,22 @@ pub struct DeployArgs {
     /// Validate and print the changes, but make none.
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    options: Options,
+    /// Delete what earlier deploys of the application created and the manifest no longer has.
+    #[arg(long)]
+    prune: bool,
+    /// With --prune, also delete queues and subscribers that have messages, code packages that
+    /// are used from outside the application, and destinations of unfinished groups and tasks.
+    #[arg(long, requires = "prune")]
+    force: bool,
+    /// Take over resources of the manifest that exist already and belong to no application.
+    #[arg(long)]
+    adopt: bool,
+    /// Also replace, or with --prune delete, functions that `bessemer worker` has registered.
+    #[arg(long)]
+    take_over: bool,
+    /// Allow another environment than that of the application's previous deploy in this project.
+    #[arg(long)]
+    switch_env: bool,
     /// Move the application's waiting and delayed tasks to the newest revisions.
     #[arg(long)]
     move_waiting: bool,
@@ -99,25 +87,14 @@ impl DeployArgs {
         self.env.as_deref().unwrap_or_default()
     }
 
+    fn options(&self) -> Options {
+        let DeployArgs { prune, force, adopt, take_over, switch_env, .. } = *self;
+        Options { prune, force, adopt, take_over, switch_env }
+    }
+
     fn manifest(&self) -> anyhow::Result<Node> {
         read_manifest(&self.manifest_path(), self.environment())
     }
-}
-
-pub fn read_manifest(path: &Path, environment: &str) -> anyhow::Result<Node> {
-    let file = path.display().to_string();
-    let text = crate::text::read_file(path).map_err(|error| {
-        let why = match error.kind() {
-            ErrorKind::NotFound => "it does not exist; run `bessemer init`, or give --file",
-            _ => &error.to_string(),
-        };
-        ended(Exit::Usage, format!("cannot read {file}: {why}"))
-    })?;
-    app::parse(&file, &text, environment)
-}
-
-pub fn application_name(manifest: &Path) -> anyhow::Result<String> {
-    Ok(read_manifest(manifest, "")?.text("name"))
 }
 
 pub struct Deployed {
@@ -146,14 +123,14 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
     let (manifest, target) = (args.manifest()?, access.target()?);
     let mut session = target.session()?;
     let mut app = App::build(&manifest, &args.manifest_path(), args.environment())?;
-    let live = Live::read(&mut session, &app, args.options.prune).await?;
+    let live = Live::read(&mut session, &app, args.prune).await?;
     if live.history.is_none() {
         adapt_to_version_3(&mut app, args)?;
     }
     adapt_to_version_4(&mut app, &mut session).await;
     let mut moved = 0;
-    let mut plan = Plan::new(&app, &live, args.options)?;
-    let notifications = NotificationPlan::read(&mut session, &manifest, args.options.prune).await?;
+    let mut plan = Plan::new(&app, &live, args.options())?;
+    let notifications = NotificationPlan::read(&mut session, &manifest, args.prune).await?;
     for name in notifications.names("delete").filter(|_| !args.dry_run) {
         target.confirm(&format!("Delete notification {name}"))?;
     }
@@ -231,23 +208,6 @@ fn adapt_to_version_3(app: &mut App, args: &DeployArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `disconnect_grace`, which `init` writes too, must not keep an application from being deployed.
-pub async fn adapt_to_version_4(app: &mut App, session: &mut Session) {
-    let codes = app.resources.values_mut().filter_map(|resource| match &mut resource.spec {
-        Spec::Code(code) => code.settings.as_mut().filter(|it| it.disconnect_grace_ms.is_some()),
-        _ => None,
-    });
-    let with_grace: Vec<_> = codes.collect();
-    if !with_grace.is_empty()
-        && let Ok(listed) =
-            session.call(bessemer_wire_core::v1::ListApplicationsRequest::default()).await
-        && listed.cluster_version < 5
-    {
-        with_grace.into_iter().for_each(|settings| settings.disconnect_grace_ms = None);
-        warn("disconnect_grace needs cluster version 5; until then, tasks stop with their lease");
-    }
-}
-
 /// Plans again, since another deploy may have run meanwhile, and applies that plan. Also returns
 /// the number of tasks that were moved.
 async fn with_lock(
@@ -258,15 +218,15 @@ async fn with_lock(
     app: &App,
     show: impl Fn(&Step),
 ) -> anyhow::Result<(Plan, u64)> {
-    let live = Live::read(&mut session, app, args.options.prune).await?;
-    let plan = Plan::new(app, &live, args.options)?;
+    let live = Live::read(&mut session, app, args.prune).await?;
+    let plan = Plan::new(app, &live, args.options())?;
     let deleted: Vec<String> = plan.ids("delete").map(Id::to_string).collect();
     if !deleted.is_empty() {
         target.confirm(&escaped(&format!("Delete {}", deleted.join(", "))))?;
     }
     let git_commit = git_commit(directory(&args.manifest_path())).unwrap_or_default();
     let mut applier = Applier::new(session, lock, app, git_commit);
-    (applier.force, applier.move_waiting) = (args.options.force, args.move_waiting);
+    (applier.force, applier.move_waiting) = (args.force, args.move_waiting);
     let moved = applier.run(&plan, show).await?;
     Ok((plan, moved))
 }
@@ -313,22 +273,4 @@ fn summarize(
     });
     let start = if dry_run { "plan for" } else { "deployed" };
     print(format!("{start} {name}: {}, {unchanged} unchanged", counts.join(", ")));
-}
-
-fn directory(manifest: &Path) -> &Path {
-    manifest.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-/// With `-dirty` if `dir` has uncommitted changes.
-pub fn git_commit(dir: &Path) -> Option<String> {
-    let git = |words: &[&str]| output_of(Command::new("git").current_dir(dir).args(words));
-    let commit = git(&["rev-parse", "--verify", "HEAD"])?;
-    let changes = git(&["--no-optional-locks", "status", "--porcelain", "--", "."])?;
-    Some(format!("{commit:.40}{}", if changes.is_empty() { "" } else { "-dirty" }))
-}
-
-/// `None` if the program is missing or fails.
-fn output_of(command: &mut Command) -> Option<String> {
-    let output = command.output().ok().filter(|output| output.status.success())?;
-    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

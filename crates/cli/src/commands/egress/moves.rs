@@ -3,12 +3,13 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{EgressState, ListEgressRequest, MoveEgressRequest};
 
-use crate::client::session::Session;
-use crate::commands::output::{escaped, show};
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
+use crate::commands::output::show;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 

@@ -2,12 +2,12 @@
 //!
 //! Invariant: a rule is listed in a form that `rules set` accepts.
 
+use bessemer_connection::access::Target;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{EgressAction, EgressRule, SetEgressRulesRequest};
 
 use super::{of_project, operator_session, report, required};
 use crate::cli::examples;
-use crate::client::access::Target;
 use crate::commands::output::{row, show, table};
 use crate::syntax::egress_rule::{parse, written};
 

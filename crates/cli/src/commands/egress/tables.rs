@@ -2,12 +2,13 @@
 //!
 //! Invariant: text from a runner appears only in the cells of a table, which escapes it.
 
+use bessemer_connection::terminal::escaped;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     EgressAddress, EgressCheck, EgressSource, EgressVerification, ListEgressResponse, ProjectEgress,
 };
 
-use crate::commands::output::{dash_if_empty, escaped, moment, or_dash, row, table};
+use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
 
 pub(super) fn project(found: &ProjectEgress) -> String {
     let summary = format!(

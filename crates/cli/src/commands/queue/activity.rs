@@ -1,10 +1,10 @@
 //! `bessemer queue stats` and `bessemer queue consumers`: a queue's history, and who polls it.
 
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{
     GetQueueStatsRequest, ListConsumersRequest, QueueHistory, QueueStatsPoint,
 };
 
-use crate::client::session::Session;
 use crate::commands::output::{dash_if_empty, moment, row, show, table};
 use crate::commands::stats::{Range, Windows};
 

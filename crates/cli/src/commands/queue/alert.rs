@@ -1,15 +1,15 @@
 //! `bessemer queue alert`: messages to another queue when a queue's size reaches a threshold.
 
+use bessemer_connection::session::Session;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     AddAlertsRequest, AlertDirection, AlertRule, AlertType, ListAlertsRequest, RemoveAlertRequest,
 };
 
 use crate::cli::examples;
-use crate::client::session::Session;
 use crate::commands::ms;
 use crate::commands::output::{moment, or_dash, row, show, table};
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum AlertCommand {

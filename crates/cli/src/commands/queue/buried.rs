@@ -1,6 +1,8 @@
 //! `bessemer queue bury`, `buried` and `kick`.
 
 use anyhow::Context;
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
 use bessemer_model::limits::KICK_COUNT_MAX;
 use bessemer_wire_core::v1::{
     BuryMessageRequest, GetQueueRequest, KickMessageRequest, KickMessagesRequest,
@@ -9,8 +11,6 @@ use bessemer_wire_core::v1::{
 
 use super::Reserved;
 use super::metadata::long_table;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
 use crate::commands::output::{hint_more, show};
 
 #[derive(Debug, clap::Args)]

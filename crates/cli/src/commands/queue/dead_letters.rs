@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{
     CountDeadLettersRequest, CountDeadLettersResponse, DeadLetterSource, GetQueueRequest,
 };
 
 use super::redrive::{Progress, messages};
-use crate::client::session::Session;
 use crate::commands::output::{moment, row, show, table};
 
 pub(super) async fn run(session: &mut Session, queue: String, json: bool) -> anyhow::Result<()> {

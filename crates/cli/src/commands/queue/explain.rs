@@ -1,5 +1,8 @@
 //! `bessemer queue explain`, `routes` and `unblock`.
 
+use bessemer_connection::access::Target;
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     ExplainQueueRequest, GetMessageRequest, ListQueueRoutesRequest, QueueExplanation,
@@ -7,9 +10,7 @@ use bessemer_wire_core::v1::{
 };
 
 use crate::cli::examples;
-use crate::client::access::Target;
-use crate::client::session::Session;
-use crate::commands::output::{dash_if_empty, escaped, moment, row, show, table};
+use crate::commands::output::{dash_if_empty, moment, row, show, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ExplainCommand {

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a note never fails its command. It is left out if the token may not read its subject.
 
+use bessemer_connection::exit::has_code;
+use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{GetQueueRequest, MessageState, Queue, SearchMessagesRequest};
 
 use super::redrive::messages;
-use crate::client::session::Session;
-use crate::exit::has_code;
 
 async fn get(session: &mut Session, queue: &str) -> anyhow::Result<Queue> {
     session.call(GetQueueRequest { queue: queue.into(), ..Default::default() }).await

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::text::whole_number;
 use bessemer_model::limits::PRIORITY_DEFAULT;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{Message, NewMessage};
@@ -10,9 +12,7 @@ use super::body;
 use crate::commands::ms;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, table};
 use crate::commands::trace::TraceArgs;
-use crate::exit::{Exit, ended};
 use crate::syntax::attribute;
-use crate::text::whole_number;
 
 /// What `queue post` and `queue feed` attach to each message.
 #[derive(Debug, clap::Args)]

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     CancelMoveRequest, ListMovesRequest, MoveState, MoveTask, StartMoveRequest,
 };
 
 use super::redrive::{Progress, explanation, messages};
-use crate::client::session::Session;
 use crate::commands::output::{moment, or_dash, row, show, table};
-use crate::exit::{Exit, ended, has_code};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 

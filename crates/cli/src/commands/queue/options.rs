@@ -1,11 +1,11 @@
 //! The options of `bessemer queue create` for FIFO queues, defaults of messages, and tags.
 
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{DeduplicationScope, QueuePatch};
 
 use super::metadata::by_name;
 use crate::commands::ms;
 use crate::commands::schedule::word;
-use crate::text::whole_number;
 
 #[derive(Debug, clap::Args)]
 pub struct OptionsArgs {

@@ -1,5 +1,10 @@
 //! Push queues from the shell: their settings, their subscribers, and the status of a message.
 
+use bessemer_connection::access::Target;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     AddSubscribersRequest, GetPushStatusRequest, ListSubscribersRequest, PushAttempt, PushPatch,
@@ -10,11 +15,7 @@ use bessemer_wire_core::v1::{
 use super::metadata::headers;
 use super::subscriber_warnings::{current, warn_of_concurrency, warn_of_dropped};
 use crate::cli::examples;
-use crate::client::access::Target;
-use crate::client::session::Session;
-use crate::commands::output::{dash_if_empty, escaped, moment, or_dash, row, show, table};
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
+use crate::commands::output::{dash_if_empty, moment, or_dash, row, show, table};
 
 /// The push options of `queue create`.
 #[derive(Debug, clap::Args)]

@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
+use bessemer_connection::exit::{Exit, code_of, ended, has_code};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, escaped_json};
 use bessemer_model::MessageRef;
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_wire_core::reflect::Word;
@@ -16,9 +19,7 @@ use bessemer_wire_core::v1::{
 use serde::Serialize;
 
 use super::hints;
-use crate::client::session::Session;
-use crate::commands::output::{escaped, escaped_json, print};
-use crate::exit::{Exit, code_of, ended, has_code};
+use crate::commands::output::print;
 
 /// Attempts for a page whose outcome stays unknown. Repeating one moves no message twice.
 const ATTEMPTS_MAX: u32 = 3;

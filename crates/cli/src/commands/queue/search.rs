@@ -5,6 +5,7 @@
 
 use std::io::{self, IsTerminal};
 
+use bessemer_connection::session::Session;
 use bessemer_model::MessageRef;
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_wire_core::reflect::Word;
@@ -15,7 +16,6 @@ use bessemer_wire_core::v1::{
 use clap::builder::NonEmptyStringValueParser;
 
 use super::metadata::long_table;
-use crate::client::session::Session;
 use crate::commands::output::{moment, or_dash, row, show, table};
 use crate::commands::schedule::word;
 use crate::commands::search::if_found;

@@ -3,13 +3,11 @@
 //!
 //! Invariant: no warning has a URL or a header's value, which may be credentials.
 
+use bessemer_connection::exit::is_unavailable;
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::{escaped, warn};
 use bessemer_model::limits::PUSH_CONCURRENCY_DEFAULT;
 use bessemer_wire_core::v1::{ListSubscribersRequest, Subscriber};
-
-use crate::client::session::Session;
-use crate::commands::output::escaped;
-use crate::commands::what::warn;
-use crate::exit::is_unavailable;
 
 /// Empty if the queue is new, or if the token may not read it.
 pub(super) async fn current(session: &mut Session, queue: &str) -> anyhow::Result<Vec<Subscriber>> {

@@ -7,6 +7,10 @@ use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
+use bessemer_connection::access::Target;
+use bessemer_connection::exit::{Exit, code_of, has_code};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
 use bessemer_model::work::failure;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -17,11 +21,7 @@ use bessemer_wire_core::v1::{
 use super::search::{
     Content, EndTimes, Filters, hint_missing_code, last_try, matching, require_filters,
 };
-use crate::client::access::Target;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
 use crate::commands::output::{moment, print, show};
-use crate::exit::{Exit, code_of, has_code};
 
 /// Tasks per request, and so per audit record.
 pub(super) const BATCH_MAX: usize = 1_000;

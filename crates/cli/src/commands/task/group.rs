@@ -1,5 +1,10 @@
 //! `bessemer task group`, and the group options of `task submit`.
 
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_model::limits::TASK_GROUP_PAGE_MAX;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -12,13 +17,9 @@ use bessemer_wire_core::v1::{
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::cli::examples;
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
-use crate::commands::output::{dash_if_empty, escaped, hint_more, moment, row, show, table};
+use crate::commands::output::{dash_if_empty, hint_more, moment, row, show, table};
 use crate::commands::trace::TraceArgs;
 use crate::commands::{ms, results};
-use crate::exit::{Exit, ended, has_code};
-use crate::text::whole_number;
 
 /// Groups that are read for the hints of one `task retry`.
 const HINTS_MAX: usize = 10;
@@ -247,7 +248,7 @@ pub(super) async fn waiting_parent(
         return Ok(None);
     }
     match session.call(GetTaskGroupRequest { group: group.into(), ..Default::default() }).await {
-        Err(error) if crate::exit::is_unavailable(&error) => Err(error),
+        Err(error) if bessemer_connection::exit::is_unavailable(&error) => Err(error),
         found => Ok(found.ok().and_then(|group| group.started_by)),
     }
 }

@@ -1,6 +1,9 @@
 //! `bessemer task history` and `task delete`: how far back finished tasks reach, and erasing them.
 
 use anyhow::Context;
+use bessemer_connection::access::Target;
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::terminal::escaped;
 use bessemer_model::units::ByteSize;
 use bessemer_wire_core::diff::duration;
 use bessemer_wire_core::v1::{
@@ -9,9 +12,7 @@ use bessemer_wire_core::v1::{
 
 use super::actions::{BATCH_MAX, all_matches};
 use super::search::{Content, EndTimes, Filters, hint_missing_code};
-use crate::client::access::Target;
-use crate::commands::output::{escaped, moment, print, row, show, table};
-use crate::exit::{Exit, ended};
+use crate::commands::output::{moment, print, row, show, table};
 
 /// Tasks whose reasons are printed.
 const REASONS_MAX: usize = 10;

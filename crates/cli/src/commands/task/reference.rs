@@ -1,14 +1,15 @@
 //! `bessemer task reference`: reads, awaits, cancels and deletes references.
 
+use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
+use bessemer_connection::terminal::escaped;
+use bessemer_connection::text::whole_number;
 use bessemer_wire_core::v1::{CancelReferenceRequest, DeleteReferenceRequest, GetReferenceRequest};
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::cli::examples;
-use crate::client::session::Session;
 use crate::commands::ms;
-use crate::commands::output::{escaped, show, show_all};
-use crate::exit::{Exit, ended};
-use crate::text::whole_number;
+use crate::commands::output::{show, show_all};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ReferenceCommand {

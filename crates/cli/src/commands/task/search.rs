@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::SystemTime;
 
+use bessemer_connection::exit::{Exit, code_of, ended, has_code};
+use bessemer_connection::pages::{Page, Paging};
+use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     FailureVersion, GetCodeRequest, GetTaskRequest, ListTaskFailuresRequest,
@@ -17,10 +20,7 @@ use clap::builder::NonEmptyStringValueParser;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
-use crate::client::pages::{Page, Paging};
-use crate::client::session::Session;
 use crate::commands::output::{dash_if_empty, hint_more, moment, row, show, table};
-use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Characters of a message or a log line in the table of failures.
 const CELL_BYTES_MAX: usize = 80;

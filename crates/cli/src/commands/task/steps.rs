@@ -1,14 +1,14 @@
 //! `bessemer task steps` and `signal`, and how other task commands show a journal or a wait.
 
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     ListStepsRequest, ListStepsResponse, SignalTaskRequest, Step, StepKind, StepState, TaskWait,
 };
 
-use crate::client::session::Session;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, show, table};
 use crate::commands::stats::duration;
-use crate::exit::{Exit, ended, has_code};
 
 /// Steps that `task explain` shows.
 const EXPLAINED_MAX: usize = 20;

@@ -1,4 +1,4 @@
-// Generated from crates/cli/src/commands/deploy/keys.rs by sdk/generate. Do not edit.
+// Generated from crates/deploy/src/keys.rs by sdk/generate. Do not edit.
 
 /**
  * @typedef {import("../tasks/common.js").Destination} TaskDestination

@@ -6,17 +6,17 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use bessemer_connection::exit::{Exit, code_of};
+use bessemer_connection::session::Session;
+use bessemer_connection::tasks::Piece;
+use bessemer_connection::terminal::{escaped, escaped_json, warn};
 use bessemer_model::limits::PER_PAGE_MAX;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{GetTaskRequest, ListTasksRequest, Task};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::client::session::Session;
-use crate::client::tasks::Piece;
-use crate::commands::output::{escaped, escaped_json, print};
-use crate::commands::what::warn;
-use crate::exit::{Exit, code_of};
+use crate::commands::output::print;
 
 /// Logs that are read at once, and tasks that are checked per poll.
 const FOLLOWED_MAX: usize = 32;

@@ -10,15 +10,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use bessemer_connection::access::Access;
+use bessemer_connection::exit::{has_code, is_unavailable};
+use bessemer_connection::terminal::warn;
+use bessemer_deploy::build::select;
 use bessemer_package::Item;
 use logs::Logs;
 use tokio::task::LocalSet;
 
 use super::DeployArgs;
-use super::build::select;
-use crate::client::access::Access;
-use crate::commands::what::warn;
-use crate::exit::{has_code, is_unavailable};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(2);

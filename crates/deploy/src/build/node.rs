@@ -1,0 +1,506 @@
+//! Node applications: installs `package.json` with npm, and adds the developer's SDK.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use bessemer_connection::terminal::warn;
+use bessemer_package::Files;
+use serde_json::{Value, json};
+
+use super::cache::{self, Key};
+use super::platform::{Platform, report_assumed};
+use super::workspace::Workspace;
+use super::{
+    NODE_FILE, Source, describe, directory_of, document, errors, has_extension, has_path, invalid,
+    link, location, merged, pnpm, read, run, select, shown,
+};
+
+const SDK: &str = "bessemer";
+const SDK_DIR: &str = "node_modules/bessemer";
+const SECTIONS: [&str; 2] = ["dependencies", "optionalDependencies"];
+const MEMBER_SECTIONS: [&str; 4] =
+    [SECTIONS[0], SECTIONS[1], "peerDependencies", "peerDependenciesMeta"];
+/// npm's record of an installation.
+const INVENTORY: &str = "node_modules/.package-lock.json";
+/// In a cache entry, npm's report of the install scripts that it did not run.
+const BLOCKED: &str = "blocked-scripts.txt";
+const EMPTY_SDK: &str = "empty-bessemer-sdk";
+const LOCKS: [&str; 2] = ["npm-shrinkwrap.json", "package-lock.json"];
+const OTHER_LOCKS: [&str; 4] = ["yarn.lock", "pnpm-lock.yaml", "bun.lock", "bun.lockb"];
+
+/// A `package.json`, prepared for an installation in another directory.
+struct Project<'a> {
+    path: &'a Path,
+    text: String,
+    dir: PathBuf,
+    workspace: Option<Workspace>,
+    /// Each `package.json` for npm, by its directory from the root.
+    wanted: BTreeMap<PathBuf, Value>,
+    names: Vec<String>,
+    local: Vec<PathBuf>,
+    /// The workspace members that the project uses by path.
+    by_path: BTreeSet<PathBuf>,
+    /// The directory of a package, and its own name for the member in the second directory.
+    aliases: Vec<(PathBuf, String, PathBuf)>,
+    names_sdk: bool,
+}
+
+/// The package's files, and its functions if it has modules.
+pub fn build(
+    source: &Source,
+    list: Option<&Path>,
+    mut own: Files,
+) -> anyhow::Result<(Files, Option<Value>)> {
+    let project = list.map(Project::read).transpose()?;
+    project.iter().try_for_each(Project::prepare_members)?;
+    let install = |platform| match &project {
+        Some(project) if project.has_dependencies() => project.install(source, platform),
+        _ => Ok(Files::default()),
+    };
+    let platform = Platform::of(source)?;
+    let installed = install(Some(platform))?;
+    let mut packages = Vec::new();
+    if let Some(project) = &project {
+        packages = project.packages(&installed);
+        project.warn_of_skipped_steps(&packages);
+    }
+    let names_sdk = packages
+        .iter()
+        .map(|dir| document(&dir.join(NODE_FILE)))
+        .any(|package| SECTIONS.iter().any(|section| package[section].get(SDK).is_some()));
+    let mut sdk = Files::default();
+    if !source.modules.is_empty() || names_sdk || project.as_ref().is_some_and(|it| it.names_sdk) {
+        let shipped = ["/*", "!/package.json", "!/lib"].map(str::to_owned);
+        sdk = select::installed(&find_sdk(source)?, SDK_DIR, &shipped)?;
+        own.0.retain(|name, _| !name.starts_with(SDK_DIR));
+    }
+    let compiled = installed.0.keys().find(|name| has_extension(name, "node"));
+    if let (Some(name), None) = (compiled, &source.platform) {
+        report_assumed(&shown(name), &format!("platform = \"{platform}\""))?;
+    }
+    let files = merged([&sdk, &own, &installed])?;
+    if source.modules.is_empty() {
+        return Ok((files, None));
+    }
+    // The modules are imported on this machine, which needs its own build of the dependencies.
+    let local = if platform.is_local() { installed } else { install(None)? };
+    let mut node = Command::new("node");
+    node.arg(format!("{SDK_DIR}/lib/describe.js"));
+    let described = describe(source, &merged([&sdk, &own, &local])?, &mut node)?;
+    Ok((files, Some(described)))
+}
+
+/// The SDK that the first of the modules resolves, or else that of their directory or this machine.
+pub fn find_sdk(source: &Source) -> anyhow::Result<PathBuf> {
+    let dir = source.dir.canonicalize()?;
+    let listed = std::env::var_os("NODE_PATH").unwrap_or_default();
+    // A module may be named without its extension, and then has no real path.
+    let modules = source.modules.iter().map(|module| dir.join(module));
+    let modules = modules.map(|path| path.canonicalize().unwrap_or(path));
+    let starts = Vec::from_iter(modules.chain([dir.clone()]));
+    let global = std::iter::once_with(|| {
+        // A module that these options preload could print before the path.
+        let mut npm = Command::new("npm");
+        let output = npm.args(["root", "--global"]).env_remove("NODE_OPTIONS").output().ok()?;
+        Some(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()))
+    });
+    let near =
+        starts.iter().flat_map(|start| start.ancestors()).map(|dir| dir.join("node_modules"));
+    let places = near.chain(std::env::split_paths(&listed)).chain(global.flatten());
+    places.map(|place| place.join(SDK)).find(|sdk| sdk.join("lib/describe.js").is_file()).ok_or_else(|| {
+        invalid(
+            "the Bessemer SDK for Node is not installed. Run `npm install` with its tarball; see \
+             docs/install.md#sdks",
+        )
+    })
+}
+
+impl Project<'_> {
+    fn read(path: &Path) -> anyhow::Result<Project<'_>> {
+        let text = read(path)?;
+        let (given, dir) = (parse(path, &text)?, directory_of(path)?);
+        let sections = SECTIONS.iter().filter_map(|section| given[section].as_object());
+        let mut names: Vec<String> = sections.flat_map(|all| all.keys().cloned()).collect();
+        let names_sdk = names.iter().any(|name| name == SDK);
+        names.retain(|name| name != SDK);
+        let mut workspace = Workspace::of_node(&dir).filter(|workspace| {
+            let has_own_lock =
+                first_file(&dir, &LOCKS).is_some() && first_file(&workspace.root, &LOCKS).is_none();
+            !has_own_lock || names.iter().any(|name| workspace.members.contains_key(name))
+        });
+        if let Some(workspace) = &mut workspace {
+            workspace.members.remove(SDK);
+        }
+        let (wanted, local, by_path, aliases) = Default::default();
+        let mut project = Project {
+            path,
+            text,
+            dir,
+            workspace,
+            wanted,
+            names,
+            local,
+            by_path,
+            aliases,
+            names_sdk,
+        };
+        let resolved = project.resolved_dirs();
+        project.add_members(&given, &resolved)?;
+        project.add_root(&given, &resolved)?;
+        Ok(project)
+    }
+
+    /// The directory in which npm would install.
+    fn root(&self) -> &Path {
+        self.workspace.as_ref().map_or(&self.dir, |workspace| &workspace.root)
+    }
+
+    fn has_dependencies(&self) -> bool {
+        !self.names.is_empty() || (self.wanted.len() > 1 && self.root() == self.dir)
+    }
+
+    /// The packages whose dependencies npm resolves. Without its lock file, an unrelated member may
+    /// have some that only another package manager accepts.
+    fn resolved_dirs(&self) -> Vec<PathBuf> {
+        self.needed_dirs(first_file(self.root(), &LOCKS).is_some())
+    }
+
+    /// The project and the members that it uses, or the whole workspace.
+    fn needed_dirs(&self, is_whole: bool) -> Vec<PathBuf> {
+        let mut dirs = vec![self.dir.clone()];
+        let Some(workspace @ Workspace { root, members }) = &self.workspace else { return dirs };
+        if *root == self.dir || is_whole {
+            return members.values().chain([root]).cloned().collect();
+        }
+        let mut unread = vec![(&self.dir, document(self.path))];
+        while let Some((own, package)) = unread.pop() {
+            let sections = MEMBER_SECTIONS.iter().filter_map(|key| package[key].as_object());
+            for (name, spec) in sections.flatten() {
+                let resolved = workspace.resolve(own, name, spec);
+                let member = members.get(resolved.as_ref().map_or(name, |(name, _)| name));
+                if let Some(dir) = member.filter(|dir| !dirs.contains(dir)) {
+                    dirs.push(dir.clone());
+                    unread.push((dir, document(&dir.join(NODE_FILE))));
+                }
+            }
+        }
+        dirs
+    }
+
+    fn add_members(&mut self, own: &Value, resolved: &[PathBuf]) -> anyhow::Result<()> {
+        let Some(workspace) = self.workspace.clone() else { return Ok(()) };
+        for (name, dir) in &workspace.members {
+            if !dir.starts_with(&workspace.root) {
+                return Err(invalid(format!(
+                    "the member {} is outside its workspace; use a file: dependency instead",
+                    shown(dir)
+                )));
+            }
+            let given = if *dir == self.dir { own.clone() } else { document(&dir.join(NODE_FILE)) };
+            let sections: &[&str] = if resolved.contains(dir) { &MEMBER_SECTIONS } else { &[] };
+            let mut wanted = self.dependencies(dir, &given, sections)?;
+            wanted["name"] = name.as_str().into();
+            if let Some(version) = given.get("version") {
+                wanted["version"] = version.clone();
+            }
+            self.wanted.insert(workspace.relative(dir).to_owned(), wanted);
+        }
+        Ok(())
+    }
+
+    /// Call it after `add_members`.
+    fn add_root(&mut self, own: &Value, resolved: &[PathBuf]) -> anyhow::Result<()> {
+        let root = self.root().to_owned();
+        let given = if root == self.dir { own.clone() } else { document(&root.join(NODE_FILE)) };
+        let sections: &[&str] = if resolved.contains(&root) { &SECTIONS } else { &[] };
+        let mut wanted = self.dependencies(&root, &given, sections)?;
+        wanted["name"] = "application".into();
+        if !self.wanted.is_empty() {
+            wanted["workspaces"] = self.wanted.keys().map(|dir| dir.to_string_lossy()).collect();
+        }
+        let owner = if given["overrides"].is_object() { &given } else { own };
+        wanted["overrides"] = owner["overrides"].as_object().cloned().unwrap_or_default().into();
+        // `$NAME` in an override refers to a dependency of the root.
+        let overrides = wanted["overrides"].to_string();
+        for section in ["dependencies", "devDependencies"] {
+            for (name, spec) in owner[section].as_object().into_iter().flatten() {
+                let is_kept = name == SDK || wanted["dependencies"].get(name).is_some();
+                if !is_kept && overrides.contains(&format!("\"${name}\"")) {
+                    wanted["devDependencies"][name] = spec.clone();
+                }
+            }
+        }
+        if let Some(policy) = given["allowScripts"].as_object() {
+            let entries = policy.iter().map(|(spec, allows)| {
+                let file = local_path(spec).and_then(|place| root.join(place).canonicalize().ok());
+                (file.map_or(spec.clone(), |it| format!("file:{}", it.display())), allows.clone())
+            });
+            wanted["allowScripts"] = entries.collect();
+        }
+        // An empty package satisfies libraries that require the SDK, so that npm does not look that
+        // name up in a registry.
+        wanted["dependencies"][SDK] = format!("file:{EMPTY_SDK}").into();
+        wanted["overrides"][SDK] = format!("${SDK}").into();
+        self.wanted.insert(PathBuf::new(), wanted);
+        Ok(())
+    }
+
+    /// These sections of the package in `dir`, without the SDK, and with absolute paths.
+    fn dependencies(&mut self, dir: &Path, given: &Value, keys: &[&str]) -> anyhow::Result<Value> {
+        let mut wanted = json!({});
+        for key in keys {
+            for (name, spec) in
+                given[key].as_object().into_iter().flatten().filter(|it| it.0 != SDK)
+            {
+                if let Some(workspace) = &self.workspace
+                    && let Some((package, version)) = workspace.resolve(dir, name, spec)
+                {
+                    if package != *name && self.needed_dirs(false).contains(&dir.to_owned()) {
+                        let member = workspace.members[&package].clone();
+                        self.aliases.push((dir.to_owned(), name.clone(), member));
+                    }
+                    wanted[key][package] = version;
+                    continue;
+                }
+                let member = self.workspace.as_ref().and_then(|it| it.members.get(name));
+                let text = spec.as_str().unwrap_or_default();
+                wanted[key][name] =
+                    match local_path(text).map(|it| (it, dir.join(it).canonicalize())) {
+                        None => spec.clone(),
+                        Some((_, Ok(file))) if member == Some(&file) => {
+                            if self.needed_dirs(false).contains(&dir.to_owned()) {
+                                self.by_path.insert(file);
+                            }
+                            "*".into()
+                        }
+                        Some((_, Err(_))) if !self.needed_dirs(false).contains(&dir.to_owned()) => {
+                            continue;
+                        }
+                        Some((_, Ok(file))) => {
+                            self.local.push(file.clone());
+                            format!("file:{}", file.display()).into()
+                        }
+                        Some((place, Err(error))) => {
+                            let other = shown(&dir.join(NODE_FILE));
+                            let origin = if dir == self.dir { self.origin(name) } else { other };
+                            return Err(invalid(format!("{origin}: cannot read {place}: {error}")));
+                        }
+                    };
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// The directories of the project, and of the workspace members that it uses.
+    fn packages(&self, installed: &Files) -> Vec<PathBuf> {
+        let used = self.workspace.iter().flat_map(|it| it.used(&self.dir, installed));
+        used.chain([&self.dir]).cloned().collect()
+    }
+
+    /// npm runs `prepare` in any other directory that is named by path.
+    fn prepare_members(&self) -> anyhow::Result<()> {
+        for dir in &self.by_path {
+            let path = dir.join(NODE_FILE);
+            if !document(&path)["scripts"]["prepare"].as_str().is_some_and(may_change_package) {
+                continue;
+            }
+            let output = run(Command::new("npm").args(["run", "prepare"]).current_dir(dir))?;
+            if !output.status.success() {
+                let (path, errors) = (shown(&path), errors(&output));
+                return Err(invalid(format!("{path}: the prepare script failed:\n{errors}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn warn_of_skipped_steps(&self, packages: &[PathBuf]) {
+        let root = Some(self.root()).filter(|root| *root != self.dir);
+        for path in packages.iter().map(PathBuf::as_path).chain(root).map(|it| it.join(NODE_FILE)) {
+            let package = document(&path);
+            for name in ["preinstall", "install", "postinstall", "prepare"] {
+                let has_run = name == "prepare" && self.by_path.contains(&path.with_file_name(""));
+                if !has_run && package["scripts"][name].as_str().is_some_and(may_change_package) {
+                    warn(&format!(
+                        "{}: the {name} script did not run. If tasks need its changes to \
+                         node_modules, run npm yourself, and set dependencies = \"none\"",
+                        shown(&path)
+                    ));
+                }
+            }
+        }
+        if self.has_dependencies() {
+            pnpm::warn_of_unapplied_settings(self.root());
+        }
+        if self.has_dependencies() && first_file(self.root(), &LOCKS).is_none() {
+            let own = || first_file(&self.dir, &[&LOCKS[..], &OTHER_LOCKS[..]].concat());
+            if let Some(lock) = first_file(self.root(), &OTHER_LOCKS).or_else(own) {
+                let (lock, used) = (shown(&lock), shown(&self.root().join(LOCKS[1])));
+                warn(&format!("{lock} is not read; only {used} pins versions"));
+            }
+        }
+    }
+
+    /// `FILE:LINE` of a key, or only the file.
+    fn origin(&self, key: &str) -> String {
+        let quoted = format!("\"{key}\"");
+        let section = self.text.find("\"dependencies\"").unwrap_or(0);
+        let at = self.text[section..].find(&quoted).map(|at| section + at);
+        let at = at.or_else(|| self.text.find(&quoted));
+        at.map_or_else(|| shown(self.path), |at| location(self.path, &self.text, at))
+    }
+
+    /// The files that npm reads, by name.
+    fn inputs(&self) -> anyhow::Result<Vec<(PathBuf, String)>> {
+        let sdk = json!({"name": SDK, "version": env!("CARGO_PKG_VERSION")});
+        let mut inputs = vec![(Path::new(EMPTY_SDK).join(NODE_FILE), sdk.to_string())];
+        inputs.extend(self.wanted.iter().map(|(dir, it)| (dir.join(NODE_FILE), it.to_string())));
+        if let Some(path) = first_file(self.root(), &LOCKS) {
+            let mut lock = parse(&path, &read(&path)?)?;
+            // npm resolves local packages again: their paths are relative, and they may have changed.
+            if let Some(packages) = lock.get_mut("packages").and_then(Value::as_object_mut) {
+                let is_copied = |dir: &str| self.wanted.contains_key(Path::new(dir));
+                packages.retain(|name, about| {
+                    let resolved = about["resolved"].as_str();
+                    name.split("node_modules/").next().is_some_and(is_copied)
+                        && !name.ends_with(SDK_DIR)
+                        && (about["link"] != true || resolved.is_some_and(is_copied))
+                        && resolved.and_then(local_path).is_none()
+                });
+            }
+            inputs.push(("package-lock.json".into(), lock.to_string()));
+        }
+        let mut settings = vec![self.dir.join(".npmrc"), self.root().join(".npmrc")];
+        settings.dedup();
+        let settings = settings.iter().filter(|path| path.is_file()).map(|path| read(path));
+        inputs.push((".npmrc".into(), settings.collect::<anyhow::Result<Vec<_>>>()?.join("\n")));
+        Ok(inputs)
+    }
+
+    /// Without a platform, it installs for this machine.
+    fn install(&self, source: &Source, platform: Option<Platform>) -> anyhow::Result<Files> {
+        let label = platform.map_or("this machine".to_owned(), |platform| platform.to_string());
+        // Install scripts build for the machine that they run on.
+        let runs_scripts = platform.is_none_or(Platform::is_local);
+        let (mut key, inputs) = (Key::new(&label), self.inputs()?);
+        key.add(run(Command::new("node").arg("--version"))?.stdout);
+        inputs.iter().for_each(|(_, text)| key.add(text));
+        self.local.iter().try_for_each(|path| key.add_path(path))?;
+        let member = self.dir.strip_prefix(self.root())?.to_string_lossy();
+        key.add(&*member);
+        let dir = cache::entry(&key, |work| {
+            eprintln!("installing {} for {label} with npm", shown(self.path));
+            let root = work.join("root");
+            for (name, text) in &inputs {
+                fs::create_dir_all(root.join(name).with_file_name(""))?;
+                fs::write(root.join(name), text)?;
+            }
+            let mut npm = Command::new("npm");
+            npm.args(["install", "--omit=dev", "--install-links", "--no-audit", "--no-fund"]);
+            npm.args(["--no-update-notifier", "--loglevel=warn", "--no-color"]);
+            npm.args(platform.into_iter().flat_map(Platform::npm_flags));
+            npm.args((!member.is_empty()).then(|| format!("--workspace=./{member}")));
+            let output =
+                run(npm.args((!runs_scripts).then_some("--ignore-scripts")).current_dir(&root))?;
+            let report = errors(&output);
+            let (warnings, errors): (Vec<&str>, Vec<&str>) =
+                report.lines().partition(|line| line.to_lowercase().starts_with("npm warn"));
+            if !output.status.success() {
+                return Err(self.failure(&label, &errors.join("\n")));
+            }
+            // It may have credentials.
+            fs::remove_file(root.join(".npmrc"))?;
+            fs::write(root.join(BLOCKED), blocked_scripts(&warnings))?;
+            Ok(root)
+        })?;
+        let mut files = select::installed(&dir, "", &[INVENTORY, SDK_DIR].map(str::to_owned))?;
+        files.0.retain(|name, _| name.iter().any(|part| part == "node_modules"));
+        let blocked = read(&dir.join(BLOCKED))?;
+        if !runs_scripts {
+            self.check_skipped_scripts(&dir.join(INVENTORY), &files, &label)?;
+        } else if !blocked.is_empty() {
+            warn(&format!("{}: npm reports: {blocked}", shown(self.path)));
+        }
+        let Some(workspace) = &self.workspace else { return Ok(files) };
+        for (dir, alias, member) in &self.aliases {
+            let name = workspace.relative(dir).join("node_modules").join(alias);
+            files.0.insert(name.clone(), link(&name, workspace.relative(member)));
+        }
+        workspace.pack(source, &self.dir, files)
+    }
+
+    fn failure(&self, label: &str, errors: &str) -> anyhow::Error {
+        let is_named = |name: &&String| {
+            let forms = [
+                format!(" {name}@"),
+                format!("'{name}@"),
+                format!("/{name}\n"),
+                format!("/{name} "),
+            ];
+            forms.iter().any(|form| errors.contains(form))
+        };
+        let name = self.names.iter().find(is_named).map_or("dependencies", String::as_str);
+        let origin = self.origin(name);
+        invalid(format!("{origin}: cannot install {name} for {label}. npm reports:\n{errors}"))
+    }
+
+    /// Fails for an addon that has to be compiled, and warns about other install scripts.
+    fn check_skipped_scripts(
+        &self,
+        inventory: &Path,
+        files: &Files,
+        label: &str,
+    ) -> anyhow::Result<()> {
+        let inventory = parse(inventory, &read(inventory)?)?;
+        for (path, about) in inventory["packages"].as_object().into_iter().flatten() {
+            let name = path.rsplit("node_modules/").next().unwrap_or(path);
+            let has = |file: &str| has_path(files, &Path::new(path).join(file));
+            let is_prebuilt = has("prebuilds") || about["optionalDependencies"].is_object();
+            if has("binding.gyp") && !is_prebuilt && about["optional"] != true {
+                return Err(invalid(format!(
+                    "{}: {name} has no prebuilt binary for {label}. Deploy from that platform, or \
+                     put it in a container image",
+                    self.origin(name)
+                )));
+            }
+            if about["hasInstallScript"] == true && !is_prebuilt {
+                warn(&format!("skipped the install script of {name}: this machine is not {label}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn first_file(dir: &Path, names: &[&str]) -> Option<PathBuf> {
+    names.iter().map(|name| dir.join(name)).find(|path| path.is_file())
+}
+
+/// False for a script that only installs git hooks or checks the package manager.
+fn may_change_package(script: &str) -> bool {
+    let harmless = ["husky", "lefthook", "simple-git-hooks", "only-allow", "true"];
+    let mut programs = script
+        .split(['&', '|', ';'])
+        .filter_map(|command| command.split_whitespace().find(|word| *word != "npx"));
+    programs.any(|program| !harmless.contains(&program))
+}
+
+/// The part of npm's warnings that lists the scripts that `allowScripts` blocked.
+fn blocked_scripts(warnings: &[&str]) -> String {
+    let topics = ["npm warn install-scripts ", "npm warn allow-scripts "];
+    let lines =
+        warnings.iter().filter_map(|line| topics.iter().find_map(|it| line.strip_prefix(it)));
+    let report = Vec::from_iter(lines).join("\n");
+    // With these words, npm 11 lists scripts that it did run.
+    if report.contains("not yet covered") { String::new() } else { report }
+}
+
+fn local_path(spec: &str) -> Option<&str> {
+    let is_path = spec.starts_with(['.', '/']) || (spec.ends_with(".tgz") && !spec.contains(':'));
+    spec.strip_prefix("file:").or(is_path.then_some(spec))
+}
+
+fn parse(path: &Path, text: &str) -> anyhow::Result<Value> {
+    serde_json::from_str(text)
+        .map_err(|error| invalid(format!("{}:{}: {error}", shown(path), error.line())))
+}

@@ -1,0 +1,457 @@
+//! Compares an application with the cluster, and orders the changes. Does no I/O.
+//!
+//! Invariant: a resource is written after its targets and deleted before them, so that no state
+//! between two steps has a trigger without its code package.
+
+use std::collections::BTreeSet;
+
+use bessemer_model::limits::{ROUTES_MAX, TASK_TIMEOUT_DEFAULT};
+use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_model::rejection::QuotaHint;
+use bessemer_model::route::RouteKey;
+use bessemer_model::units::ByteSize;
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1;
+
+use super::app::{App, Id, Kind, Resource, Spec};
+use super::diff::{detail, differences};
+use super::document::{Problems, suggest};
+use super::live::Live;
+use super::schema::duration;
+
+/// The handler that the Python SDK registers for every Celery task.
+pub const CELERY_HANDLER: &str = "bessemer.celery._entry.handle";
+
+/// What a plan may do beyond creating and updating the application's own resources. Each field is
+/// the flag of `bessemer deploy` with that name.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    pub prune: bool,
+    pub force: bool,
+    pub adopt: bool,
+    pub take_over: bool,
+    pub switch_env: bool,
+}
+
+pub enum Change {
+    Create(Spec),
+    Update { old: Spec, new: Spec },
+    Delete,
+}
+
+pub struct Step {
+    pub id: Id,
+    pub change: Change,
+    /// What changes, for people.
+    pub details: Vec<String>,
+}
+
+impl Step {
+    pub fn action(&self) -> &'static str {
+        match self.change {
+            Change::Create(_) => "create",
+            Change::Update { .. } => "update",
+            Change::Delete => "delete",
+        }
+    }
+
+    pub fn line(&self) -> String {
+        let colon = if self.details.is_empty() { "" } else { ": " };
+        format!("{} {}{colon}{}", self.action(), self.id, self.details.join(", "))
+    }
+}
+
+#[derive(Default)]
+pub struct Plan {
+    pub steps: Vec<Step>,
+    pub unchanged: usize,
+    /// What `--prune` would delete.
+    pub kept: Vec<Id>,
+    /// Owned, but neither declared nor existing after the steps.
+    pub forgotten: Vec<Id>,
+    pub switches_environment: bool,
+    /// Limits that no deploy set. `None` if the cluster keeps no history.
+    pub changed_by_hand: Option<Vec<v1::DeploymentChange>>,
+    /// The `on_abort` of each Celery task that is shared with the application that owns it.
+    pub shared_aborts: BTreeSet<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Plan {
+    pub fn new(app: &App, live: &Live, options: Options) -> anyhow::Result<Plan> {
+        let changed_by_hand = live.history.as_ref().map(|it| it.changed_by_hand.clone());
+        let (plan, problems) = (Plan { changed_by_hand, ..Plan::default() }, Problems::default());
+        let mut planner = Planner { app, live, options, plan, problems };
+        planner.check_environment();
+        for id in order(app, live, &mut planner.problems) {
+            planner.compare(id, &app.resources[id]);
+        }
+        planner.prune();
+        planner.resolve_route_conflicts();
+        planner.check_references();
+        planner.check_quotas();
+        planner.problems.finish(planner.plan)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty() && self.forgotten.is_empty() && !self.switches_environment
+    }
+
+    pub fn ids(&self, action: &str) -> impl Iterator<Item = &Id> {
+        self.steps.iter().filter(move |step| step.action() == action).map(|step| &step.id)
+    }
+}
+
+fn route_key(id: &Id) -> Option<RouteKey> {
+    let (method, path) = id.name.split_once(' ').filter(|_| id.kind == Kind::Route)?;
+    Some(RouteKey { path: path.into(), method: method.into() })
+}
+
+/// Targets first. New code packages lead, since a changed function may submit them.
+fn order<'a>(app: &'a App, live: &Live, problems: &mut Problems) -> Vec<&'a Id> {
+    let mut roots: Vec<&Id> = app.resources.keys().collect();
+    roots.sort_by_key(|id| (std::cmp::Reverse(id.kind), live.exists(id)));
+    let (mut order, mut seen) = (Vec::new(), BTreeSet::new());
+    let enter = |id: &'a Id| (id, app.resources[id].references.iter());
+    for root in roots {
+        let mut path = Vec::from_iter(seen.insert(root).then(|| enter(root)));
+        while let Some((id, rest)) = path.last_mut() {
+            let Some(next) = rest.find(|it| !it.may_loop && app.resources.contains_key(&it.to))
+            else {
+                order.push(*id);
+                path.pop();
+                continue;
+            };
+            if let Some(start) = path.iter().position(|(id, _)| **id == next.to) {
+                let names: Vec<_> = path[start..].iter().map(|(id, _)| id.to_string()).collect();
+                let why = format!("this closes a loop: {} -> {}", names.join(" -> "), next.to);
+                problems.add(&next.at, why);
+            } else if seen.insert(&next.to) {
+                path.push(enter(&next.to));
+            }
+        }
+    }
+    order
+}
+
+struct Planner<'a> {
+    app: &'a App,
+    live: &'a Live,
+    options: Options,
+    plan: Plan,
+    problems: Problems,
+}
+
+impl Planner<'_> {
+    fn check_environment(&mut self) {
+        let App { name, at, environment, .. } = self.app;
+        let Some(old) = self.live.environment.as_ref().filter(|old| *old != environment) else {
+            return;
+        };
+        self.plan.switches_environment = true;
+        if !old.is_empty() && !self.options.switch_env {
+            let why = format!(
+                "this project runs the environment {old} of {name}; give --env {old}, select \
+                 another project, or give --switch-env"
+            );
+            self.problems.add(at, why);
+        }
+    }
+
+    fn compare(&mut self, id: &Id, resource: &Resource) {
+        let (at, owner) = (&resource.node.at, self.live.owners.get(id));
+        if let Some(other) = owner.filter(|owner| **owner != self.app.name) {
+            if self.share_celery_task(id, &resource.spec, other) {
+                return;
+            }
+            let why = format!(
+                "{id} belongs to the application {other}; rename it, or run `bessemer app forget \
+                 {other}` and deploy with --adopt"
+            );
+            return self.problems.add(at, why);
+        }
+        let (id, mut new) = (id.clone(), resource.spec.clone());
+        let Some(mut old) = self.live.resources.get(&id).cloned() else {
+            self.warn_of_unnamed(&new);
+            let details = new.subscribers().iter().map(Id::to_string).collect();
+            return self.plan.steps.push(Step { id, change: Change::Create(new), details });
+        };
+        if old.is_on_workers() != new.is_on_workers() && !self.options.take_over {
+            let (now, then) = match old.is_on_workers() {
+                true => ("is registered by `bessemer worker`", "deploy it"),
+                false => ("is deployed to the cluster's runners", "run it on workers"),
+            };
+            return self
+                .problems
+                .add(at, format!("{id} {now}; rename it, or give --take-over to {then}"));
+        }
+        match (&mut old, &mut new) {
+            (Spec::Queue(old), Spec::Queue(new)) => self.align_queue(resource, old, new),
+            // A revision cannot drop the zip of the one before.
+            (Spec::Code(old), Spec::Code(new)) if new.package_checksum.is_empty() => {
+                old.package_checksum.clear();
+            }
+            (Spec::Limit(old), Spec::Limit(new)) if **new == Default::default() => {
+                new.clone_from(old)
+            }
+            _ => {}
+        }
+        self.align_trigger(&mut old, &mut new);
+        let by_hand = self.plan.changed_by_hand.as_deref().unwrap_or_default();
+        let mut details = Vec::from_iter(differences(&id, &old, &new, by_hand).iter().map(detail));
+        let lacks_owner = owner.is_none() && id.kind != Kind::Limit;
+        if lacks_owner && self.options.adopt {
+            details.insert(0, "adopted".into());
+        } else if lacks_owner && !details.is_empty() {
+            let why = format!(
+                "{id} exists with other settings, and no deploy created it; rename it, or give \
+                 --adopt to take it over"
+            );
+            self.problems.add(at, why);
+        }
+        if details.is_empty() {
+            self.plan.unchanged += 1;
+        } else {
+            self.plan.steps.push(Step { id, change: Change::Update { old, new }, details });
+        }
+    }
+
+    /// Several Celery applications may import the same library's task, whose name they cannot
+    /// change. The task keeps its owner and its settings. Returns false for any other resource.
+    fn share_celery_task(&mut self, id: &Id, new: &Spec, owner: &str) -> bool {
+        let (Some(Spec::Code(old)), Spec::Code(new)) = (self.live.resources.get(id), new) else {
+            return false;
+        };
+        let (mut old, mut new) = (old.clone(), new.clone());
+        let (Some(theirs), Some(ours)) = (&old.settings, &mut new.settings) else { return false };
+        if ![theirs, &*ours].iter().all(|it| it.on_workers && it.handler == CELERY_HANDLER) {
+            return false;
+        }
+        ours.on_abort.clone_from(&theirs.on_abort);
+        self.plan.shared_aborts.extend(Some(ours.on_abort.clone()).filter(|it| !it.is_empty()));
+        old.package_checksum.clear();
+        // These name the application, and every Celery task has `invoke:*` and `read:*` anyway.
+        for settings in old.settings.iter_mut().chain(&mut new.settings) {
+            settings.allow.retain(|it| !it.starts_with("invoke@") && !it.starts_with("read@"));
+        }
+        let changes = differences(id, &Spec::Code(old), &Spec::Code(new), &[]);
+        if !changes.is_empty() {
+            self.plan.warnings.push(format!(
+                "{id} keeps the settings of the application {owner}, which registered it first. \
+                 Not applied: {}",
+                Vec::from_iter(changes.iter().map(detail)).join(", ")
+            ));
+        }
+        self.plan.unchanged += 1;
+        true
+    }
+
+    fn warn_of_unnamed(&mut self, new: &Spec) {
+        let Spec::Schedule(new) = new else { return };
+        let code = new.task.as_ref().map(|task| &task.code);
+        for (id, code) in self.live.unnamed.iter().filter(|(_, other)| Some(other) == code) {
+            self.plan.warnings.push(format!(
+                "an unnamed schedule also runs {code}; if {} replaces it, run `bessemer schedule \
+                 cancel {id}`",
+                new.name
+            ));
+        }
+    }
+
+    /// Checks what cannot change, and keeps the subscribers that the manifest lacks.
+    fn align_queue(&mut self, resource: &Resource, old: &v1::Queue, new: &mut v1::Queue) {
+        let fixed = [
+            ("type", old.r#type != new.r#type, format!("{:?}", old.r#type().word())),
+            ("fifo", old.fifo != new.fifo, old.fifo.to_string()),
+        ];
+        for (key, _, value) in fixed.iter().filter(|(_, differs, _)| *differs) {
+            let why = format!(
+                "queue {} exists with {key} = {value}, which cannot change; use another name, or \
+                 delete the queue",
+                old.name
+            );
+            self.problems.add(resource.node.place(key), why);
+        }
+        let (Some(old), Some(new)) = (&old.push, &mut new.push) else { return };
+        for subscriber in &old.subscribers {
+            if new.subscribers.iter().all(|declared| declared.name != subscriber.name) {
+                new.subscribers.push(subscriber.clone());
+            }
+        }
+    }
+
+    /// While a code package has no pool or timeout, the API shows the fallback for a trigger that
+    /// inherits, like a value of its own. Both work alike, unless the package is about to get one;
+    /// then the trigger must be rewritten.
+    fn align_trigger(&self, old: &mut Spec, new: &mut Spec) {
+        let (Some(old), Some(new)) = (Trigger::of(old), Trigger::of(new)) else { return };
+        let defaults = |spec: Option<&Spec>| match spec {
+            Some(Spec::Code(code)) => {
+                code.settings.as_ref().map(|it| (!it.pool.is_empty(), it.timeout_ms.is_some()))
+            }
+            _ => None,
+        };
+        let code = Kind::Code.named(old.code);
+        let before = defaults(self.live.resources.get(&code)).unwrap_or_default();
+        let after = defaults(self.app.resources.get(&code).map(|it| &it.spec)).unwrap_or(before);
+        let ((had_pool, had_timeout), (gets_pool, gets_timeout)) = (before, after);
+        if !had_pool && *old.pool == DEFAULT_POOL && gets_pool == (*new.pool == DEFAULT_POOL) {
+            old.pool.clear();
+        }
+        let fallback = Some(TASK_TIMEOUT_DEFAULT.0.min(self.quota(|it| it.run_time_ms_max)));
+        if !had_timeout && *old.timeout == fallback && gets_timeout == (*new.timeout == fallback) {
+            *old.timeout = None;
+        }
+    }
+
+    fn prune(&mut self) {
+        let (app, live, Options { prune, force, .. }) = (self.app, self.live, self.options);
+        let undeclared = live.undeclared(app);
+        let goes_with_queue = |id: &Id| {
+            id.in_queue().is_some_and(|(queue, _)| undeclared.contains(&Kind::Queue.named(queue)))
+        };
+        for id in undeclared.iter().cloned() {
+            if !live.exists(&id) || (prune && goes_with_queue(&id)) {
+                self.plan.forgotten.push(id);
+            } else if prune
+                && !self.options.take_over
+                && live.resources.get(&id).is_some_and(Spec::is_on_workers)
+            {
+                let why =
+                    "is registered by `bessemer worker`, and was kept; --take-over deletes it";
+                self.plan.warnings.push(format!("{id} {why}"));
+            } else if prune {
+                let count = live.backlog.get(&id).filter(|count| **count > 0);
+                let mut details = Vec::from_iter(count.map(|count| match count {
+                    1 => "has 1 message".to_owned(),
+                    _ => format!("has {count} messages"),
+                }));
+                let users = live.dependents.get(&id).into_iter().flatten();
+                let outside = users.filter(|user| live.owners.get(user) != Some(&app.name));
+                details.extend(outside.map(|user| format!("is used by {user}")));
+                details.extend(live.pending.get(&id).cloned());
+                if !details.is_empty() && !force {
+                    let why = details.join(" and ");
+                    let why = format!("{id} left the manifest, but {why}; --force deletes it");
+                    self.problems.add(&app.at, why);
+                }
+                self.plan.steps.push(Step { id, change: Change::Delete, details });
+            } else if !goes_with_queue(&id) {
+                self.plan.kept.push(id);
+            }
+        }
+    }
+
+    fn check_references(&mut self) {
+        let (app, live) = (self.app, self.live);
+        for (name, at) in app.secrets.iter().filter(|(name, _)| !live.secrets.contains(*name)) {
+            let why = format!("secret {name} is not set; run `bessemer secret set {name}`");
+            self.problems.add(at, why);
+        }
+        for reference in app.resources.values().flat_map(|resource| &resource.references) {
+            let (at, to) = (&reference.at, &reference.to);
+            if self.plan.ids("delete").any(|id| id == to) {
+                let why = format!("--prune would delete {to}, which is used here; declare it");
+                self.problems.add(at, why);
+            } else if to.kind == Kind::Code && !app.resources.contains_key(to) && !live.exists(to) {
+                let hint = suggest(&to.name, app.names(Kind::Code));
+                let why = format!("there is no function or code package {}{hint}", to.name);
+                self.problems.add(at, why);
+            } else if to.kind == Kind::Limit && !app.resources.contains_key(to) && !live.exists(to)
+            {
+                let (name, hint) = (&to.name, suggest(&to.name, app.names(Kind::Limit)));
+                self.problems.add(at, format!("there is no shared limit {name}{hint}; declare it"));
+            }
+        }
+    }
+
+    fn quota(&self, field: impl Fn(&v1::Quota) -> Option<u64>) -> u64 {
+        self.live.project.quota.as_ref().and_then(field).unwrap_or(u64::MAX)
+    }
+
+    /// Routes that differ only in parameter names cannot coexist, so a pruned one is deleted just
+    /// before its replacement is created.
+    fn resolve_route_conflicts(&mut self) {
+        let (app, live) = (self.app, self.live);
+        let all: BTreeSet<&Id> = app.resources.keys().chain(live.resources.keys()).collect();
+        for (id, resource) in &app.resources {
+            let Some(key) = route_key(id) else { continue };
+            let conflicts = |other: &Id| route_key(other).is_some_and(|it| it.conflicts_with(&key));
+            for other in all.iter().filter(|other| conflicts(other)) {
+                let steps = &mut self.plan.steps;
+                let find = |id: &Id, action: &str| {
+                    steps.iter().position(|step| step.id == *id && step.action() == action)
+                };
+                if let (Some(create), Some(delete)) = (find(id, "create"), find(other, "delete")) {
+                    let step = steps.remove(delete);
+                    steps.insert(create.min(delete), step);
+                } else {
+                    let why = format!(
+                        "{other} matches the same requests; use its parameter names, or remove \
+                         it, for example with --prune"
+                    );
+                    self.problems.add(&resource.node.at, why);
+                }
+            }
+        }
+    }
+
+    fn check_quotas(&mut self) {
+        let (app, live) = (self.app, self.live);
+        let max = self.quota(|it| it.run_time_ms_max);
+        let tables = app.resources.values().flat_map(|it| [&it.node, it.node.get("worker")]);
+        for table in tables.filter(|table| table.ms("timeout").is_some_and(|ms| ms > max)) {
+            let why = format!("exceeds the project's quota run_time_ms_max of {}", duration(max));
+            self.problems.forbid(table, &["timeout"], &why);
+        }
+        let max = self.quota(|it| it.package_bytes_max);
+        for package in app.packages.iter().filter(|package| package.bytes > max) {
+            let why = format!(
+                "the zip has {}, above the project's limit of {}; add files to package.exclude. {}",
+                ByteSize(package.bytes),
+                ByteSize(max),
+                QuotaHint::package_bytes(max)
+            );
+            self.problems.add(&package.at, why);
+        }
+        let count = |kind| live.resources.keys().filter(|id| id.kind == kind).count() as u64;
+        let queues = live.project.usage.as_ref().map_or(0, |usage| usage.queues);
+        let schedules = count(Kind::Schedule) + live.unnamed.len() as u64;
+        for (kind, used, max) in [
+            (Kind::Code, live.code_count, bessemer_model::limits::CODES_MAX),
+            (Kind::Queue, queues, self.quota(|it| Some(it.queues_max))),
+            (Kind::Schedule, schedules, self.quota(|it| it.schedules_max)),
+            (Kind::Route, count(Kind::Route), ROUTES_MAX as u64),
+        ] {
+            let mut new = self.plan.ids("create").filter(|id| id.kind == kind);
+            if let Some(id) = new.nth(max.saturating_sub(used) as usize) {
+                let noun = if kind == Kind::Code { "function" } else { kind.word() };
+                let why = format!("{id} exceeds the project's limit of {max} {noun}s");
+                self.problems.add(&app.resources[id].node.at, why);
+            }
+        }
+    }
+}
+
+/// The part of a queue worker, schedule or route that may inherit from its code package.
+struct Trigger<'a> {
+    code: &'a str,
+    pool: &'a mut String,
+    timeout: &'a mut Option<u64>,
+}
+
+impl<'a> Trigger<'a> {
+    fn of(spec: &'a mut Spec) -> Option<Trigger<'a>> {
+        let (code, pool, timeout) = match spec {
+            Spec::Code(_) | Spec::Limit(_) => return None,
+            Spec::Route(it) => (&it.code, &mut it.pool, &mut it.timeout_ms),
+            Spec::Queue(queue) => {
+                queue.worker.as_mut().map(|it| (&it.code, &mut it.pool, &mut it.timeout_ms))?
+            }
+            Spec::Schedule(schedule) => {
+                schedule.task.as_mut().map(|it| (&it.code, &mut it.pool, &mut it.timeout_ms))?
+            }
+        };
+        Some(Trigger { code, pool, timeout })
+    }
+}

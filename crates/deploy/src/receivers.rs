@@ -1,0 +1,60 @@
+//! The URL and the format of a notification's receiver, for the manifest and `bessemer notify`.
+
+use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::{NotificationFormat, NotificationSettings};
+
+pub const FORMATS: [&str; 7] =
+    ["json", "slack", "pagerduty", "teams", "google_chat", "discord", "mattermost"];
+
+/// A variable without surrounding white space; `None` if it is unset or empty.
+pub fn variable(name: &str) -> Option<String> {
+    Some(std::env::var(name).ok()?.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// The format of the service that has URLs with such a path. Hosts vary, so they are not compared.
+fn format_of(url: &str) -> Option<NotificationFormat> {
+    let path: Vec<_> = url.split(['?', '#']).next()?.split('/').skip(3).collect();
+    Some(match path[..] {
+        ["services", team, _, _] if team.starts_with('T') => NotificationFormat::Slack,
+        ["api", .., "webhooks", id, _] if id.parse::<u64>().is_ok() => NotificationFormat::Discord,
+        ["v1", "spaces", _, "messages"] => NotificationFormat::GoogleChat,
+        [.., "workflows", _, "triggers", _, "paths", "invoke"] => NotificationFormat::Teams,
+        [.., "hooks", id] if id.len() == 26 => NotificationFormat::Mattermost,
+        ["v2", "enqueue"] => NotificationFormat::Pagerduty,
+        _ => return None,
+    })
+}
+
+/// The default format is released and stays JSON, so a URL that suggests another only gets this.
+pub fn warn_of_format(settings: &NotificationSettings, remedy: impl Fn(&str) -> String) {
+    let is_json =
+        matches!(settings.format(), NotificationFormat::Unspecified | NotificationFormat::Json);
+    if let Some(format) = settings.url.as_deref().filter(|_| is_json).and_then(format_of) {
+        let (word, remedy) = (format.word(), remedy(format.word()));
+        eprintln!("warning: the format is json, but the URL looks like one for {word}; {remedy}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notify_recognizes_a_service_by_its_path() {
+        for (path, expected) in [
+            ("services/T01/B02/abc", "slack"),
+            ("api/webhooks/123/abc?wait=true", "discord"),
+            ("api/v10/webhooks/123/abc", "discord"),
+            ("v1/spaces/AAA/messages?key=a/b", "google_chat"),
+            ("direct/workflows/1f/triggers/manual/paths/invoke?sig=a", "teams"),
+            ("chat/hooks/abcdefghijklmnopqrstuvwxyz", "mattermost"),
+            ("v2/enqueue", "pagerduty"),
+            ("api/webhooks/bessemer/alerts", ""),
+            ("hooks/alerts", ""),
+            ("", ""),
+        ] {
+            let found = format_of(&format!("https://receiver.test/{path}"));
+            assert_eq!(found.map_or("", Word::word), expected, "{path}");
+        }
+    }
+}
