@@ -21,8 +21,11 @@ FROZEN_AT_MS = 1_780_272_000_000
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 # The cluster version of this checkout: `ClusterVersion::NEWEST`.
-NEWEST_VERSION = 5
-# How often a test works in the active project: before the upgrade, after it, and after a restart.
+NEWEST_VERSION = 6
+# `ClusterVersion::OLDEST_SERVED`.
+OLDEST_SERVED_VERSION = 5
+# How often a test works in the active project: as soon as the node serves, after `cluster upgrade`,
+# and after a restart.
 TURNS = 3
 # The encryption keys before and after the rotation.
 FIRST_KEY, KEY = "01" * 32, "02" * 32
@@ -32,6 +35,8 @@ IDENTITY = TESTS / "compat/backup-2/test-identity.txt"
 NOTIFY_CONFIG = {"notify_interval_ms": 250, "notify_clear_after_ms": 0}
 # The key with which notifications are signed.
 SIGNING_KEY = b"0123456789abcdef01234567"
+# The integration key of the notifications for PagerDuty.
+ROUTING_KEY = "0123456789abcdef" * 2
 # Larger than the payloads that cluster version 3 allows.
 LARGE_PAYLOAD = "x" * 66_000
 

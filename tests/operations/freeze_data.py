@@ -22,11 +22,13 @@ import tarfile
 import zipfile
 
 import data_sample
+import freeze_limits
 import freeze_workflows
 from beanstalkd_support import enable_beanstalkd
 from data_sample import ACTIVE, DAY_MS, FIRST_KEY, FROZEN, FROZEN_AT_MS, HOUR_MS, KEY
 from freeze_features import FEATURES, sqs
 from freeze_jobs import JOB_FEATURES
+from freeze_limits import LIMIT_FEATURES
 from freeze_workflows import WORKFLOW_FEATURES
 from testkit import ADMIN_TOKEN, ClusterTest, wait_until
 from testkit.oidc import Provider
@@ -144,7 +146,7 @@ class Freezer(ClusterTest):
         pool = {"start_within_ms": 5000, "memory_mib": 64, "disk_mib": 128}
         self.admin("PUT", f"/v1/pools/{part}", pool)
         self.admin("PUT", "/v1/pools/default", {"reserved": {"active": 1}})
-        for feature in FEATURES + JOB_FEATURES + WORKFLOW_FEATURES:
+        for feature in FEATURES + JOB_FEATURES + WORKFLOW_FEATURES + LIMIT_FEATURES:
             feature(self, part)
         # Last, because the tests must start before its deduplication ids expire after 5 minutes.
         sqs(self, part)
@@ -246,7 +248,7 @@ class Freezer(ClusterTest):
         [running] = self.admin("POST", f"{ACTIVE}/tasks", {"tasks": [task]})["ids"]
         log = f"{ACTIVE}/tasks/{running}/log"
         wait_until("its log", 30, lambda: "hello" in str(self.node.call("GET", log).body))
-        unfinished = freeze_workflows.leave_unfinished(self)
+        unfinished = freeze_limits.leave_unfinished(self) | freeze_workflows.leave_unfinished(self)
         lists = ("queues", "tokens", "registries", "codes", "tasks", "schedules")
         reads = []
         paths = [FROZEN, *(f"{FROZEN}/{name}" for name in lists), "/v1/pools", *self.reads]
@@ -294,6 +296,9 @@ def lasting(response):
         return {"code": response.body["code"]}
     for pool in (response.body or {}).get("pools", []):
         del pool["used"], pool["demand_slots"]
+        if pool["name"] == "default":
+            # The tests finish some of these tasks.
+            del pool["waiting"]
     for token in (response.body or {}).get("tokens", []):
         # The tests use these tokens.
         token.pop("last_used_at_ms", None)

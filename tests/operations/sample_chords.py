@@ -1,6 +1,6 @@
 """The Celery application that a worker runs for the data samples, and its client.
 
-Released samples hold open chords of these tasks, so keep their names and their arguments.
+Released samples hold open chords and chains of these tasks, so keep their names and arguments.
 """
 
 import json
@@ -13,7 +13,7 @@ app = Celery("chords")
 # After a restore, a task can be assigned to the sample's dead worker until its lease has expired.
 app.conf.task_acks_late = True
 app.conf.beat_schedule = {"daily": {"task": "price", "schedule": 86_400, "args": [0]}}
-bessemer.celery.install(app)
+bessemer.celery.install(app, defaults="0.5")
 
 
 @app.task(name="price")
@@ -42,6 +42,33 @@ def fee_2() -> int:
     return 102
 
 
+@app.task(name="weigh")
+def weigh(loaves: int) -> int:
+    return 500 * loaves
+
+
+# These successors are paused in a sample too.
+@app.task(name="tax_0")
+def tax_0(grams: int) -> int:
+    return grams
+
+
+@app.task(name="tax_1")
+def tax_1(grams: int) -> int:
+    return grams + 1
+
+
+@app.task(name="tax_2")
+def tax_2(grams: int) -> int:
+    return grams + 2
+
+
+# In a sample, this task has reached its `max_unfinished`.
+@app.task(name="archive")
+def archive(grams: int) -> str:
+    return f"{grams} g"
+
+
 def send() -> dict[str, object]:
     """Sends a chord for each turn, and a task to the queue `unserved`. Returns their ids."""
     chords = []
@@ -51,9 +78,16 @@ def send() -> dict[str, object]:
     return {"chords": chords, "waiting": price.apply_async([5], queue="unserved").id}
 
 
+def send_chains() -> dict[str, object]:
+    """Sends a chain for each turn, and one that ends in `archive`. Returns the successors' ids."""
+    *waiting, refused = ((weigh.s(2) | last.s())().id for last in (tax_0, tax_1, tax_2, archive))
+    return {"waiting": waiting, "refused": refused}
+
+
 def get(*ids: str) -> list[object]:
     return [app.AsyncResult(one).get(timeout=120) for one in ids]
 
 
 if __name__ == "__main__":
-    print(json.dumps({"send": send, "get": get}[sys.argv[1]](*sys.argv[2:])))
+    functions = {"send": send, "send_chains": send_chains, "get": get}
+    print(json.dumps(functions[sys.argv[1]](*sys.argv[2:])))

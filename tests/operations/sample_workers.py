@@ -1,4 +1,4 @@
-"""Runs `sample_orders.py` and `sample_chords.py` on workers, for the freeze and for the tests."""
+"""Runs the applications `sample_*.py` on workers, for the freeze and for the tests."""
 
 import importlib.util
 import json
@@ -13,18 +13,23 @@ from worker_command_support import Worker
 
 PROJECT = "workers"
 WORKERS = f"/v1/projects/{PROJECT}"
-ORDERS = ("sample_orders", "--app=orders", "--threads=4")
-CHORDS = ("--celery=sample_chords:app", "--beat")
+ORDERS = ("sample_orders", "--app=orders", "--processes=1", "--threads=4")
+CHORDS = ("--celery=sample_chords:app", "--processes=1", "--beat")
+EXPORTS = ("sample_exports", "--app=exports", "--processes=2")
+# The version of `sample_exports.py` that is paused in a sample.
+PAUSED_VERSION = "paused"
+# The function that gets a chain's successor if the cluster refuses it.
+CHAIN_HELPER = "celery.aborted.chords"
 
 
 class Applications:
-    """Copies both applications and the SDK, so that no stored traceback names the checkout."""
+    """Copies the applications and the SDK, so that no stored traceback names the checkout."""
 
     def __init__(self, owner: ClusterTest, token: str) -> None:
         self.owner, self.workers = owner, []
         self.directory = owner.directory / "applications"
         self.directory.mkdir()
-        for module in "sample_orders.py", "sample_chords.py":
+        for module in "sample_orders.py", "sample_chords.py", "sample_exports.py":
             shutil.copy(TESTS / "operations" / module, self.directory)
         sdk = pathlib.Path(importlib.util.find_spec("bessemer").origin).parent
         shutil.copytree(sdk, self.directory / "sdk/bessemer")
@@ -40,7 +45,7 @@ class Applications:
     def start_worker(self, *arguments: str) -> Worker:
         """Returns without waiting until the worker is ready."""
         log = self.owner.directory / f"worker-{len(self.workers)}.log"
-        options = ["--processes=1", "--python", sys.executable, *arguments]
+        options = ["--python", sys.executable, *arguments]
         command = ["env", "-C", self.directory, binary(), "worker", *options]
         worker = Worker(spawn(*command, log=log, env=self.environment), log)
         self.owner.addCleanup(worker.remove)

@@ -23,7 +23,8 @@ const NODE: NodeId = NodeId(1);
 const ENTRY_HEADER_BYTES: usize = 26;
 /// The kinds of rows since format 1 whose keys do not start with a letter. `rows.txt` has one name
 /// for all of them, so they are taken from the list in `crates/engine/src/tables/mod.rs`.
-const SYMBOL_KINDS: [(Table, &str); 2] = [(Table::Row, "!#$%&*+=>@^~"), (Table::Index, "%@")];
+const SYMBOL_KINDS: [(Table, &str); 2] =
+    [(Table::Row, "!#$%&()*+-;<=>?@[^{~"), (Table::Index, "%@[]}")];
 
 fn versions() -> Vec<PathBuf> {
     let found = fs::read_dir(SAMPLES).unwrap().map(|entry| entry.unwrap().path());
@@ -138,7 +139,8 @@ fn released() -> PathBuf {
 fn compat_released_samples_are_unchanged() {
     let formats = (1..=ClusterVersion::RELEASED.0).map(|version| format!("format-{version}"));
     let mut files = BTreeSet::new();
-    for directory in formats.chain(["backup-1", "backup-2", "v0.1.0"].map(String::from)) {
+    let others = ["backup-1", "backup-2", "format-1-backup", "outbox-1", "v0.1.0"];
+    for directory in formats.chain(others.map(String::from)) {
         let entries = fs::read_dir(Path::new(SAMPLES).join(&directory)).unwrap();
         files.extend(entries.map(|entry| Path::new(&directory).join(entry.unwrap().file_name())));
     }
@@ -216,7 +218,11 @@ fn compat_the_released_data_has_every_kind_of_row_since_format_1() {
         };
         kv.view().scan(table, b"!", b"\x7f", &mut note).unwrap();
     }
-    // These timers last only milliseconds. In this order, they follow the deletion of a journal, an
-    // upgrade, a change of limits, and the deletion of a reference with parts.
-    assert_eq!(Vec::from_iter(missing), ["Index/T110", "Index/T22", "Index/T32", "Index/T41"]);
+    // These timers last only milliseconds. In this order, they follow the deletion of a journal,
+    // the deletion of key settings, an upgrade, a change of limits, the registration of a function
+    // with many waiting tasks, and the deletion of a reference with parts.
+    let transient = [110, 154, 22, 32, 34, 41].map(|timer| format!("Index/T{timer}"));
+    // Only the tasks that ended at cluster version 3 or 4 have these, as in those versions' data.
+    let superseded = ["Index/G", "Index/T23"].map(String::from);
+    assert_eq!(missing, BTreeSet::from_iter(transient.into_iter().chain(superseded)));
 }
