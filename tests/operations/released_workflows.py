@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import data_sample
-from data_sample import ACTIVE, LARGE_PAYLOAD, SIGNING_KEY, TURNS
+from data_sample import ACTIVE, HOUR_MS, LARGE_PAYLOAD, SIGNING_KEY, TURNS
 from sample_workers import CHORDS, ORDERS, WORKERS, Applications
 from testkit import wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Request
@@ -57,7 +57,6 @@ class Workflows:
             worker.ready()
         if turn == 0:
             self.check_unfinished_work_continues()
-        self.check_new_step(is_upgraded=turn > 0)
         for name, part in self.parts.items():
             self.check_references(name, part, turn)
             self.check_order(part["orders"]["signal"][turn], f"in turn {turn}")
@@ -82,16 +81,6 @@ class Workflows:
         self.test.assertEqual(self.result(order["path"]), expected | {"outcome": outcome})
         self.test.assertEqual(self.call("GET", f"{order['path']}/log")["text"], "charging\n")
 
-    def check_new_step(self, is_upgraded: bool) -> None:
-        """The SDK sends a step's run time only once the cluster accepts it."""
-        order = {"code": "order", "payload": '{"args": ["sleep", 0]}'}
-        [task] = self.call("POST", f"{WORKERS}/tasks", {"tasks": [order]})["ids"]
-        path = f"{WORKERS}/tasks/{task}"
-        self.call("POST", f"{path}/signals", {"name": "address"})
-        self.test.wait_complete(path)
-        steps = {step["name"]: step for step in self.call("GET", f"{path}/steps")["steps"]}
-        self.test.assertEqual("run_ms" in steps["charge"], is_upgraded)
-
     def check_chord(self, chord: dict[str, str], turn: int) -> None:
         def settled() -> dict[str, Any] | None:
             found = self.call("GET", f"{WORKERS}/references/{chord['body']}?wait_ms=5000")
@@ -100,15 +89,19 @@ class Workflows:
         body = wait_until(f"the chord of turn {turn} ends", 90, settled)
         self.test.assertEqual(body["task"]["state"], "complete", body)
 
+    def expected_celery_results(self) -> dict[str, object]:
+        """The result of each Celery task that was unfinished, by its id."""
+        expected: dict[str, object] = {}
+        for sent in (part["celery"] for part in self.parts.values()):
+            expected[sent["waiting"]] = 15
+            expected |= {sent["chords"][turn]["body"]: [3, 100 + turn, 6] for turn in range(TURNS)}
+        return expected
+
     def check_celery_results(self) -> None:
         """One client reads the results of all turns, because importing Celery is slow."""
-        ids = []
-        for part in self.parts.values():
-            sent = part["celery"]
-            ids += [sent["waiting"], *(chord["body"] for chord in sent["chords"])]
-        expected = [15, *([3, 100 + turn, 6] for turn in range(TURNS))]
-        results = self.applications.call_celery("get", *ids)
-        self.test.assertEqual(results, expected * len(self.parts))
+        expected = self.expected_celery_results()
+        results = self.applications.call_celery("get", *expected)
+        self.test.assertEqual(results, list(expected.values()))
         # No member that had finished before the freeze has run again.
         prices = self.call("GET", f"{WORKERS}/tasks?code=price&per_page=100")["tasks"]
         self.test.assertEqual(len(prices), len(self.parts) * (2 * TURNS + 1))
@@ -159,12 +152,10 @@ class Workflows:
         slack = self.receiver.wait(urls["cluster"], turn + 1)[-1]
         self.test.assertIn("text", json.loads(slack.body))
 
-    def check_sleeps_end(self) -> None:
-        """Restarts the node at the end of the long sleeps. The recorded reads are stale then."""
-        orders = [part["orders"]["sleep"] for part in self.parts.values()]
-        deadlines = [self.call("GET", order["path"])["wait"]["deadline_ms"] for order in orders]
+    def check_an_hour_later(self) -> None:
+        """Restarts the node after the long sleeps have ended. The recorded reads are stale then."""
         self.test.node.kill()
-        data_sample.set_clock(self.test.node, max(deadlines))
+        data_sample.set_clock(self.test.node, self.test.record["log_time_ms"] + HOUR_MS)
         self.test.start()
-        for order in orders:
-            self.check_order(order, None)
+        for part in self.parts.values():
+            self.check_order(part["orders"]["sleep"], None)

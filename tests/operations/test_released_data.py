@@ -1,9 +1,10 @@
-"""Data directories and backups of every release open intact, and survive `cluster upgrade`.
+"""Data directories and backups of every release open intact, are upgraded, and finish their work.
 
 `freeze_data.py` made the samples and recorded what the released API showed. Each format has a
 class of its own, because pytest runs the tests of one class in a row.
 """
 
+import contextlib
 import hmac
 import json
 import re
@@ -13,9 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import data_sample
-from data_sample import ACTIVE, FROZEN, FROZEN_AT_MS, NEWEST_VERSION
+from data_sample import ACTIVE, FROZEN, FROZEN_AT_MS, NEWEST_VERSION, OLDEST_SERVED_VERSION
+from released_limits import Limits
 from released_workflows import Workflows
-from testkit import ClusterTest, bessemer, execute, wait_until
+from testkit import ClusterTest, Unknown, Unsent, bessemer, execute, wait_until
 from testkit.http import fetch
 from testkit.oidc import Provider, send
 
@@ -38,7 +40,56 @@ def check_concurrently(check, items):
         list(pool.map(check, items))
 
 
-class SampleTest(ClusterTest):
+class OldDataTest(ClusterTest):
+    """Opens a sample on `self.node`."""
+
+    is_restored = False
+
+    def start(self):
+        self.node.start()
+        self.wait_ready()
+
+    def status(self):
+        return self.ok(self.node.call("GET", "/v1/cluster"))
+
+    def restore(self, backup, *options):
+        """The node then serves without `cluster upgrade`, whatever the backup's version is."""
+        restore = ["backup", "restore", backup, "--pause-tasks", *options]
+        bessemer(*restore, "--config", self.node.write_config(), env=self.node.environment)
+        self.is_restored = True
+        self.start()
+        self.cli("cluster", "resume", status=0)
+
+    def start_and_upgrade(self, version, applied):
+        """Until the upgrade, the node replays its log up to `applied`, and refuses applications."""
+
+        def has_replayed():
+            with contextlib.suppress(Unsent, Unknown):
+                status = self.node.call("GET", "/v1/cluster").body
+                return status.get("leader") and status["applied"] > applied
+            return False
+
+        self.node.start()
+        wait_until("the node has replayed its log", 60, has_replayed)
+        for method, path, body in [
+            ("GET", "/v1/projects", None),
+            ("POST", "/v1/projects", {"name": "refused"}),
+        ]:
+            refused = self.node.call(method, path, body)
+            self.assertEqual((refused.status, refused.body["code"]), (409, "UpgradeRequired"))
+            self.assertIn("bessemer cluster upgrade", refused.body["message"])
+        self.assertIn("cluster upgrade", self.cli("project", "list").stderr)
+        status = self.cli("cluster", "status", "--json", status=0)
+        self.assertEqual(json.loads(status.stdout)["cluster_version"], version)
+        backup = self.directory / "before-upgrade.backup"
+        self.cli("backup", "create", backup, status=0)
+        verified = bessemer("backup", "verify", backup, "--json")
+        self.assertEqual(json.loads(verified.stdout)["cluster_version"], version)
+        self.cli("cluster", "upgrade", status=0)
+        self.wait_ready()
+
+
+class SampleTest(OldDataTest):
     """The checks of the sample whose cluster version is `version`."""
 
     maxDiff = None
@@ -59,38 +110,40 @@ class SampleTest(ClusterTest):
             provider = Provider()
             provider.url = self.record["oidc_issuer"]
             self.node.config |= provider.settings(self.directory, self.node.url)
-        self.workflows = Workflows(self) if self.version >= 4 else None
-
-    def open_data(self):
-        self.configure()
-        execute("tar", "-xzf", self.sample / "data.tar.gz", "-C", self.node.directory)
-        self.start()
-        self.check_tail_was_replayed()
+        self.workflows = None
+        if self.version >= 4:
+            self.workflows = Limits(self) if self.version >= 5 else Workflows(self)
 
     def check_data(self):
-        self.open_data()
-        self.check_through_upgrade_and_restart()
+        self.configure()
+        execute("tar", "-xzf", self.sample / "data.tar.gz", "-C", self.node.directory)
+        is_served = self.version >= OLDEST_SERVED_VERSION
+        if is_served:
+            self.start()
+        else:
+            self.start_and_upgrade(self.version, self.record["applied"])
+        self.check_tail_was_replayed()
+        self.check_through_upgrade_and_restart(self.version if is_served else NEWEST_VERSION)
 
     def check_encrypted_backup(self):
-        self.check_backup("encrypted.backup", "--identity", data_sample.IDENTITY)
-        self.assertNotIn(b"customer-1", (self.sample / "encrypted.backup").read_bytes())
-        self.assertIn(b"customer-1", (self.sample / "data.backup").read_bytes())
+        name, identity = "encrypted.backup", ("--identity", data_sample.IDENTITY)
+        verified = bessemer("backup", "verify", self.sample / name, "--json", *identity)
+        [recipient] = json.loads(verified.stdout)["recipients"]
+        self.assertIn(recipient, data_sample.IDENTITY.read_text())
+        self.check_backup(name, *identity)
 
     def check_backup(self, name, *options):
         self.configure()
-        restore = ["backup", "restore", self.sample / name, "--pause-tasks", *options]
-        bessemer(*restore, "--config", self.node.write_config(), env=self.node.environment)
-        self.start()
-        self.cli("cluster", "resume", status=0)
-        self.check_through_upgrade_and_restart()
+        self.restore(self.sample / name, *options)
+        self.check_through_upgrade_and_restart(max(self.version, OLDEST_SERVED_VERSION))
 
-    def check_through_upgrade_and_restart(self):
+    def check_through_upgrade_and_restart(self, first_version):
         # First, because deduplication ids and move tasks last only minutes.
         check_concurrently(self.check_sqs, self.record.get("parts", {}).values())
         if self.workflows:
             self.workflows.start_workers()
         self.check_interrupted_task_runs_again()
-        self.check_everything(0, self.version)
+        self.check_everything(0, first_version)
         self.cli("cluster", "upgrade", status=0)
         self.check_everything(1, NEWEST_VERSION)
         self.check_search_lists_every_message()
@@ -99,11 +152,7 @@ class SampleTest(ClusterTest):
         self.check_everything(2, NEWEST_VERSION)
         if self.workflows:
             self.workflows.check_celery_results()
-            self.workflows.check_sleeps_end()
-
-    def start(self):
-        self.node.start()
-        self.wait_ready()
+            self.workflows.check_an_hour_later()
 
     def active(self, method, path, body=None):
         return self.ok(self.node.call(method, ACTIVE + path, body, self.record["active_token"]))
@@ -115,8 +164,7 @@ class SampleTest(ClusterTest):
         self.assertLessEqual(flushed, self.record["applied_before_tail"])
         self.assertIn("queue flushed ", stored)
         self.assertNotIn("queue tail", stored)
-        status = self.ok(self.node.call("GET", "/v1/cluster"))
-        self.assertGreaterEqual(status["applied"], self.record["applied"])
+        self.assertGreaterEqual(self.status()["applied"], self.record["applied"])
         self.assertGreater(self.ok(self.node.call("GET", f"{FROZEN}/queues/tail"))["size"], 0)
 
     def wait_complete(self, path, token=None):
@@ -126,6 +174,12 @@ class SampleTest(ClusterTest):
 
         task = wait_until(f"{path} ends", 90, ended)
         self.assertEqual(task["state"], "complete", task)
+
+    def wait_state(self, path, state):
+        """The state of a task that was deleted is None."""
+        wait_until(
+            f"{path} is {state}", 90, lambda: self.node.call("GET", path).body.get("state") == state
+        )
 
     def output(self, task, kind):
         """Waits for a task of the active project, and returns its `log` or its `result`."""
@@ -160,10 +214,10 @@ class SampleTest(ClusterTest):
         self.assertLessEqual({"ready", "reserved", "delayed"}, seen)
 
     def check_everything(self, turn, version):
-        self.assertEqual(self.ok(self.node.call("GET", "/v1/cluster"))["cluster_version"], version)
+        self.assertEqual(self.status()["cluster_version"], version)
         # Before the reads, which then show that no retry was applied again.
         check_concurrently(self.check_retry, self.record["keyed"])
-        check_concurrently(lambda read: self.check_read(read, version), self.record["reads"])
+        check_concurrently(self.check_read, self.record["reads"])
         for path, digest in self.record["packages"].items():
             found = data_sample.download_sha256(self.node, path, self.record["token"])
             self.assertEqual(found, digest, path)
@@ -188,19 +242,18 @@ class SampleTest(ClusterTest):
         found = self.ok(self.node.call(*request))
         self.assertEqual(known_fields(found, keyed["response"]), keyed["response"], keyed)
 
-    def check_read(self, read, version):
+    def check_read(self, read):
         response = self.node.call("GET", read["path"])
         if read["path"] == "/v1/pools" and "unserved" not in json.dumps(read):
             # Up to 0.2.0, the list omitted a pool that had only waiting tasks.
             self.assertEqual(response.body["pools"].pop()["name"], "unserved")
         if read["path"] == FROZEN and "short_keys" in read["body"]["usage"]:
-            now_ms = self.ok(self.node.call("GET", "/v1/cluster"))["log_time_ms"]
-            if now_ms >= FROZEN_AT_MS + SHORT_KEY_LIFE_MS:
+            if self.status()["log_time_ms"] >= FROZEN_AT_MS + SHORT_KEY_LIFE_MS:
                 # On a slow machine, these keys begin to expire before the test ends.
                 response.body["usage"]["short_keys"] = read["body"]["usage"]["short_keys"]
         recorded = read["body"]
-        if version >= 5:
-            # A history count that was never set now follows the history's bytes.
+        if self.version < 5:
+            # Since the upgrade, a history count that was never set follows the history's bytes.
             default, raised = '"history_tasks_max": 100000,', '"history_tasks_max": 4194304,'
             recorded = json.loads(json.dumps(recorded).replace(default, raised))
         found = (response.status, known_fields(response.body, recorded))
@@ -270,18 +323,8 @@ class Format1Test(SampleTest):
     def test_the_data_is_intact(self):
         self.check_data()
 
-    def test_a_result_is_dropped_until_the_upgrade(self):
-        def run():
-            tasks = {"tasks": [{"code": "result"}]}
-            path = f"/tasks/{self.active('POST', '/tasks', tasks)['ids'][0]}?wait_ms=30000"
-            task = self.active("GET", path)
-            return task["state"], task.get("result_bytes")
-
-        self.open_data()
-        self.active("PUT", "/codes/result", {"command": 'echo a > "$RESULT_FILE"'})
-        self.assertEqual(run(), ("complete", None))
-        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
-        self.assertEqual(run(), ("complete", 2))
+    def test_the_backup_is_intact(self):
+        self.check_backup("../format-1-backup/data.backup")
 
 
 class Format2Test(SampleTest):
@@ -293,24 +336,6 @@ class Format2Test(SampleTest):
     @pytest.mark.slow
     def test_the_backup_is_intact(self):
         self.check_backup("data.backup")
-
-    def test_redrives_work_and_are_audited_before_the_upgrade(self):
-        self.open_data()
-        self.create_project("moves")
-
-        def call(method, path, body=None):
-            return self.node.call(method, f"/v1/projects/moves/{path}", body)
-
-        for queue in "dead", "work":
-            self.ok(call("POST", f"queues/{queue}/messages", {"messages": [{"body": "x"}]}))
-        self.ok(call("POST", "queues/dead/redrive", {"to": "work"}))
-        self.assertEqual(self.ok(call("GET", "audit"))["records"][0]["action"], "redrive")
-        self.assertEqual(call("POST", "queues/dead/moves", {"source": "work"}).status, 409)
-        self.assertTrue(self.ok(call("POST", "queues/work/moves", {}))["strict"])
-        waited = self.cli("queue", "move", "wait", "work", "--project", "moves", status=1)
-        self.assertIn("stopped at a message: no source queue", waited.stdout)
-        self.cli("cluster", "upgrade", status=0)
-        self.assertFalse(self.ok(call("POST", "queues/work/moves", {}))["strict"])
 
 
 class Format3Test(SampleTest):
@@ -341,3 +366,59 @@ class Format4Test(SampleTest):
     @pytest.mark.slow
     def test_the_encrypted_backup_is_intact(self):
         self.check_encrypted_backup()
+
+
+class Format5Test(SampleTest):
+    version = 5
+
+    def test_the_data_is_intact(self):
+        self.check_data()
+
+    @pytest.mark.slow
+    def test_the_backup_is_intact(self):
+        self.check_backup("data.backup")
+
+    @pytest.mark.slow
+    def test_the_encrypted_backup_is_intact(self):
+        self.check_encrypted_backup()
+
+
+class SmallSamplesTest(OldDataTest):
+    """The samples without an `api.json`, whose waiting work consists of messages."""
+
+    def reserve_all(self):
+        """Returns the bodies of the available messages of every project."""
+        bodies = []
+        for project in self.ok(self.node.call("GET", "/v1/projects"))["projects"]:
+            queues = f"/v1/projects/{project['id']}/queues"
+            for queue in self.ok(self.node.call("GET", queues))["queues"]:
+                path, take = f"{queues}/{queue['name']}/reservations", {"count": 100}
+                messages = self.ok(self.node.call("POST", path, take))["messages"]
+                bodies += [message["body"] for message in messages]
+        return bodies
+
+    def check_backup_of_two_groups(self, directory, *options):
+        backup = data_sample.TESTS / "compat" / directory / "sample.backup"
+        manifest = json.loads(bessemer("backup", "verify", backup, "--json", *options).stdout)
+        [self.node] = self.create_nodes(1, groups=2)
+        data_sample.set_clock(self.node, manifest["created_at_ms"] + 60_000)
+        self.restore(backup, *options)
+        self.assertEqual(self.status()["cluster_version"], OLDEST_SERVED_VERSION)
+        self.assertEqual(self.reserve_all(), ["a message in the sample"])
+
+    def test_a_backup_of_two_groups_serves_its_message(self):
+        self.check_backup_of_two_groups("backup-1")
+
+    def test_an_encrypted_backup_of_two_groups_serves_its_message(self):
+        self.check_backup_of_two_groups("backup-2", "--identity", data_sample.IDENTITY)
+
+    def test_the_earliest_data_serves_its_messages_after_the_upgrade(self):
+        sample = data_sample.TESTS / "compat/v0.1.0"
+        [self.node] = self.create_nodes(1, cluster_id="dev-63b8df5d")
+        execute("tar", "-xzf", sample / "data.tar.gz", "-C", self.node.directory)
+        # Log time never decreases, so with an earlier clock no message expires.
+        data_sample.set_clock(self.node, FROZEN_AT_MS)
+        stored = (sample / "data.txt").read_text()
+        self.start_and_upgrade(1, int(re.search(r"^log from \d+ to (\d+)", stored, re.M)[1]))
+        bodies = re.findall(r"^message \d+ (.*)", stored, re.M)
+        self.assertLessEqual(set(bodies), set(self.reserve_all()))
