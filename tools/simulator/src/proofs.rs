@@ -13,7 +13,7 @@ use crate::world::state::StateCounters;
 pub type Proofs = BTreeMap<&'static str, u64>;
 
 /// What runs of so many seeds in a row as there are faults show for certain: each is in one's plan.
-const CERTAIN: [&str; 38] = [
+const CERTAIN: [&str; 39] = [
     "answers lost",
     "bits flipped",
     "checkpoints",
@@ -50,6 +50,7 @@ const CERTAIN: [&str; 38] = [
     "streams reset",
     "syncs failed",
     "terms with a leader",
+    "upgrades in busy entries",
     "wall clocks off",
     "writes lost with power",
 ];
@@ -271,5 +272,6 @@ pub fn of_history(history: &History) -> Proofs {
         // The first is none, before a node knows any; the second is the one it begins with.
         ("memberships changed", (memberships.len() as u64).saturating_sub(2)),
         ("requests sent again", again),
+        ("upgrades in busy entries", crate::upgrade::in_busy_entries(&history.applied)),
     ])
 }

@@ -376,6 +376,13 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         end.mishaps.blame(Kind::Beyond, format!("not ready after {READY_WITHIN:?}"));
         return;
     }
+    if plan.starting_version() < ClusterVersion::NEWEST {
+        let set_up = Box::pin(crate::upgrade::busy::set_up(&workload, &mut set_up_rng));
+        if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no upgrade projects after {READY_WITHIN:?}"));
+            return;
+        }
+    }
     // Its own stream, so that runs without it draw the same numbers as ever.
     let mut security_rng = Rng::new(plan.seed ^ 0x006c_6564_6765);
     if plan.security {
@@ -480,6 +487,12 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let clean_up = Box::pin(operator::clean_up(&workload, &mut rng));
         if SimRuntime::timeout(limit.saturating_sub(sim.now()), clean_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, "the operator's project is not deleted");
+        }
+    }
+    if plan.starting_version() < ClusterVersion::NEWEST {
+        let clean_up = Box::pin(crate::upgrade::busy::clean_up(&workload, &mut rng));
+        if SimRuntime::timeout(limit.saturating_sub(sim.now()), clean_up).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, "the upgrade's projects are not deleted");
         }
     }
     if workload::drain(&workload, &mut rng, limit).await {

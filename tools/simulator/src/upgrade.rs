@@ -3,9 +3,12 @@
 //! Not here: checks. A node stops if the version is raised above what its program supports, which
 //! fails the run, and the oracle replays the log across the change of version.
 
+pub(crate) mod busy;
+
 use std::time::Duration;
 
-use bessemer_model::ClusterVersion;
+use bessemer_history::event::Applied;
+use bessemer_model::{ClusterCommand, ClusterVersion, Command};
 use bessemer_service::Caller;
 
 use crate::cluster::{Cluster, Death};
@@ -44,8 +47,12 @@ pub async fn run(cluster: Cluster, until: Duration, mut rng: Rng) {
             cluster.sim.sleep(Duration::from_millis(rng.below(1_000))).await;
         }
         let Some(door) = cluster.doors.door(cluster.doors.any(&mut rng)) else { continue };
+        let (is_busy, rng) = (old.is_empty() && rng.chance(800_000), rng.fork());
         let upgrade = cluster.doors.call(door, UPGRADE_TIMEOUT, |node| {
-            Box::pin(async move { node.service().upgrade_cluster(Caller::admin()).await })
+            Box::pin(async move {
+                let upgrade = node.service().upgrade_cluster(Caller::admin());
+                if is_busy { busy::surround(&node, upgrade, rng).await } else { upgrade.await }
+            })
         });
         let result = upgrade.await;
         cluster.sim.note(format_args!("upgrade: {result:?}"));
@@ -53,4 +60,13 @@ pub async fn run(cluster: Cluster, until: Duration, mut rng: Rng) {
             return;
         }
     }
+}
+
+/// Counts the upgrades in `log` that have a node's command before and after them in their entry.
+pub fn in_busy_entries(log: &[Applied]) -> u64 {
+    let is_busy = |three: &&[Applied]| {
+        matches!(three[1].request.command, Command::Cluster(ClusterCommand::Upgrade { .. }))
+            && three.iter().all(|one| one.index == three[1].index && one.lane.is_some())
+    };
+    log.windows(3).filter(is_busy).count() as u64
 }
