@@ -19,7 +19,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::pool::standing::Pools;
-use crate::read_queues::ready_queues;
+use crate::read_queues::{ReadyQueue, ready_queues};
 use crate::read_waiting::{
     Competitor, WaitingTask, settings_of, startable_code, unavailable_nodes,
 };
@@ -73,6 +73,24 @@ pub(crate) fn run(state: &mut State) -> Result<Vec<(Assignment, u32)>, Fault> {
         Err(Stop::Fault(fault)) => return Err(fault),
     }
     Ok(round.assigned)
+}
+
+/// Reads the queues that have a trigger and a ready message.
+///
+/// In the entry that upgrades to cluster version 5 or later, this read misses the queue rows that
+/// were saved before the upgrade, so it can contradict the indexes. Only then are those rows
+/// encoded. Release 0.5.0 stopped at such a contradiction, but otherwise acted on the outdated rows,
+/// and its hash chain records both that decision and the order of the writes. Encoding them at the
+/// upgrade would therefore change how its logs replay. Real corruption fails the second read too.
+fn triggered_queues(state: &mut State) -> Result<Vec<ReadyQueue>, Fault> {
+    let read = |state: &State| Ok(ready_queues(&state.rows, &[], QUEUES_MAX, 1)?.0);
+    match read(state) {
+        Err(Fault::Corrupt { .. }) => {
+            state.finish();
+            read(state)
+        }
+        result => result,
+    }
 }
 
 enum Stop {
@@ -290,7 +308,7 @@ impl Round {
         let count_max = if self.lines.is_empty() { 0 } else { QUEUES_MAX };
         let count = state.rows.list(Table::Index, b"q", &end_of(b"q"), count_max + 1)?.len();
         within(count, count_max)?;
-        for queue in ready_queues(&state.rows, &[], QUEUES_MAX, 1)?.0 {
+        for queue in triggered_queues(state)? {
             let code = self.open(state, queue.code)?;
             let takers = self.takers(state, &code, &queue.pool)?;
             self.defer(&code, &takers);

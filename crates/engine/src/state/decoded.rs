@@ -69,7 +69,7 @@ pub(crate) enum Visibility {
     /// Every read does, and a write of bytes under its key replaces it.
     All,
     /// Only `Decoded::find` does. This is the rule of cluster versions up to 4, which keep only
-    /// projects and queues decoded.
+    /// projects and queues decoded. An upgrade later in the entry does not make the row visible.
     Typed,
 }
 

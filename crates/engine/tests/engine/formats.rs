@@ -24,7 +24,7 @@ const LOG_BYTES_MAX: usize = 8 << 10;
 /// Rows of different lengths that are kept of each kind.
 const ROWS_PER_KIND_MAX: usize = 6;
 
-type Log = Vec<Vec<u8>>;
+pub type Log = Vec<Vec<u8>>;
 
 /// The log of every story in the transcripts.
 fn record() -> Vec<Log> {
@@ -90,7 +90,7 @@ fn read_log(lines: &str) -> Log {
     lines.lines().map(|line| bytes_of(line.split(' ').next().unwrap())).collect()
 }
 
-fn read_logs(version: u32) -> Vec<Log> {
+pub fn read_logs(version: u32) -> Vec<Log> {
     let text = fs::read_to_string(directory(version).join("entries.txt")).unwrap();
     text.split("\n\n").map(read_log).collect()
 }

@@ -5,6 +5,7 @@
 mod activity;
 mod applications;
 mod budget;
+mod busy_upgrades;
 mod caches;
 mod compat;
 mod decoder;
