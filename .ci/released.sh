@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # This checkout beside the last release: ./dev upgrade-test. Sourced by ./dev.
 
-RELEASED_COMMIT=9b7e0d62573c84982c487cc51d2ba1566b72946c # 0.4.0
+RELEASED_COMMIT=b941788cfc9e946d9253d48520634b86aec10baf # 0.5.0
 RELEASED_DIR=$CACHE/released
 RELEASED=$RELEASED_DIR/bessemer-${RELEASED_COMMIT:0:8}
 OPTIONS=()

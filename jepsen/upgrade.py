@@ -1,9 +1,9 @@
 """Rolls three nodes from the last release to this checkout, back, and forward again under load.
 
 Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues,
-chains, warm handlers, task limits, groups, durable steps and concurrent instances all the time, and
-`check.py` checks their history. The CLI, the dedicated runners and a `bessemer worker` stay on the
-release. An application that the release deployed runs on the nodes.
+chains, warm handlers, task limits, groups, durable steps, concurrent instances and graces all the
+time, and `check.py` checks their history. The CLI, the dedicated runners and a `bessemer worker`
+stay on the release. An application that the release deployed runs on the nodes.
 
 At every stage, all nodes must have the same hash chain. `cluster upgrade` must be refused while a
 member runs the release, and succeed at the end. After that the release must refuse a data directory
@@ -37,7 +37,7 @@ from workloads.released import ReleasedRunner
 from workloads.released_worker import ReleasedWorker
 
 WORKLOADS = ("ordering-keys", "transfers", "tasks", "streams", "fifo", "priorities", "push")
-WORKLOADS += ("flow", "handlers", "steps", "concurrent")
+WORKLOADS += ("flow", "handlers", "steps", "concurrent", "graces")
 
 
 class Violation(clusters.Failed):

@@ -1,9 +1,9 @@
 """The CLI of the last release works against this server, and gets what its own server sends.
 
 The same commands run against both servers. Each must have the same exit code, and every field of
-the released server's JSON must be there with the same type. In the other direction, this CLI's
-`doctor` examines a released server, its `backup create` writes what the release can verify, and
-its bulk actions fall back or refuse.
+the released server's JSON must be there with the same type. In the other direction, this CLI runs
+the same commands against a released server, its `doctor` examines that server, and its
+`backup create` writes what the release can verify.
 """
 
 import argparse
@@ -92,18 +92,18 @@ egress list
 stats
 usage
 attention
-"""
-SINCE_0_3_0 = """\
 code limits hello --key-concurrency 2 --rate 100/s
 task submit hello --key acme --unique once --delay-secs 3600
 code dependents hello
 task group list
 task cancel --all --code hello
+task retry --all --code hello --state cancelled
 queue explain events.fifo
+queue post dead letter
+queue create retried
+queue redrive dead --to retried
 app list
 token sign-ins
-"""
-SINCE_0_4_0 = """\
 task submit hello --reference order-1 --once order-1 | task=id
 task wait {task}
 task reference get order-1
@@ -123,21 +123,37 @@ notify list
 notify unmute oncall
 notify test oncall
 notify remove oncall
+notify add pager --url {receiver} --format teams
+limit set api --rate 100/s --key-concurrency 2
+code upload mail --command true --disconnect-grace-secs 300
+code limits mail --limit api --max-unfinished 10 --keep-successes 1h --keep-failures 30d
+limit key api acme --concurrency 20
+limit key api
+code key mail acme --concurrency 5
+code key mail
+limit pause api
+task submit mail --key acme | task=id
+task explain {task}
+limit list
+limit show api
+limit resume api
+task wait {task}
+task history
+task delete --all --key acme --code mail --dry-run
+task delete {task} --yes
+task info {task}
+code limits mail --limit none
+limit delete api --yes
+task submit later --accept-unknown
+project quota {project} --tasks-max 1000 --workers-max 10
+token create --allow erase:mail --allow limit:api --name support
+app versions
+app pause-version v1 --app shop
 """
+# A command, its exit code, its output and its standard error.
+Result = tuple[str, int, object, str]
 # A token has one of these, depending on whether its use has been reported yet.
 VARYING = {"last_used_at_ms", "unused_since_ms"}
-
-
-def release_of(program: pathlib.Path) -> tuple[int, int]:
-    """The major and minor version."""
-    major, minor, _ = clusters.execute(program, "--version").stdout.split()[1].split(".", 2)
-    return int(major), int(minor)
-
-
-def commands_of(cli: pathlib.Path) -> list[str]:
-    texts = {(0, 2): COMMANDS, (0, 3): SINCE_0_3_0, (0, 4): SINCE_0_4_0}
-    release = release_of(cli)
-    return "".join(text for since, text in texts.items() if since <= release).strip().splitlines()
 
 
 def missing(expected, found, path=""):
@@ -165,7 +181,7 @@ def run_all(cli, server, directory):
     with Receiver() as receiver, cluster:
         values = {"receiver": receiver.url()}
         (directory / "hello.sh").write_text('echo "hello, $(cat "$PAYLOAD_FILE")"\n')
-        for line in commands_of(cli):
+        for line in COMMANDS.strip().splitlines():
             command, _, kept = line.partition(" | ")
             words = [cli, *command.format(**values).split(), "--dir", directory, "--json"]
             options = {"cwd": directory, "env": clusters.own_environment(), "timeout": 60}
@@ -194,29 +210,21 @@ def operator_failures(cli, server, directory):
     return [done for done in results if done.returncode != 0]
 
 
-def bulk_failures(cli: pathlib.Path, server: pathlib.Path, directory: pathlib.Path) -> list[str]:
-    """A server of 0.2.0 has no bulk retry, and would ignore the source of a redrive."""
-
-    def run(command: str, status: int | None = 0) -> subprocess.CompletedProcess[str]:
-        return clusters.execute(cli, *command.split(), "--dir", directory, status=status)
-
-    with clusters.Cluster(server, directory, nodes=1, fresh=True, stable=True):
-        run("code upload job --command true")
-        run("code pause job")
-        for _ in range(2):
-            run(f"task cancel {run('task submit job').stdout}")
-        retries = [run("task retry --all --state cancelled").stdout for _ in range(2)]
-        waiting = json.loads(run("task list --state waiting --json").stdout)["tasks"]
-        run("queue create jobs")
-        run("queue post dead letter")
-        redrive = run("queue redrive dead --source jobs --to jobs", status=None)
-        left = json.loads(run("queue info dead --json").stdout)["size"]
-    failures = []
-    if retries != ["retried 2 tasks\n", "retried 0 tasks\n"] or len(waiting) != 2:
-        failures.append(f"task retry --all created {len(waiting)} tasks: {retries}")
-    status, text = (1, "too old") if release_of(server) < (0, 3) else (0, "ignored 1 message")
-    if redrive.returncode != status or text not in redrive.stdout + redrive.stderr or left != 1:
-        failures.append(f"redrive --source left {left} messages: {redrive}")
+def count_failures(name: str, expected_results: list[Result], results: list[Result]) -> int:
+    """Prints each command whose result differs from that of the release alone."""
+    failures = 0
+    for (command, code, expected, usage), (_, found_code, found, error) in zip(
+        expected_results, results, strict=True
+    ):
+        differences = missing(expected, found)
+        if code == 2:
+            differences.append(f"the release refuses the command: {usage}")
+        if code != found_code:
+            differences.append(f"exit code {found_code} instead of {code}: {error}")
+        if differences:
+            failures += 1
+            print(f"FAILED {command}: {', '.join(differences)}")
+    print(f"{name}: {failures} of {len(results)} commands failed")
     return failures
 
 
@@ -227,21 +235,10 @@ def main():
     options = parser.parse_args()
     old = run_all(options.released, options.released, options.dir / "old")
     new = run_all(options.released, options.binary, options.dir / "new")
-    failures = 0
-    for (command, code, expected, usage), (_, found_code, found, error) in zip(
-        old, new, strict=True
-    ):
-        differences = missing(expected, found)
-        if code == 2:
-            differences.append(f"the release refuses the command: {usage}")
-        if code != found_code:
-            differences.append(f"exit code {found_code} instead of {code}: {error}")
-        if differences:
-            failures += 1
-            print(f"FAILED {command}: {', '.join(differences)}")
-    print(f"released CLI: {failures} of {len(old)} commands failed")
+    failures = count_failures("released CLI, this server", old, new)
+    crossed = run_all(options.binary, options.released, options.dir / "crossed")
+    failures += count_failures("this CLI, released server", old, crossed)
     others = operator_failures(options.binary, options.released, options.dir / "operator")
-    others += bulk_failures(options.binary, options.released, options.dir / "bulk")
     for failure in others:
         print(f"FAILED against the released server: {failure}")
     sys.exit(1 if failures or others else 0)

@@ -1,8 +1,9 @@
 """A `bessemer worker` of the last release, with that release's SDK, which is never restarted.
 
-Each job has a reference, a payload above the limit of cluster version 3, a step, a sleep, a signal,
-child tasks and a retry. One further job stays suspended from before the first node is upgraded
-until the end. Only `upgrade.py` runs this workload. It reports violations in `lab.wrongs`.
+Each job has a reference, a large payload, a grace, a step, a sleep, a signal, a retry, and child
+tasks under a shared limit. From before the first node is upgraded until the end, one further job
+stays suspended, and a task from an outbox waits for its paused key. Only `upgrade.py` runs this
+workload. It reports violations in `lab.wrongs`.
 """
 
 import json
@@ -16,12 +17,19 @@ from testkit.receiver import Receiver
 from workloads import Workload
 from workloads.application import SDK, extract_released_sdk
 
-POOL, PADDING_BYTES = "released-worker", 100_000
+POOL, VERSION, PADDING_BYTES = "released-worker", "shop-1", 100_000
+OUTBOX_ROW = {
+    "key": "bessemer-outbox:held",
+    "tasks": [{"code": "worker_child", "payload": '{"args": [21]}', "key": "held"}],
+}
 SOURCE = """
 import os
 import bessemer
 
-@bessemer.task(pool="released-worker", retries=5, retry_delay=0.1)
+api = bessemer.Limit("api", max_concurrency=1, rate="50/s")
+options = {"pool": "released-worker", "retries": 5, "retry_delay": 0.1}
+
+@bessemer.task(disconnect_grace="5m", **options)
 def worker_job(number, padding):
     saved = bessemer.step("saved", lambda: bessemer.current().retry)
     approved = bessemer.wait_signal("approved")
@@ -31,7 +39,7 @@ def worker_job(number, padding):
         raise RuntimeError("the first try fails")
     return [saved, approved, children, len(padding), os.path.dirname(bessemer.__file__)]
 
-@bessemer.task(pool="released-worker", retries=5, retry_delay=0.1)
+@bessemer.task(limit=api, keep_successes="1h", **options)
 def worker_child(number):
     return 2 * number
 """
@@ -52,7 +60,7 @@ class ReleasedWorker(Workload):
         }
         program, self.log = pathlib.Path(self.lab.binary).absolute(), self.dir / "log"
         flags = "--processes=1", "--threads=2", f"--pools={POOL}", f"--python={sys.executable}"
-        command = "env", "-C", self.dir, program, "worker", "jobs", *flags
+        command = "env", "-C", self.dir, program, "worker", "jobs", f"--release={VERSION}", *flags
         self.worker = testkit.spawn(*command, log=self.log, env=env)
         self.at_end.callback(self.worker.wait, 90)
         self.at_end.callback(self.worker.kill)
@@ -63,6 +71,8 @@ class ReleasedWorker(Workload):
         self.completed = 0
         self.suspended = self.submit(0)
         self.wait("job 0 is suspended", lambda: "wait" in self.request("GET", self.suspended))
+        self.request("PATCH", "limits/api/key-settings", {"key": "held", "paused": True})
+        self.request("POST", "outbox/submits", {"submits": [OUTBOX_ROW]})
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         response = self.sure(method, f"{self.project}/{path}", body)
@@ -97,8 +107,9 @@ class ReleasedWorker(Workload):
         task = self.wait(f"job {number} ends on the released worker", last_try)
         result = self.sure("GET", f"{self.project}/tasks/{task['id']}/result").body
         sdk = str(self.dir.absolute() / SDK / "bessemer")
-        if result != [0, number, [2 * number, 2], PADDING_BYTES, sdk]:
-            state = f"{task['state']} ({task.get('message')})"
+        expected = [0, number, [2 * number, 2], PADDING_BYTES, sdk]
+        if (result, task.get("version")) != (expected, VERSION):
+            state = f"{task['state']} ({task.get('message')}) on version {task.get('version')}"
             self.lab.wrongs.append(f"job {number} of the released worker is {state}: {result}")
 
     def clients(self) -> list[Callable[[], None]]:
@@ -115,8 +126,23 @@ class ReleasedWorker(Workload):
         before = self.completed
         self.wait(f"job {before + 1} of the released worker ends", lambda: self.completed > before)
 
+    def release_held_task(self) -> None:
+        """Sends the outbox row again. Its only task must wait until key and version are resumed."""
+        self.request("POST", "outbox/submits", {"submits": [OUTBOX_ROW]})
+        self.command("app", "pause-version", VERSION)
+        self.wait("the released worker is paused", lambda: "is paused" in self.log.read_text())
+        tasks = self.request("GET", "tasks?code=worker_child&key=held")["tasks"]
+        if [task["state"] for task in tasks] != ["waiting"]:
+            self.lab.wrongs.append(f"the outbox row with a paused key has the tasks {tasks}")
+            return
+        self.request("PATCH", "limits/api/key-settings", {"key": "held", "paused": False})
+        self.command("app", "resume-version", VERSION)
+        path = f"tasks/{tasks[0]['id']}?wait_ms=2000"
+        self.wait(f"{path} completes", lambda: self.request("GET", path)["state"] == "complete")
+
     def settle(self) -> None:
         self.run_job()
+        self.release_held_task()
         self.complete(0, self.suspended)
         self.command("notify", "test", "released")
         if not any(json.loads(body)["type"] == "test" for body in self.receiver.bodies()):

@@ -21,7 +21,6 @@ from driver import Figures, ratio
 from loads import (
     BATCHED,
     LOADS,
-    SINGLE,
     Project,
     command,
     create_project,
@@ -30,10 +29,6 @@ from loads import (
     run_load,
 )
 
-# Relative to 0.3.0.
-SINGLE_TARGET = 1.30
-BATCHED_TARGET = 1.00
-ENTRY_CPU_TARGET = 0.60
 BESIDE_SMALL_TARGET = 0.85
 PACKAGE_BYTES = 60 << 20
 # Enough clients that a post never waits for its own client.
@@ -142,13 +137,12 @@ def table(rounds: dict[str, Figures]) -> driver.Table:
         return [format(statistics.median(side[label]), form) for side in (old, new)]
 
     rows = [["measurement", "released", "current", "current / released", "target"]]
-    for label, load in LOADS.items():
+    for label in LOADS:
         cells = [*medians(label, ",.0f"), ratio(new[label], old[label])]
-        share = SINGLE_TARGET if load.startswith(SINGLE) else BATCHED_TARGET
-        rows.append([f"{label}, messages/s", *cells, f"{share:.0%}"])
+        rows.append([f"{label}, messages/s", *cells, "100%"])
     for label in ("entry through leader", "entry through follower"):
         cells = [*medians(label, ".2f"), ratio(new[label], old[label])]
-        rows.append([f"CPU per small {label}, ms", *cells, f"at most {ENTRY_CPU_TARGET:.0%}"])
+        rows.append([f"CPU per small {label}, ms", *cells, "at most 100%"])
     if "busy alone" not in new:
         return rows
     kept = [ratio(side["busy beside small"], side["busy alone"]) for side in (old, new)]
