@@ -96,7 +96,7 @@ cmd_bench() {
   while [ $# -gt 0 ]; do
     case $1 in
       --binary=* | --released=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
-      --binary | --current) build=""; package_option --binary "${2:-}"; shift ;;
+      --binary) build=""; package_option --binary "${2:-}"; shift ;;
       --dist) build=build_dist ;;
       --released)
         [[ -n ${2:-} && " ${names[*]} " =~ \ (release|instructions|task_storage)\  ]] ||

@@ -152,7 +152,7 @@ tests_of_path() {
 
 cmd_test() {
   case "${1:-}" in
-    "" | --fast) no_arguments "${@:2}"; tests_quick ;;
+    "") no_arguments "${@:2}"; tests_quick ;;
     --all) no_arguments "${@:3}"; tests_all "${2:-}" ;;
     -*) wrong_usage "test takes --all, a crate or a path, not $1" ;;
     *) if is_crate "$1"; then tests_of_crate "$@"; else tests_of_path "$@"; fi ;;

@@ -158,20 +158,20 @@ class LongRunsTest(unittest.TestCase):
             with self.subTest(command):
                 self.assertEqual(self.shell(f"{FAKE_STEPS} main {command}", status=2), [])
 
-    def test_bench_and_its_aliases_select_the_binary_and_pass_options_on(self):
+    def test_bench_selects_the_binary_and_passes_options_on(self):
         stub = 'RELEASED=-; run_bench() { echo "${BINARY##*/} ${RELEASED##*/} ${*:2}"; }'
         for command, expected in {
             "bench tls --dist": ["dist - tls"],
             "bench release": ["optimized built-last release"],
             "bench release --released HEAD": ["optimized built-HEAD release"],
-            "bench-push --waiting 5": ["optimized - push --waiting 5"],
-            "bench-backup --binary dev": ["dev - backup"],
-            "bench-fleet --binary=dev --slots 1": ["dev - fleet --slots 1"],
-            "bench-console": ["optimized - console"],
-            "egress --bench": ["optimized - egress --bench"],
-            "hotspots": ["dist - hotspots"],
-            "peers --rounds 1": ["dist - peers --rounds 1"],
-            "compare --current dev --released .ci/run --secs 1": [
+            "bench push --waiting 5": ["optimized - push --waiting 5"],
+            "bench backup --binary dev": ["dev - backup"],
+            "bench fleet --binary=dev --slots 1": ["dev - fleet --slots 1"],
+            "bench console": ["optimized - console"],
+            "bench egress": ["optimized - egress"],
+            "bench hotspots": ["dist - hotspots"],
+            "bench peers --rounds 1": ["dist - peers --rounds 1"],
+            "bench release tls protocols --binary dev --released .ci/run --secs 1": [
                 f"dev run {name} --secs 1" for name in ("release", "tls", "protocols")
             ],
         }.items():
