@@ -1,6 +1,5 @@
-//! The build script: generates the modules `v1` and `latest` from `descriptors/`.
-//!
-//! `v1.bin` is the protocol of release 0.2.0 and never changes. `./dev fix` writes `latest.bin`.
+//! The build script: generates the module `latest` from `descriptors/latest.bin`, which `./dev fix`
+//! writes.
 
 mod setters;
 
@@ -10,77 +9,48 @@ use std::{env, fs};
 
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorSet, MethodDescriptorProto};
-use tonic_prost_build::{Builder, configure};
+use tonic_prost_build::configure;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const PACKAGE: &str = ".bessemer.v1.";
 
-/// Messages of `v1` that are `Eq` and `Hash` although prost does not derive that.
-const HASHABLE: [&str; 18] = [
-    "AlertRules",
-    "Delivery",
-    "Message",
-    "MessageMetadata",
-    "NewMessage",
-    "PushPatch",
-    "PushSettings",
-    "PutQueueRequest",
-    "Queue",
-    "QueuePatch",
-    "RunnerCapabilities",
-    "RunnerEgressPlan",
-    "RunnerEgressProject",
-    "RunnerEgressReport",
-    "RunnerJoinRequest",
-    "RunnerJoinResponse",
-    "Subscriber",
-    "Subscribers",
-];
-
 fn main() -> Result<()> {
     println!("cargo::rerun-if-changed=descriptors");
-    fs::write(out_dir()?.join("v1.rs"), v1()?)?;
-    Ok(fs::write(out_dir()?.join("latest.rs"), latest()?)?)
+    let set = FileDescriptorSet::decode(&*fs::read("descriptors/latest.bin")?)?;
+    let mut code = types(&set)? + &operations(&set)?;
+    code.extend(messages(&set).map(|message| setters::code(PACKAGE, message)));
+    Ok(fs::write(out_dir()?.join("latest.rs"), code)?)
 }
 
 fn out_dir() -> Result<PathBuf> {
     Ok(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?.into())
 }
 
-fn v1() -> Result<String> {
-    let set = FileDescriptorSet::decode(&*fs::read("descriptors/v1.bin")?)?;
-    let builder = HASHABLE.iter().fold(configure(), |builder, name| {
-        builder.message_attribute(format!("{PACKAGE}{name}"), "#[derive(Eq, Hash)]")
-    });
-    module(&set, builder.build_transport(false).codec_path("bessemer_wire_core::Codec"))
-}
-
-fn latest() -> Result<String> {
-    let set = FileDescriptorSet::decode(&*fs::read("descriptors/latest.bin")?)?;
-    let builder = configure().build_client(false).build_server(false);
-    let mut code = module(&set, builder.type_attribute(".", "#[non_exhaustive]"))?;
-    // prost derives these where the present fields allow it, and has no option to turn that off.
-    for derives in ["Copy, PartialEq, Eq, Hash", "Copy, PartialEq", "PartialEq, Eq, Hash"] {
-        code = code.replace(&format!("(Clone, {derives}, ::prost"), "(Clone, PartialEq, ::prost");
-    }
-    code.extend(messages(&set).map(|message| setters::code(PACKAGE, message)));
-    Ok(code)
-}
-
 fn messages(set: &FileDescriptorSet) -> impl Iterator<Item = &DescriptorProto> {
     set.file.iter().flat_map(|file| &file.message_type)
 }
 
-/// The code of prost and tonic, and the traits by which the client sends and converts messages.
-fn module(set: &FileDescriptorSet, builder: Builder) -> Result<String> {
-    builder.bytes(".").btree_map(".").compile_fds(set.clone())?;
+/// prost's code, without the properties that a new field or variant would take away.
+fn types(set: &FileDescriptorSet) -> Result<String> {
+    configure()
+        .build_client(false)
+        .build_server(false)
+        .type_attribute(".", "#[non_exhaustive]")
+        .bytes(".")
+        .btree_map(".")
+        .compile_fds(set.clone())?;
     let mut code = fs::read_to_string(out_dir()?.join("bessemer.v1.rs"))?;
-    for name in messages(set).map(|message| setters::type_path(message.name())) {
-        let wire = format!("type Wire = bessemer_wire_core::v1::{name};");
-        code += &format!("impl crate::convert::Mirror for {name} {{ {wire} }}\n");
+    // prost derives these where the present fields allow it, and has no option to turn that off.
+    for derives in ["Copy, PartialEq, Eq, Hash", "Copy, PartialEq", "PartialEq, Eq, Hash"] {
+        code = code.replace(&format!("(Clone, {derives}, ::prost"), "(Clone, PartialEq, ::prost");
     }
-    code += "use bessemer_wire_core::operation as op;\n";
+    Ok(code)
+}
+
+/// The traits by which the client sends each request.
+fn operations(set: &FileDescriptorSet) -> Result<String> {
+    let mut code = "use bessemer_wire_core::operation as op;\n".to_owned();
     let services = set.file.iter().flat_map(|file| &file.service);
     for method in services.flat_map(|service| &service.method) {
         let name = method.input_type().trim_start_matches(PACKAGE);

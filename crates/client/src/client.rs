@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_wire_core::operation::{ServerStreaming, Unary};
 use bytes::Bytes;
 
-use crate::convert::Mirror;
-use crate::v1::{PutCodeRequest, PutCodeResponse};
-use crate::{Error, Queue, Responses, Runner, latest};
+use crate::convert::transcode;
+use crate::latest::{PutCodeRequest, PutCodeResponse};
+use crate::{Error, Queue, Responses, ServerStreaming, Unary};
 
 /// A client of a cluster. Cheap to clone; clones share connections.
 ///
@@ -55,8 +54,8 @@ impl Client {
         Queue(self.0.queue(project, name))
     }
 
-    /// Sends any request of [`latest`] or [`v1`](crate::v1) that has one response, with failover
-    /// and retries.
+    /// Sends any request of [`latest`](crate::latest) that has one response, with failover and
+    /// retries.
     ///
     /// A write gets an idempotency key if it accepts one and has none. The few that accept none,
     /// such as pool and membership changes, are not retried after an unknown outcome. A request's
@@ -81,21 +80,7 @@ impl Client {
         put: PutCodeRequest,
         package: Bytes,
     ) -> Result<PutCodeResponse, Error> {
-        Ok(Mirror::from_wire(&self.0.upload_code(put.to_wire(), package).await?))
-    }
-
-    /// As [`upload_code`](Client::upload_code), with the types of [`latest`].
-    pub async fn upload_code_latest(
-        &self,
-        put: latest::PutCodeRequest,
-        package: Bytes,
-    ) -> Result<latest::PutCodeResponse, Error> {
-        Ok(Mirror::from_wire(&self.0.upload_code(put.to_wire(), package).await?))
-    }
-
-    /// Returns a client for the runner protocol. Requires a runner token.
-    pub fn runner(&self) -> Runner {
-        Runner(self.0.runner())
+        Ok(transcode(&self.0.upload_code(transcode(&put), package).await?))
     }
 }
 

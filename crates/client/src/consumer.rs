@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::convert::Mirror;
-use crate::{Error, MessageId, Settled, latest, v1};
+use crate::convert::transcode;
+use crate::{Error, MessageId, Settled, latest};
 
 const UNSETTLED: &str = "settling consumes the delivery";
 
@@ -30,7 +30,7 @@ impl Consumer {
             id: inner.id,
             body: std::mem::take(&mut inner.body),
             reserved_count: inner.reserved_count,
-            metadata: Mirror::from_wire(&inner.metadata),
+            metadata: transcode(&inner.metadata),
             inner: Some(inner),
         })
     }
@@ -43,17 +43,12 @@ pub struct Delivery {
     /// How many times the message has been reserved, starting at 1. A renewal by touch counts too.
     pub reserved_count: u32,
     /// Its attributes, times and dead-letter origin.
-    pub metadata: v1::MessageMetadata,
+    pub metadata: latest::MessageMetadata,
     /// Taken when it is settled.
     inner: Option<bessemer_client_core::Delivery>,
 }
 
 impl Delivery {
-    /// The metadata as it was received, including the fields that [`v1`] lacks.
-    pub fn metadata_latest(&self) -> latest::MessageMetadata {
-        Mirror::from_wire(&self.inner.as_ref().expect(UNSETTLED).metadata)
-    }
-
     /// Acknowledges the message, which deletes it. The ack is sent immediately, batched with
     /// others. Await the result to confirm it.
     pub fn ack(mut self) -> Settled {

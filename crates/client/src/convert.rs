@@ -1,48 +1,35 @@
-//! Conversions between the generated types of this crate and those of `bessemer-client-core`.
+//! Conversions between the types of `latest` and those of `bessemer-client-core`.
 
 use bessemer_wire_core::v1 as wire;
 
-use crate::{Envelope, Error, Message, latest, v1};
+use crate::{Envelope, Error, Message, latest};
 
-/// A message of `v1` or `latest`. It converts through its encoding, so the result is what a peer
-/// would receive: fields that the target lacks are dropped.
-pub(crate) trait Mirror: prost::Message + Default {
-    /// The same message in `bessemer-wire-core`.
-    type Wire: prost::Message + Default;
-
-    fn to_wire(&self) -> Self::Wire {
-        transcode(self)
-    }
-
-    fn from_wire(wire: &Self::Wire) -> Self {
-        transcode(wire)
-    }
+/// Converts a message of `latest` to the same message of `bessemer-wire-core`, or back. Both are
+/// generated from the same protos, so no field is lost.
+pub(crate) fn transcode<T: prost::Message + Default>(message: &impl prost::Message) -> T {
+    T::decode(bytes::Bytes::from(message.encode_to_vec())).expect("both have the same fields")
 }
 
-fn transcode<T: prost::Message + Default>(message: &impl prost::Message) -> T {
-    T::decode(bytes::Bytes::from(message.encode_to_vec())).expect("a field never changes its type")
-}
-
-impl From<Message> for v1::NewMessage {
-    fn from(message: Message) -> v1::NewMessage {
+impl From<Message> for latest::NewMessage {
+    fn from(message: Message) -> latest::NewMessage {
         Envelope::new(message).into()
     }
 }
 
-impl From<Envelope> for v1::NewMessage {
-    fn from(envelope: Envelope) -> v1::NewMessage {
-        v1::NewMessage::from_wire(&wire::NewMessage::from(envelope))
+impl From<Envelope> for latest::NewMessage {
+    fn from(envelope: Envelope) -> latest::NewMessage {
+        transcode(&wire::NewMessage::from(envelope))
     }
 }
 
 impl From<latest::NewMessage> for Envelope {
     fn from(message: latest::NewMessage) -> Envelope {
-        bessemer_client_core::envelope(message.to_wire())
+        bessemer_client_core::envelope(transcode(&message))
     }
 }
 
-impl From<v1::Problem> for Error {
-    fn from(problem: v1::Problem) -> Error {
-        problem.to_wire().into()
+impl From<latest::Problem> for Error {
+    fn from(problem: latest::Problem) -> Error {
+        transcode::<wire::Problem>(&problem).into()
     }
 }

@@ -6,8 +6,7 @@
 //!
 //! The module [`tasks`] defines, submits and runs background jobs.
 //!
-//! A program that compiles against one release compiles against all later ones: [`v1`] is frozen,
-//! and the types of [`latest`] are non-exhaustive.
+//! The module [`latest`] has the protocol's requests, responses and settings.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -48,28 +47,16 @@ mod consumer;
 mod convert;
 mod message;
 mod queue;
-mod runner;
 pub mod tasks;
-mod v1_json {
-    include!("../generated/v1_json.rs");
-}
 
 pub use bessemer_client_core::{
     Envelope, Error, Message, MessageId, Outcome, Producer, Receipt, Responses, Settled,
 };
+pub use bessemer_wire_core::operation::{Operation, ServerStreaming, Unary};
 pub use client::{Client, ClientBuilder};
 pub use consumer::{Consumer, Delivery};
 pub use message::Reserved;
 pub use queue::Queue;
-pub use runner::{Runner, RunnerLists, RunnerParts};
-
-/// Package `bessemer.v1` as of release 0.2.0, with tonic's client and server stubs. It never changes.
-///
-/// In a response, newer fields are dropped and a newer oneof case is `None`. A newer enum value
-/// stays in its `i32` field, for which the getter returns `Unspecified`.
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/v1.rs"));
-}
 
 /// Package `bessemer.v1` as of this release. Its types gain fields and variants, so they are
 /// non-exhaustive. Build a message from its default, with the `with_` methods or by assignment.

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::{Error, MessageId, Outcome, v1};
+use crate::{Error, MessageId, Outcome, latest};
 
 /// A reserved message.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Reserved {
     pub id: MessageId,
     pub body: Bytes,
@@ -13,18 +13,19 @@ pub struct Reserved {
     pub reserved_count: u32,
     /// Needed to ack, extend or release the message. `Queue::touch` replaces it.
     pub reservation_id: String,
+    /// Its attributes, times and dead-letter origin.
+    pub metadata: latest::MessageMetadata,
 }
 
 impl Reserved {
-    /// The metadata is apart because programs build and match `Reserved` with all of its fields.
-    pub(crate) fn read(message: v1::Message) -> Result<(Reserved, v1::MessageMetadata), Error> {
-        let reserved = Reserved {
+    pub(crate) fn read(message: latest::Message) -> Result<Reserved, Error> {
+        Ok(Reserved {
             id: message_id(&message.id)?,
             body: message.body.unwrap_or_default(),
             reserved_count: message.reserved_count,
             reservation_id: message.reservation_id.unwrap_or_default(),
-        };
-        Ok((reserved, message.metadata.unwrap_or_default()))
+            metadata: message.metadata.unwrap_or_default(),
+        })
     }
 }
 

@@ -6,12 +6,12 @@ use bessemer_client_core::milliseconds;
 use bessemer_wire_core::v1::PostMessagesRequest;
 use tokio::time::Instant;
 
-use crate::message::message_id;
-use crate::v1::{
+use crate::latest::{
     self, AckMessagesRequest, ClearQueueRequest, DeleteQueueRequest, ExtendMessageRequest,
     GetQueueRequest, PeekMessagesRequest, PutQueueRequest, QueuePatch, ReleaseMessageRequest,
     ReserveMessagesRequest, TouchMessageRequest,
 };
+use crate::message::message_id;
 use crate::{Consumer, Envelope, Error, MessageId, Producer, Reserved};
 
 /// Source: the server's bound of a wait.
@@ -26,9 +26,8 @@ impl Queue {
     /// error instead of being retried.
     ///
     /// This saves the server one row per call. It is not needed to stay within a quota: generated
-    /// keys are retained for 5 minutes and do not count towards it. The exceptions are a cluster at
-    /// version 1 and a client that retries for more than 2 minutes, whose keys are retained for 24
-    /// hours.
+    /// keys are retained for 5 minutes and do not count towards it. The exception is a client that
+    /// retries for more than 2 minutes, whose keys are retained for 24 hours.
     pub fn without_keys(self) -> Queue {
         Queue(self.0.without_keys())
     }
@@ -41,7 +40,7 @@ impl Queue {
     ) -> Result<Vec<MessageId>, Error> {
         let messages = messages.into_iter().map(|message| message.into().into()).collect();
         let (project, queue) = self.0.names();
-        // The wire type, because an envelope may have fields that `v1` lacks.
+        // The wire type, because an envelope holds one and so needs no conversion.
         let body = PostMessagesRequest { project, queue, messages, ..Default::default() };
         let posted = self.0.call(body).await?;
         posted.ids.iter().map(|id| message_id(id)).collect()
@@ -51,15 +50,6 @@ impl Queue {
     /// to `wait` (at most 30 s) for the first. Uses no idempotency key: the server undoes a reserve
     /// whose response is lost.
     pub async fn reserve(&self, count: u32, wait: Duration) -> Result<Vec<Reserved>, Error> {
-        self.reserve_with_metadata(count, wait).await.map(without_metadata)
-    }
-
-    /// As [`reserve`](Queue::reserve), with each message's attributes, times and dead-letter origin.
-    pub async fn reserve_with_metadata(
-        &self,
-        count: u32,
-        wait: Duration,
-    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
         let began = Instant::now();
         let build = || {
             let (project, queue) = self.0.names();
@@ -75,7 +65,7 @@ impl Queue {
 
     /// Deletes up to 100 reserved messages atomically. Returns how many of them still existed.
     pub async fn ack(&self, messages: &[Reserved]) -> Result<u32, Error> {
-        let handle = |message: &Reserved| v1::Handle {
+        let handle = |message: &Reserved| latest::Handle {
             id: message.id.to_string(),
             reservation_id: Some(message.reservation_id.clone()),
         };
@@ -101,7 +91,7 @@ impl Queue {
     }
 
     /// Moves the deadline of a reservation to `timeout` (1 s to 24 h) from now. Unlike `touch`, it
-    /// does not count as a delivery. Refused with `UpgradeRequired` at cluster version 1.
+    /// does not count as a delivery.
     pub async fn extend(&self, message: &Reserved, timeout: Duration) -> Result<(), Error> {
         let (project, queue) = self.0.names();
         let body = ExtendMessageRequest {
@@ -131,10 +121,10 @@ impl Queue {
     }
 
     /// Sets a reserved message aside, with a new priority if one is given. Until it is kicked, it
-    /// is not delivered and does not expire. Needs cluster version 2, as do kicks and pauses.
+    /// is not delivered and does not expire.
     pub async fn bury(&self, message: &Reserved, priority: Option<u32>) -> Result<(), Error> {
         let (project, queue) = self.0.names();
-        let body = v1::BuryMessageRequest {
+        let body = latest::BuryMessageRequest {
             project,
             queue,
             message: message.id.to_string(),
@@ -146,12 +136,10 @@ impl Queue {
     }
 
     /// Returns the first `count` (1 to 100) buried messages, in the order of their burial.
-    pub async fn peek_buried(
-        &self,
-        count: u32,
-    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
+    pub async fn peek_buried(&self, count: u32) -> Result<Vec<Reserved>, Error> {
         let (project, queue) = self.0.names();
-        let body = v1::ListBuriedRequest { project, queue, per_page: count, ..Default::default() };
+        let body =
+            latest::ListBuriedRequest { project, queue, per_page: count, ..Default::default() };
         let seen = self.0.call(body).await?;
         seen.messages.into_iter().map(Reserved::read).collect()
     }
@@ -161,7 +149,8 @@ impl Queue {
     pub async fn kick(&self, count: u32) -> Result<u32, Error> {
         let (project, queue) = self.0.names();
         let (count, delayed) = (Some(count), false);
-        let body = v1::KickMessagesRequest { project, queue, count, delayed, ..Default::default() };
+        let body =
+            latest::KickMessagesRequest { project, queue, count, delayed, ..Default::default() };
         Ok(self.0.call(body).await?.kicked)
     }
 
@@ -169,7 +158,7 @@ impl Queue {
     pub async fn kick_message(&self, id: MessageId) -> Result<(), Error> {
         let (project, queue) = self.0.names();
         let message = id.to_string();
-        let body = v1::KickMessageRequest { project, queue, message, ..Default::default() };
+        let body = latest::KickMessageRequest { project, queue, message, ..Default::default() };
         self.0.call(body).await.map(|_| ())
     }
 
@@ -178,27 +167,19 @@ impl Queue {
     pub async fn pause(&self, duration: Option<Duration>) -> Result<(), Error> {
         let (project, queue) = self.0.names();
         let duration_ms = duration.map(milliseconds);
-        let body = v1::PauseQueueRequest { project, queue, duration_ms, ..Default::default() };
+        let body = latest::PauseQueueRequest { project, queue, duration_ms, ..Default::default() };
         self.0.call(body).await.map(|_| ())
     }
 
     /// Ends the queue's pause, if it has one.
     pub async fn resume(&self) -> Result<(), Error> {
         let (project, queue) = self.0.names();
-        let body = v1::ResumeQueueRequest { project, queue, ..Default::default() };
+        let body = latest::ResumeQueueRequest { project, queue, ..Default::default() };
         self.0.call(body).await.map(|_| ())
     }
 
     /// Returns the next `count` (1 to 100) available messages without reserving them.
     pub async fn peek(&self, count: u32) -> Result<Vec<Reserved>, Error> {
-        self.peek_with_metadata(count).await.map(without_metadata)
-    }
-
-    /// As [`peek`](Queue::peek), with each message's attributes, times and dead-letter origin.
-    pub async fn peek_with_metadata(
-        &self,
-        count: u32,
-    ) -> Result<Vec<(Reserved, v1::MessageMetadata)>, Error> {
         let (project, queue) = self.0.names();
         let body = PeekMessagesRequest { project, queue, count, stale: false };
         let seen = self.0.call(body).await?;
@@ -206,13 +187,13 @@ impl Queue {
     }
 
     /// The queue's settings and counts.
-    pub async fn info(&self) -> Result<v1::Queue, Error> {
+    pub async fn info(&self) -> Result<latest::Queue, Error> {
         let (project, queue) = self.0.names();
         self.0.call(GetQueueRequest { project, queue, stale: false }).await
     }
 
     /// Creates the queue, or changes the given settings of it.
-    pub async fn put(&self, settings: QueuePatch) -> Result<v1::Queue, Error> {
+    pub async fn put(&self, settings: QueuePatch) -> Result<latest::Queue, Error> {
         let (project, queue) = self.0.names();
         let settings = Some(settings);
         let body = PutQueueRequest { project, queue, settings, ..Default::default() };
@@ -247,8 +228,4 @@ impl Queue {
     pub fn consumer(&self, window: u32) -> Consumer {
         Consumer(self.0.consumer(window))
     }
-}
-
-fn without_metadata(messages: Vec<(Reserved, v1::MessageMetadata)>) -> Vec<Reserved> {
-    messages.into_iter().map(|(message, _)| message).collect()
 }

@@ -2,8 +2,6 @@
 //!
 //! Everything in `generated/` is written from `proto/` by `tests/generate`, which also checks that
 //! it is current. Not here: I/O, and what an operation does.
-//!
-//! `bessemer-wire` re-exports all but `v1` and `diff`, so the other public items may only grow.
 
 mod codec;
 pub mod diff;

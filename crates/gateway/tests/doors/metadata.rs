@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_client::{Client, Envelope, Message};
+use bessemer_client::{Client, Envelope};
 use bessemer_harness::ADMIN;
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ async fn the_rust_client_sends_and_receives_a_trace_context() {
     queue.post([Envelope::new("a").traceparent(parent).tracestate("a=b")]).await.unwrap();
     let refused = queue.post([Envelope::new("b").traceparent("invalid")]).await.unwrap_err();
     assert_eq!(&*refused.code, "RequestMalformed");
-    let found = queue.peek_with_metadata(1).await.unwrap().remove(0).1;
+    let found = queue.peek(1).await.unwrap().remove(0).metadata;
     assert_eq!(found.traceparent.as_deref(), Some(parent));
     assert_eq!(found.tracestate.as_deref(), Some("a=b"));
 }
@@ -88,16 +88,13 @@ async fn the_rust_client_sends_and_receives_a_trace_context() {
 async fn the_rust_client_sends_and_receives_attributes() {
     let server = Server::start().await;
     let queue = Client::new([format!("http://{}", server.http)], ADMIN).unwrap().queue("p", "q");
-    // Programs written for the first release name every field.
-    let plain =
-        Message { body: "a".into(), delay: Duration::ZERO, expiration: None, ordering_key: None };
-    let envelope = Envelope::new(plain).attribute("k", "v").push_header("X-A", "1");
+    let envelope = Envelope::new("a").attribute("k", "v").push_header("X-A", "1");
     queue.post([envelope.clone()]).await.unwrap();
     queue.producer().send(envelope.typed_attribute("k", "Binary", vec![0xff])).await.await.unwrap();
 
-    let peeked = queue.peek_with_metadata(1).await.unwrap().remove(0).1;
+    let peeked = queue.peek(1).await.unwrap().remove(0).metadata;
     assert_eq!((&peeked.attributes["k"].value[..], &*peeked.push_headers["X-A"]), (&b"v"[..], "1"));
-    let reserved = queue.reserve_with_metadata(1, Duration::ZERO).await.unwrap().remove(0).1;
+    let reserved = queue.reserve(1, Duration::ZERO).await.unwrap().remove(0).metadata;
     assert_eq!(
         (reserved.attributes, reserved.first_delivered_at_ms),
         (peeked.attributes, Some(NOW))

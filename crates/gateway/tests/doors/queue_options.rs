@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use bessemer_client::{Client, Envelope, Message, Queue, v1};
+use bessemer_client::{Client, Envelope, Message, Queue, latest};
 use bessemer_harness::ADMIN;
 use serde_json::{Value, json};
 
@@ -232,7 +232,7 @@ async fn the_rust_client_prioritizes_buries_kicks_and_pauses() {
     let server = Server::start().await;
     let queue = grpc_queue(&server);
     let tags = [("team".to_owned(), "billing".to_owned())];
-    let patch = v1::QueuePatch { tags: tags.clone().into(), ..Default::default() };
+    let patch = latest::QueuePatch::default().with_tags(tags.clone());
     queue.put(patch).await.expect("created");
     let urgent = Envelope::new("urgent").priority(1).timeout(Duration::from_secs(9)).never_expire();
     let ids = queue.post([Envelope::new("plain"), urgent]).await.expect("posted");
@@ -240,7 +240,7 @@ async fn the_rust_client_prioritizes_buries_kicks_and_pauses() {
     assert_eq!(held[0].id, ids[1]);
 
     queue.bury(&held[0], Some(7)).await.expect("buried");
-    let (_, metadata) = queue.peek_buried(10).await.expect("listed").remove(0);
+    let metadata = queue.peek_buried(10).await.expect("listed").remove(0).metadata;
     assert_eq!((metadata.priority, metadata.timeout_ms), (Some(7), Some(9_000)));
     assert_eq!(queue.kick(10).await.expect("kicked"), 1);
     let later = Message { delay: Duration::from_secs(60), ..Message::from("later") };

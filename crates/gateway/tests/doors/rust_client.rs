@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_client::{Client, Message, Outcome, latest, v1};
+use bessemer_client::{Client, Message, Outcome, latest};
 use bessemer_gateway::HttpOptions;
 use bessemer_harness::ADMIN;
 use bessemer_model::{Failure, NotDone, Quota};
@@ -44,51 +44,44 @@ async fn one_call_at_a_time() {
 async fn any_operation_is_called_by_its_request() {
     let server = Server::start().await;
     let (client, zip) = (client(&[&server]), crate::uploads::zip_of(300_000));
-    let (project, code) = ("p".to_owned(), "c".to_owned());
-    let settings = Some(v1::CodeSettings { command: "true".into(), ..Default::default() });
-    let put = v1::PutCodeRequest {
-        project: project.clone(),
-        code: code.clone(),
-        settings,
-        ..Default::default()
-    };
+    let settings = latest::CodeSettings::default().with_command("true");
+    let put =
+        latest::PutCodeRequest::default().with_project("p").with_code("c").with_settings(settings);
     assert_eq!(client.upload_code(put, zip.clone().into()).await.expect("uploaded").revision, 1);
 
-    let get = v1::GetPackageRequest { project: project.clone(), code: code.clone(), revision: 0 };
+    let get = latest::GetPackageRequest::default().with_project("p").with_code("c");
     let (mut parts, mut stored) = (client.stream(get).await.expect("opened"), Vec::new());
     while let Some(part) = parts.next().await.expect("a part") {
         stored.extend(part.bytes);
     }
     assert!(stored == zip);
 
-    let tasks = vec![v1::NewTask { code, ..Default::default() }];
-    let submit = v1::SubmitTasksRequest { project, tasks, idempotency_key: "once".into() };
+    let submit = latest::SubmitTasksRequest::default()
+        .with_project("p")
+        .with_tasks([latest::NewTask::default().with_code("c")])
+        .with_idempotency_key("once");
     let first = client.call(submit.clone()).await.expect("submitted");
     assert_eq!(client.call(submit).await.expect("repeated"), first);
-    let missing =
-        client.call(v1::DeletePoolRequest { pool: "none".into() }).await.expect_err("none");
+    let delete = latest::DeletePoolRequest::default().with_pool("none");
+    let missing = client.call(delete).await.expect_err("none");
     assert_eq!((missing.code.as_str(), missing.outcome), ("PoolMissing", Outcome::Refused));
 }
 
 #[tokio::test]
-async fn the_latest_types_work_in_calls_uploads_and_streams() {
+async fn the_methods_of_a_queue_keep_every_field() {
     let server = Server::start().await;
-    let (client, zip) = (client(&[&server]), crate::uploads::zip_of(1000));
-    let settings = latest::CodeSettings::default().with_command("true");
-    let put = latest::PutCodeRequest::default().with_project("p").with_code("c");
-    let uploaded = client.upload_code_latest(put.with_settings(settings), zip.clone().into());
-    assert_eq!(uploaded.await.expect("uploaded").revision, 1);
-    let get = latest::GetPackageRequest::default().with_project("p").with_code("c");
-    let part = client.stream(get).await.expect("opened").next().await.expect("a response");
-    assert_eq!(part.expect("a part").bytes, zip);
-
+    let client = client(&[&server]);
     let queue = client.queue("p", "q");
-    let message = latest::NewMessage::default().with_body("a").with_priority(7);
-    queue.post([message]).await.expect("posted");
+    let patch = latest::QueuePatch::default().with_rotate_returned(true);
+    assert!(queue.put(patch).await.expect("created").rotate_returned);
+    let message = latest::NewMessage::default().with_body("a").with_ordering_key("k");
+    queue.post([message.clone().with_priority(7), message]).await.expect("posted");
     let get = latest::GetQueueRequest::default().with_project("p").with_queue("q");
-    assert_eq!(client.call(get).await.expect("found").size, Some(1));
+    let info = queue.info().await.expect("found");
+    assert_eq!((info.blocked, &info), (1, &client.call(get).await.expect("found")));
+    assert_eq!(queue.peek(1).await.expect("seen")[0].metadata.priority, Some(7));
     let delivery = queue.consumer(1).next().await.expect("delivered");
-    assert_eq!(delivery.metadata_latest().priority, Some(7));
+    assert_eq!(delivery.metadata.priority, Some(7));
 }
 
 #[tokio::test]

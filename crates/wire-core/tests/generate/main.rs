@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use protox::prost::Message;
 
-/// The services whose tonic client the workspace uses. `bessemer-client` has all of them.
+/// The services whose tonic client the workspace uses.
 const CLIENTS: [&str; 10] = [
     "Cluster", "Code", "Pool", "Project", "Queue", "Runner", "Schedule", "Stream", "Task", "Token",
 ];

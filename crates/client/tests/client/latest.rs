@@ -1,7 +1,7 @@
-//! How `v1` reads newer messages, and how those of `latest` are built.
+//! How the types of `latest` are built, and how they read the messages of a newer release.
 
-use bessemer_client::{Envelope, latest, v1};
-use bessemer_wire::operation::Operation;
+use bessemer_client::{Envelope, Operation, latest};
+use bessemer_wire_core::v1 as wire;
 use prost::Message;
 
 /// A field or oneof case of a later release.
@@ -18,16 +18,17 @@ fn received<T: Message + Default>(known: &impl Message) -> T {
 
 #[test]
 fn an_unknown_field_is_dropped_and_an_unknown_case_is_none() {
-    let queue = v1::Queue { name: "q".into(), ..Default::default() };
-    assert_eq!(received::<v1::Queue>(&queue).encode_to_vec(), queue.encode_to_vec());
-    assert_eq!(received::<v1::TransactOutcome>(&()).outcome, None);
+    let queue = latest::Queue::default().with_name("q");
+    assert_eq!(received::<latest::Queue>(&queue).encode_to_vec(), queue.encode_to_vec());
+    assert_eq!(received::<latest::TransactOutcome>(&()).outcome, None);
 }
 
 #[test]
 fn an_unknown_enum_value_is_kept_and_reads_as_unspecified() {
-    let schedule: v1::Schedule = received(&v1::Schedule { state: 1000, ..Default::default() });
-    assert_eq!((schedule.state, schedule.state()), (1000, v1::ScheduleState::Unspecified));
-    assert!(v1::ScheduleState::try_from(schedule.state).is_err());
+    let schedule: latest::Schedule =
+        received(&wire::Schedule { state: 1000, ..Default::default() });
+    assert_eq!((schedule.state, schedule.state()), (1000, latest::ScheduleState::Unspecified));
+    assert!(latest::ScheduleState::try_from(schedule.state).is_err());
 }
 
 #[test]
@@ -39,23 +40,24 @@ fn setters_fill_each_kind_of_field() {
         .with_tags([("team", "shop")])
         .with_remove_tags(["old"])
         .with_worker_removed(true);
-    let expected = v1::QueuePatch {
+    let expected = wire::QueuePatch {
         delay_ms: Some(5),
-        r#type: v1::QueueType::Unicast.into(),
-        push: Some(v1::PushPatch::default()),
+        r#type: wire::QueueType::Unicast.into(),
+        push: Some(wire::PushPatch::default()),
         tags: [("team".into(), "shop".into())].into(),
         remove_tags: vec!["old".into()],
-        worker_change: Some(v1::queue_patch::WorkerChange::WorkerRemoved(true)),
+        worker_change: Some(wire::queue_patch::WorkerChange::WorkerRemoved(true)),
         ..Default::default()
     };
-    assert_eq!(received::<v1::QueuePatch>(&built), expected);
+    assert_eq!(received::<wire::QueuePatch>(&built), expected);
     let message = latest::NewMessage::default().with_body("a").with_priority(3);
     assert_eq!(Envelope::from(message), Envelope::new("a").priority(3));
 }
 
 #[test]
 fn a_request_names_its_target_and_its_key() {
-    let mut get = v1::GetQueueRequest { project: "p".into(), queue: "q".into(), stale: true };
+    let mut get =
+        latest::GetQueueRequest::default().with_project("p").with_queue("q").with_stale(true);
     assert_eq!((get.target().project, get.target().name, get.is_stale()), ("p", "q", true));
     assert_eq!(get.idempotency_key(), None);
     let mut put = latest::PutQueueRequest::default().with_idempotency_key("key");
