@@ -31,8 +31,6 @@ def start_released_node(owner: ClusterTest) -> list[Node]:
 
 
 class CurrentCluster(RollingDeployTest):
-    release = RELEASE
-
     def test_python_upgrade(self) -> None:
         self.deploy_functions("python", *UPGRADE)
 

@@ -1,6 +1,6 @@
 """A rolling deploy of an application, in which workers and senders of two releases meet.
 
-The applications are in `tests/compat/api-*/jobs`. Each of the two workers has a pool of its own, so
+The applications are in the snapshot's `jobs`. Each of the two workers has a pool of its own, so
 the test decides which worker runs each part of a job.
 """
 
@@ -10,7 +10,7 @@ import shutil
 import sys
 from typing import Any, NamedTuple
 
-from released_support import COMPAT, CURRENT, unpack
+from released_support import CURRENT, RELEASE, SNAPSHOT, unpack
 from testkit import ProjectTest, spawn, temporary_directory, wait_until
 from worker_command_support import Worker
 
@@ -55,21 +55,20 @@ def celery_results(sender: str, own: str, other: str) -> dict[str, Any]:
 
 
 class RollingDeployTest(ProjectTest):
-    """A subclass sets `release`, and defines tests that call `deploy_functions` or `deploy_celery`.
+    """A subclass defines tests that call `deploy_functions` or `deploy_celery`.
 
-    Senders always use both the SDK of `release` and the current one.
+    Senders always use both the released SDK and the current one.
     """
 
-    release = ""
     maxDiff = None
 
     @classmethod
     def setUpClass(cls) -> None:
         super().setUpClass()
         cls.applications = cls.enterClassContext(temporary_directory())
-        for sdk in cls.release, CURRENT:
+        for sdk in RELEASE, CURRENT:
             directory = cls.applications / sdk
-            shutil.copytree(COMPAT / f"api-{cls.release}/jobs", directory)
+            shutil.copytree(SNAPSHOT / "jobs", directory)
             unpack(sdk, "python", directory)
             unpack(sdk, "node", directory / "node_modules")
 
@@ -89,7 +88,7 @@ class RollingDeployTest(ProjectTest):
 
     def send_from_both_sdks(self, command: list[str], expected, first: str, second: str) -> None:
         """`first` and `second` are the SDKs of the two workers."""
-        for sender in self.release, CURRENT:
+        for sender in RELEASE, CURRENT:
             done = self.execute(*command, FIRST, SECOND, cwd=self.applications / sender)
             results = {
                 "sender": sender,

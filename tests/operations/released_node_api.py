@@ -97,9 +97,7 @@ class NodeApi:
         self.facts.update((name, "exported") for name in exported)
         for name, declarations in self.declared.items():
             if name.partition(".")[0] in exported:
-                # An overload for tuples must precede the released ones, which keep their numbers.
-                numbered = sorted(declarations, key=lambda tokens: "Calls" in tokens[1])
-                for index, tokens in enumerate(numbered):
+                for index, tokens in enumerate(declarations):
                     self.add(f"{name}#{index + 1}" if index else name, tokens)
         names = {name for name, _ in self.facts}
         runtime = execute("node", "-e", RUNTIME_EXPORTS, package / entries["."]["default"]).stdout

@@ -18,10 +18,13 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 PUBLIC_MODULES = {
     "celery": [],
     "django": ["submit_on_commit"],
+    "django.outbox": [],
     "flask": ["install"],
     "hooks": [],
     "opentelemetry": ["install"],
+    "outbox": [],
     "sentry": ["install"],
+    "sqlalchemy": [],
     "testing": ["Submitted", "eager", "record"],
 }
 
@@ -56,6 +59,7 @@ class PythonApi:
             node: module for module, tree in self.modules.items() for node in ast.walk(tree)
         }
         self.facts: set[Fact] = set()
+        self.classes: dict[str, ast.ClassDef] = {}
         (exported,) = self.find("__init__", "__all__")
         for name in [*ast.literal_eval(exported.value), "__version__"]:
             self.facts.add((name, "exported"))
@@ -80,9 +84,11 @@ class PythonApi:
         for name in sum(listed, names):
             if nodes := self.find(module, name):
                 self.facts.add((f"{public_name}.{name}", "exported"))
-                # A class has the same label as in the signatures that refer to it.
+                # A class has the same label as in the signatures that refer to it, unless another
+                # class has that label.
                 is_class = isinstance(nodes[0], ast.ClassDef)
-                self.add(name if is_class else f"{public_name}.{name}", nodes)
+                is_free = self.classes.get(name, nodes[0]) is nodes[0]
+                self.add(name if is_class and is_free else f"{public_name}.{name}", nodes)
 
     def find(self, module: str, name: str) -> list[ast.AST]:
         """The declarations of a name, of which overloads have several. None outside the SDK."""
@@ -191,8 +197,9 @@ class PythonApi:
         yield node
 
     def add_class(self, name: str, node: ast.ClassDef) -> None:
-        if (name, "class") in self.facts:
+        if name in self.classes:
             return
+        self.classes[name] = node
         self.facts.add((name, "class"))
         ancestry = list(self.ancestry(node))
         bases = {ast.unparse(base) for one in ancestry for base in one.bases}

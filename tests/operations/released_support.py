@@ -1,6 +1,6 @@
-"""Reads, writes and compares the lists in `tests/compat/api-*`.
+"""Reads, writes and compares the lists of the API snapshot, and unpacks released SDKs.
 
-A line is a name and its properties, separated by ` | `. The lists of all releases apply.
+A line of a list is a name and its properties, separated by ` | `.
 """
 
 import json
@@ -14,10 +14,12 @@ from typing import Any
 
 from testkit import ROOT
 
-COMPAT = ROOT / "tests/compat"
+SNAPSHOT = ROOT / "tests/compat/api-0.5.0"
+RELEASE = SNAPSHOT.name.removeprefix("api-")
+APP = SNAPSHOT / "app"
+SDKS = ROOT / "tests/compat/sdks"
 PYTHON_SDK, NODE_SDK = ROOT / "sdk/python/src/bessemer", ROOT / "sdk/node"
-# The application of the last release, which also has everything that the earlier ones had.
-APP = COMPAT / "api-0.4.0/app"
+IS_FREEZING = "BESSEMER_FREEZE_API" in os.environ
 # In place of a release's number, it selects the SDK of this checkout.
 CURRENT = "current"
 SEPARATOR = " | "
@@ -42,7 +44,7 @@ def unpack(release: str, language: str, directory: pathlib.Path) -> pathlib.Path
     if release == CURRENT:
         source = PYTHON_SDK if language == "python" else NODE_SDK
         return shutil.copytree(source, directory / "bessemer")
-    with tarfile.open(COMPAT / f"api-{release}/sdk-{language}.tar.gz") as archive:
+    with tarfile.open(SDKS / release / f"{language}.tar.gz") as archive:
         for member in filter(tarfile.TarInfo.isfile, archive):
             (directory / member.name).parent.mkdir(parents=True, exist_ok=True)
             (directory / member.name).write_bytes(archive.extractfile(member).read())
@@ -71,18 +73,15 @@ def type_facts(name: str, value: Any) -> Iterator[Fact]:
 
 
 def released(file: str) -> set[Fact]:
-    texts = [path.read_text() for path in COMPAT.glob(f"api-*/{file}")]
-    lines = [line.split(SEPARATOR) for text in texts for line in text.splitlines()]
+    lines = [line.split(SEPARATOR) for line in (SNAPSHOT / file).read_text().splitlines()]
     return {(name, item) for name, *items in lines for item in items}
 
 
 def freeze(file: str, current: set[Fact]) -> None:
-    """Writes the list to `BESSEMER_FREEZE_DIR`, if that is set."""
-    if directory := os.environ.get("BESSEMER_FREEZE_DIR"):
-        lines: dict[str, str] = {}
-        for name, item in sorted(current, key=lambda fact: (fact[0], "=" in fact[1], fact[1])):
-            lines[name] = f"{lines.get(name, name)}{SEPARATOR}{item}"
-        pathlib.Path(directory, file).write_text("".join(f"{line}\n" for line in lines.values()))
+    lines: dict[str, str] = {}
+    for name, item in sorted(current, key=lambda fact: (fact[0], "=" in fact[1], fact[1])):
+        lines[name] = f"{lines.get(name, name)}{SEPARATOR}{item}"
+    (SNAPSHOT / file).write_text("".join(f"{line}\n" for line in lines.values()))
 
 
 def is_relaxed(fact: Fact, current: set[Fact]) -> bool:
@@ -106,8 +105,9 @@ def breaking_changes(old: set[Fact], current: set[Fact]) -> list[str]:
 
 
 def assert_compatible(file: str, current: set[Fact]) -> None:
-    freeze(file, current)
+    if IS_FREEZING:
+        freeze(file, current)
     old = released(file)
-    assert old, f"no release has {file}"
+    assert old, f"{file} is empty"
     changes = breaking_changes(old, current)
-    assert not changes, "\n".join([f"incompatible with tests/compat/api-*/{file}:", *changes])
+    assert not changes, "\n".join([f"incompatible with {SNAPSHOT / file}:", *changes])

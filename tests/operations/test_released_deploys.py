@@ -4,15 +4,13 @@
 """
 
 from released_deploys import Installation, RollingDeployTest
-from released_support import CURRENT
+from released_support import CURRENT, RELEASE
 from testkit import binary
 
 
-class RollingDeploy04(RollingDeployTest):
-    release = "0.4.0"
-
+class RollingDeploy(RollingDeployTest):
     def workers(self) -> list[Installation]:
-        return [Installation(binary(), sdk) for sdk in (self.release, CURRENT)]
+        return [Installation(binary(), sdk) for sdk in (RELEASE, CURRENT)]
 
     def test_python(self) -> None:
         self.deploy_functions("python", *self.workers())

@@ -1,13 +1,12 @@
 """Nodes and runners export every released metric, with its type and labels."""
 
 import contextlib
-import os
 import re
 import sys
 import urllib.request
 from collections.abc import Iterator
 
-from released_support import APP, PYTHON_SDK, assert_compatible, released
+from released_support import APP, IS_FREEZING, PYTHON_SDK, assert_compatible, released
 from testkit import (
     ROOT,
     ClusterTest,
@@ -27,6 +26,7 @@ OPEN_LABELS = {
     "code",
     "group",
     "le",
+    "limit",
     "peer",
     "pool",
     "project",
@@ -80,7 +80,8 @@ class ReleasedMetrics(ClusterTest):
             "pool set default --start-within-ms 60000",
             "queue create events --subscriber copy=ironmq:///copies",
             "queue post events message",
-            "code upload job --command true",
+            "limit set shared --max-concurrency 1",
+            "code upload job --command true --limit shared",
             "task submit job --wait",
         ]:
             bessemer(*command.split(), env=env)
@@ -97,14 +98,13 @@ class ReleasedMetrics(ClusterTest):
         expected = released("metrics.txt")
         urls, found = self.start(), set()
         self.create_series()
-        target = os.environ.get("BESSEMER_FREEZE_DIR")
 
         def is_complete() -> bool:
             for url in urls:
                 # The runner may not listen yet.
                 with contextlib.suppress(OSError):
                     found.update(scrape(url))
-            return expected <= found and not target
+            return expected <= found and not IS_FREEZING
 
         with contextlib.suppress(Failed):
             wait_until("all metrics", 30, is_complete, 0.5)

@@ -22,7 +22,13 @@ from worker_command_support import Worker
 
 # For each task of `celery_options.py`, the fields of its code package that its options set.
 CODE_FIELDS = {
-    "every-option": ("instance_concurrency", "limits", "priority", "secrets"),
+    "every-option": (
+        "disconnect_grace_ms",
+        "instance_concurrency",
+        "limits",
+        "priority",
+        "secrets",
+    ),
     "celery-options": ("limits", "priority", "timeout_ms"),
 }
 # The other headers of a notification belong to the HTTP client.

@@ -14,10 +14,11 @@ from released_node_api import NodeApi
 from released_python_api import PythonApi
 from released_support import (
     APP,
-    COMPAT,
     NODE_SDK,
     PYTHON_SDK,
+    RELEASE,
     REQUIRED,
+    SDKS,
     Fact,
     assert_compatible,
     breaking_changes,
@@ -120,13 +121,11 @@ class Interfaces(unittest.TestCase):
 
 
 class Checkers(unittest.TestCase):
-    """Edits of released SDKs that the comparison must accept or reject."""
+    """Edits of the released SDKs that the comparison must accept or reject."""
 
-    def changes(
-        self, release: str, language: str, edits: list[tuple[str, str, str, str | None]]
-    ) -> None:
+    def changes(self, language: str, edits: list[tuple[str, str, str, str | None]]) -> None:
         """An edit is a file, a text, its replacement, and the name that it breaks, if any."""
-        sdk = unpack(release, language, self.enterContext(temporary_directory()))
+        sdk = unpack(RELEASE, language, self.enterContext(temporary_directory()))
         api = {"python": PythonApi, "node": NodeApi}[language]
         before = api(sdk).facts
         for file, old, new, _ in edits:
@@ -141,13 +140,13 @@ class Checkers(unittest.TestCase):
         derived = "from ._new import Base\nclass Settings(Base"
         edits = [
             ("_new.py", "", moved, None),
-            ("_options.py", "    retries: int\n", "", None),
-            ("_options.py", "class Settings(TypedDict", derived, None),
+            ("_settings.py", "    retries: int\n", "", None),
+            ("_settings.py", "class Settings(TypedDict", derived, None),
             ("_options.py", '"high"]', '"high", "urgent"]', None),
             ("_messages.py", "def ack(self", "def ack(self, added: int = 0", None),
             ("_schemas.py", "class Task(TypedDict):", "class Task(TypedDict):\n    new: int", None),
             ("__init__.py", '    "Client",\n', "", "Client"),
-            ("_options.py", "    warm_min: int\n", "", "Settings.warm_min"),
+            ("_settings.py", "    warm_min: int\n", "", "Settings.warm_min"),
             ("_options.py", "unique: str | int", "unique: str", "CallOptions.unique"),
             ("_messages.py", "def bury(self", "def bury(self, new: int", "Message.bury.new"),
             ("_messages.py", "self.deliveries", "self.count", "Message.deliveries"),
@@ -156,7 +155,7 @@ class Checkers(unittest.TestCase):
             ("_queues.py", "]) -> str:", "]) -> str | None:", "Queue.post"),
             ("_errors.py", "NotApplied(Unavailable)", "NotApplied(Error)", "NotApplied"),
         ]
-        self.changes("0.3.0", "python", edits)
+        self.changes("python", edits)
 
     def test_python_hooks_and_integrations(self) -> None:
         celery, install = "celery/__init__.py", "celery.install"
@@ -172,17 +171,18 @@ class Checkers(unittest.TestCase):
             ("flask.py", "(app: flask.Flask)", "(*, app: flask.Flask)", "flask.install.app"),
             ("sentry.py", "install()", "install(new: str)", "sentry.install.new"),
         ]
-        self.changes("0.4.0", "python", edits)
+        self.changes("python", edits)
 
     def test_node(self) -> None:
-        types, priority = "lib/api.d.ts", 'export type Priority = "low" | "medium" | "high"'
+        types, settings = "lib/api.d.ts", "lib/task-settings.d.ts"
+        priority = 'export type Priority = "low" | "medium" | "high"'
         edits = [
             ("lib/new.d.ts", "", f'{priority} | "urgent";', None),
             (types, priority, 'export type { Priority } from "./new.js"', None),
-            (types, "retries?: number;", "retries?: number | string; added?: number;", None),
+            (settings, "retries?: number;", "retries?: number | string; added?: number;", None),
             (types, "ack()", "added(value: number): void; ack(added?: number)", None),
             (types, "{ delayMs?: number }", "{ delayMs?: number; added?: number }", None),
-            (types, "warmMin?: number;", "", "TaskSettings.warmMin"),
+            (settings, "warmMin?: number;", "", "TaskSettings.warmMin"),
             (types, "waitMs?: number;", "waitMs?: number; more: number;", "ReserveOptions.more"),
             (types, "bury()", "bury(added: number)", "Message.bury.1"),
             (types, "url?: string |", "url?:", "ClientOptions.url"),
@@ -191,7 +191,7 @@ class Checkers(unittest.TestCase):
             ("lib/index.js", "  remote,\n", "", "remote"),
             ("lib/queue.js", " info(", " status(", "Queue.info"),
         ]
-        self.changes("0.3.0", "node", edits)
+        self.changes("node", edits)
 
     def test_node_hooks(self) -> None:
         types = "lib/api.d.ts"
@@ -202,7 +202,7 @@ class Checkers(unittest.TestCase):
             (types, "  readonly tracestate?: string;", "", "CallInfo.tracestate"),
             (types, "Around<never>)", "Around<never>, added: number)", "Hooks.remove.2"),
         ]
-        self.changes("0.4.0", "node", edits)
+        self.changes("node", edits)
 
     def test_a_bound_may_only_widen(self) -> None:
         old = {("key", "minimum 1"), ("key", "maximum 9")}
@@ -214,7 +214,7 @@ class Checkers(unittest.TestCase):
 class EmbeddedSdks(BuildTest):
     """The current CLI deploys an application with a released SDK, and the current node runs it."""
 
-    release = "0.3.0"
+    release = RELEASE
 
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
@@ -226,7 +226,7 @@ class EmbeddedSdks(BuildTest):
         return self.release
 
     def application(self) -> pathlib.Path:
-        return COMPAT / f"api-{self.release}/app"
+        return APP
 
     def test_python(self) -> None:
         sdk = unpack(self.release, "python", self.outside / "released")
@@ -266,5 +266,14 @@ class EmbeddedSdks(BuildTest):
         self.assertIn(["group", [2, 4, 6], sdk], [json.loads(one["body"]) for one in messages])
 
 
-class EmbeddedSdks04(EmbeddedSdks):
+class StoredSdks03(EmbeddedSdks):
+    """Stored packages contain the SDKs of earlier releases, and their waiting tasks must run."""
+
+    release = "0.3.0"
+
+    def application(self) -> pathlib.Path:
+        return SDKS / "app"
+
+
+class StoredSdks04(StoredSdks03):
     release = "0.4.0"

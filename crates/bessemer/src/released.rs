@@ -1,4 +1,4 @@
-//! Tests that the commands, arguments and configuration keys of every release still exist.
+//! Tests that the commands, arguments and configuration keys of the last release still exist.
 //!
 //! A line of a frozen list is a name and its properties, separated by ` | `. Both may be added to.
 
@@ -12,38 +12,28 @@ use crate::cli::Cli;
 use crate::config::{ENV_PREFIX, NodeConfig, RunnerConfig};
 use crate::reload::Reloadable;
 
+const SNAPSHOT: &str = "../../tests/compat/api-0.5.0";
 const SEPARATOR: &str = " | ";
 const OPTIONAL: &str = "optional";
 
 type List = BTreeMap<String, Vec<String>>;
 
-/// The lines of `file` in every `api-*` folder of `tests/compat`. The folders are found at run
-/// time, so that freezing a release does not recompile this crate.
-fn released_lines(file: &str) -> String {
-    let compat = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
-    let entries = fs::read_dir(compat).expect("the folder exists");
-    entries
-        .map(|entry| entry.expect("the folder is readable"))
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with("api-"))
-        .map(|entry| fs::read_to_string(entry.path().join(file)).expect("each release has it"))
-        .collect()
-}
-
-/// Fails if `current` lacks anything in the frozen `file` of a release, and returns their union.
-/// With `BESSEMER_FREEZE_DIR`, it first writes `current` to that directory.
+/// Fails if `current` lacks anything in the snapshot's `file`, and returns that list. With
+/// `BESSEMER_FREEZE_API`, it first writes `current` to the file.
 fn compare(file: &str, current: &List) -> List {
-    if let Some(directory) = env::var_os("BESSEMER_FREEZE_DIR") {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(SNAPSHOT).join(file);
+    if env::var_os("BESSEMER_FREEZE_API").is_some() {
         let lines =
             current.iter().map(|(name, all)| format!("{name}{SEPARATOR}{}\n", all.join(SEPARATOR)));
-        fs::write(Path::new(&directory).join(file), lines.collect::<String>()).expect("writable");
+        fs::write(&path, lines.collect::<String>()).expect("writable");
     }
     let (mut released, mut lost) = (List::new(), Vec::new());
-    for line in released_lines(file).lines() {
+    for line in fs::read_to_string(path).expect("the snapshot has it").lines() {
         let (name, properties) = line.split_once(SEPARATOR).expect("a line has properties");
         let properties: Vec<String> = properties.split(SEPARATOR).map(str::to_owned).collect();
         let is_lost = |one: &&String| current.get(name).is_none_or(|now| !now.contains(one));
         lost.extend(properties.iter().filter(is_lost).map(|one| format!("{name}: {one}")));
-        released.entry(name.to_owned()).or_default().extend(properties);
+        released.insert(name.to_owned(), properties);
     }
     assert!(released.len() > 100, "{file} is incomplete");
     assert!(lost.is_empty(), "released, but removed or changed: {lost:#?}");

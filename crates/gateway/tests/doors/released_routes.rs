@@ -1,7 +1,7 @@
 //! Every released route is still served.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use tokio::io::AsyncWriteExt;
@@ -9,12 +9,8 @@ use tokio::net::TcpStream;
 
 use crate::client::{Server, read_answer, request};
 
-/// The lines of `routes.txt` in every `api-*` folder of `tests/compat`.
-fn released() -> String {
-    let compat = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat");
-    let entries = fs::read_dir(compat).unwrap().map(Result::unwrap);
-    let releases = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("api-"));
-    releases.map(|entry| fs::read_to_string(entry.path().join("routes.txt")).unwrap()).collect()
+fn snapshot(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/api-0.5.0").join(file)
 }
 
 /// A line of `routes.txt`. Clients do not see the names of placeholders.
@@ -28,24 +24,24 @@ async fn released_routes_are_served() {
     let server = Server::start().await;
     let routes = bessemer_gateway::routes(server.world.service.clone());
     let listed: BTreeSet<_> = routes.into_iter().map(line).collect();
-    if let Some(directory) = env::var_os("BESSEMER_FREEZE_DIR") {
+    if env::var_os("BESSEMER_FREEZE_API").is_some() {
         let lines: Vec<&str> = listed.iter().map(String::as_str).collect();
-        fs::write(Path::new(&directory).join("routes.txt"), lines.join("\n") + "\n").unwrap();
+        fs::write(snapshot("routes.txt"), lines.join("\n") + "\n").unwrap();
     }
-    let released = released();
+    let released = fs::read_to_string(snapshot("routes.txt")).unwrap();
     assert!(released.lines().count() > 200);
-    let mut lost = Vec::new();
-    for route in released.lines() {
-        let is_served = match route.split_once(' ').unwrap() {
-            (listener @ ("PROBE" | "OPS"), path) => {
-                let address = if listener == "OPS" { server.ops } else { server.http };
-                let mut stream = TcpStream::connect(address).await.unwrap();
-                stream.write_all(&request("GET", path, &[], "")).await.unwrap();
-                read_answer(&mut stream).await.unwrap().status == 200
-            }
-            _ => listed.contains(route),
-        };
-        lost.extend((!is_served).then_some(route));
-    }
+    let lost: Vec<_> = released.lines().filter(|route| !listed.contains(*route)).collect();
     assert!(lost.is_empty(), "released, but removed: {lost:#?}");
+}
+
+#[tokio::test]
+async fn released_probes_are_served() {
+    let server = Server::start().await;
+    for probe in fs::read_to_string(snapshot("probes.txt")).unwrap().lines() {
+        let (listener, path) = probe.split_once(' ').unwrap();
+        let address = if listener == "OPS" { server.ops } else { server.http };
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(&request("GET", path, &[], "")).await.unwrap();
+        assert_eq!(read_answer(&mut stream).await.unwrap().status, 200, "{probe}");
+    }
 }

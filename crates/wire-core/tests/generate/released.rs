@@ -1,29 +1,18 @@
-//! The protos still have everything that those of each release had, on gRPC and in JSON.
+//! The protos still have everything that those of the last release had, on gRPC and in JSON.
+//!
+//! A line of the snapshot is a declaration, which must still exist, or a field's validation rule,
+//! which may only be relaxed.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::{env, fs};
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, MessageDescriptor};
 
 use crate::model::{self, Options};
 use crate::{compile, repository};
 
-/// The names of the `api-*` folders in `tests/compat`.
-fn releases() -> Vec<String> {
-    let entries = fs::read_dir(repository("tests/compat")).unwrap();
-    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let releases: Vec<_> = names.filter(|name| name.starts_with("api-")).collect();
-    assert!(!releases.is_empty(), "tests/compat has no api-* folder");
-    releases
-}
-
-fn released(release: &str) -> DescriptorPool {
-    let encoded = fs::read(repository(&format!("tests/compat/{release}/descriptors.bin"))).unwrap();
-    // It has `descriptor.proto`, which the options extend.
-    let mut pool = DescriptorPool::global();
-    pool.decode_file_descriptor_set(&*encoded).unwrap();
-    pool
-}
+const SNAPSHOT: &str = "tests/compat/api-0.5.0/protos.txt";
+const RULE: &str = "rule ";
 
 fn messages(pool: &DescriptorPool) -> impl Iterator<Item = MessageDescriptor> {
     pool.all_messages().filter(|message| message.package_name() == "bessemer.v1")
@@ -34,20 +23,25 @@ fn json(field: &FieldDescriptor) -> Options {
 }
 
 fn describe(field: FieldDescriptor) -> String {
-    let json = json(&field);
+    let (json, name, number) = (json(&field), field.full_name(), field.number());
+    let mut parts = vec![format!("{:?} {:?}", field.cardinality(), field.kind())];
+    parts.extend(field.containing_oneof().map(|oneof| format!("oneof {}", oneof.name())));
+    parts.push(format!("JSON {}", field.json_name()));
+    for option in ["name", "only_with"] {
+        parts.extend(json.text(option).map(|value| format!("{option} {value}")));
+    }
     let flags = ["flatten", "omit_empty", "absent_as_null", "skip"];
-    format!(
-        "field {} = {}: {:?} {:?}, oneof {:?}, JSON {} {:?} {:?} only with {:?}",
-        field.full_name(),
-        field.number(),
-        field.cardinality(),
-        field.kind(),
-        field.containing_oneof().as_ref().map(|oneof| oneof.name()),
-        field.json_name(),
-        json.text("name"),
-        flags.into_iter().filter(|flag| json.flag(flag)).collect::<Vec<_>>(),
-        json.text("only_with"),
-    )
+    parts.extend(flags.into_iter().filter(|flag| json.flag(flag)).map(str::to_owned));
+    format!("field {name} = {number}: {}", parts.join(", "))
+}
+
+/// The validation rules of a field, each with the start of its line and its bound.
+fn rules(field: &FieldDescriptor) -> impl Iterator<Item = (String, u32)> + use<> {
+    let (json, name) = (json(field), field.full_name().to_owned());
+    [("required", json.flag("required").into()), ("items_max", json.number("items_max"))]
+        .into_iter()
+        .filter(|(_, bound)| *bound > 0)
+        .map(move |(rule, bound)| (format!("{RULE}{name} {rule} "), bound))
 }
 
 /// One line for each declaration, with all that a client can depend on.
@@ -86,40 +80,54 @@ fn declarations(pool: &DescriptorPool) -> BTreeSet<String> {
     all
 }
 
-#[test]
-fn released_declarations_are_unchanged() {
-    let new = declarations(&compile().descriptor_pool());
-    for release in releases() {
-        let old = declarations(&released(&release));
-        assert!(old.len() > 1500, "only {} declarations were read", old.len());
-        let lost: Vec<_> = old.difference(&new).collect();
-        assert!(lost.is_empty(), "removed or changed since {release}: {lost:#?}");
+/// The lines of the snapshot. With `BESSEMER_FREEZE_API`, it first writes those of `current`.
+fn released(current: &DescriptorPool) -> BTreeSet<String> {
+    if env::var_os("BESSEMER_FREEZE_API").is_some() {
+        let mut lines = Vec::from_iter(declarations(current));
+        for message in messages(current) {
+            let all = message.fields().flat_map(|field| rules(&field));
+            lines.extend(all.map(|(rule, bound)| format!("{rule}{bound}")));
+        }
+        lines.sort();
+        fs::write(repository(SNAPSHOT), lines.join("\n") + "\n").unwrap();
     }
+    fs::read_to_string(repository(SNAPSHOT)).unwrap().lines().map(str::to_owned).collect()
 }
 
-#[test]
-fn released_messages_are_not_validated_more_strictly() {
-    let current = compile().descriptor_pool();
-    for release in releases() {
-        assert_not_stricter(&current, &release);
-    }
-}
-
-fn assert_not_stricter(current: &DescriptorPool, release: &str) {
-    let released = released(release);
-    let items_max = |options: &Options| match options.number("items_max") {
-        0 => u32::MAX,
-        max => max,
+/// The fields of released messages that `current` validates more strictly.
+fn stricter(current: &DescriptorPool, released: &BTreeSet<String>) -> Vec<String> {
+    let after = |start: &str| {
+        released.range(start.to_owned()..).next().and_then(|line| line.strip_prefix(start))
     };
+    let mut found = Vec::new();
     for message in messages(current) {
-        let Some(old) = released.get_message_by_name(message.full_name()) else { continue };
-        for field in message.fields() {
-            let (name, new) = (field.full_name(), json(&field));
-            let old = old.get_field(field.number()).as_ref().map(json);
-            let was_required = old.as_ref().is_some_and(|old| old.flag("required"));
-            assert!(was_required || !new.flag("required"), "{release} did not require {name}");
-            let is_as_long = old.is_none_or(|old| items_max(&old) <= items_max(&new));
-            assert!(is_as_long, "{release} accepted more items in {name}");
+        let is_old_message = after(&format!("message {} ", message.full_name())).is_some();
+        for field in message.fields().filter(|_| is_old_message) {
+            let is_old_field = after(&format!("field {} ", field.full_name())).is_some();
+            for (rule, bound) in rules(&field) {
+                let is_allowed = match after(&rule) {
+                    Some(old) => old.parse::<u32>().unwrap() <= bound,
+                    // Released programs never send a new field, so only requiring it breaks them.
+                    None => !is_old_field && !rule.ends_with(" required "),
+                };
+                found.extend((!is_allowed).then(|| format!("{rule}{bound}")));
+            }
         }
     }
+    found
+}
+
+#[test]
+fn released_declarations_are_unchanged_and_no_rule_is_stricter() {
+    let current = compile().descriptor_pool();
+    let (old, new) = (released(&current), declarations(&current));
+    assert!(old.len() > 1500, "only {} lines were read", old.len());
+    let lost: Vec<_> = old.difference(&new).filter(|line| !line.starts_with(RULE)).collect();
+    assert!(lost.is_empty(), "released, but removed or changed: {lost:#?}");
+    assert_eq!(stricter(&current, &old), [""; 0], "the release accepted more");
+
+    // Without its rules, the snapshot describes a release that accepted more.
+    let lenient = old.iter().filter(|line| !line.starts_with(RULE)).cloned().collect();
+    let found = stricter(&current, &lenient).concat();
+    assert!(found.contains(" required ") && found.contains(" items_max "), "{found}");
 }

@@ -155,7 +155,7 @@ mod tests {
                     state,
                     has_mismatch: false,
                     matched_at: None,
-                    verify_interval: None,
+                    verify_interval: Some(std::time::Duration::from_secs(60)),
                 }],
                 denied: [("p".to_owned(), 1)].into(),
                 is_enforcing: Some(true),
@@ -171,9 +171,12 @@ mod tests {
         let (mut registry, mut text) = (Registry::default(), String::new());
         registry.register_collector(Box::new(Sample));
         encode(&mut text, &registry).unwrap();
-        for line in include_str!("../../../../../tests/compat/api-0.2.0/metrics-egress.txt").lines()
+        for line in include_str!("../../../../../tests/compat/api-0.5.0/metrics-egress.txt").lines()
         {
-            assert!(text.lines().any(|found| found == line), "0.2.0 exported {line}:\n{text}");
+            assert!(
+                text.lines().any(|found| found == line),
+                "released, but missing: {line}:\n{text}"
+            );
         }
     }
 }
