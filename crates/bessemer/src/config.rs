@@ -187,24 +187,7 @@ pub fn load(
                 .to_owned(),
         );
     }
-    warnings.extend(deprecation_warnings(&config));
     Ok(Loaded { config, warnings })
-}
-
-/// One warning per deprecated key that differs from its default. A key at its default is not the
-/// user's choice: `bessemer dev` and `bessemer config print` write every key.
-fn deprecation_warnings(config: &NodeConfig) -> impl Iterator<Item = String> {
-    let default = NodeConfig::default();
-    let keys = [
-        ("flood_delay_ms_max", config.flood_delay_ms_max != default.flood_delay_ms_max),
-        ("flood_steps_per_s_min", config.flood_steps_per_s_min != default.flood_steps_per_s_min),
-    ];
-    keys.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| {
-        format!(
-            "{key} has no effect: adaptive throttling was removed. Remove the key; to limit a \
-             project, use `bessemer project quota`"
-        )
-    })
 }
 
 /// The same for a machine that only runs tasks.

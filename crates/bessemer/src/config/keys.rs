@@ -162,10 +162,6 @@ keys! {
     /// Rate limit per project and node, in messages per second. Excess posts are delayed. 0
     /// disables the limit.
     project_posts_per_s_max: u32 = 0,
-    /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
-    flood_delay_ms_max: u64 = 1,
-    /// Deprecated, has no effect. Set a rate limit per project with `bessemer project quota`.
-    flood_steps_per_s_min: u32 = 150,
     /// Networks that push queues may deliver to besides public addresses, as comma-separated CIDRs.
     /// Loopback, private, link-local and other special addresses are denied unless they are listed
     /// here. Every project can send requests to the listed networks.

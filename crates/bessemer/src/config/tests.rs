@@ -134,21 +134,6 @@ fn an_unknown_variable_warns_and_a_client_one_does_not() {
 }
 
 #[test]
-fn removed_throttling_keys_are_accepted_and_warn_when_changed() {
-    let generated = format!("{NEEDED}flood_delay_ms_max = 1\nflood_steps_per_s_min = 150\n");
-    assert!(added_warnings(try_load(&generated, &[], &[])).is_empty());
-    for (loaded, key) in [
-        (try_load(&format!("{NEEDED}flood_delay_ms_max = 0\n"), &[], &[]), "flood_delay_ms_max"),
-        (try_load(NEEDED, &[("BESSEMER_FLOOD_DELAY_MS_MAX", "20")], &[]), "flood_delay_ms_max"),
-        (try_load(NEEDED, &[], &["--flood-steps-per-s-min", "750"]), "flood_steps_per_s_min"),
-    ] {
-        let warnings = added_warnings(loaded);
-        assert_eq!(warnings.len(), 1);
-        assert!(warnings[0].starts_with(&format!("{key} has no effect")), "{warnings:?}");
-    }
-}
-
-#[test]
 fn every_key_is_described() {
     for (key, lines) in NodeConfig::KEYS.iter().chain(RunnerConfig::KEYS) {
         assert!(lines.concat().trim().len() > 10, "{key} needs a description");

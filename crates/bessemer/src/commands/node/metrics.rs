@@ -334,11 +334,6 @@ fn replicas(out: &mut Out<'_>, groups: &[ReplicaMetrics]) -> Result<(), fmt::Err
         "Open streams on which other nodes forward commands to this node",
         &of(|replica| replica.forward_streams),
     )?;
-    out.gauges(
-        "bessemer_flood_limit_bytes_per_second",
-        "Deprecated, always 0: adaptive throttling was removed",
-        &of(|_| 0),
-    )?;
     out.gauge(
         "bessemer_replica_diverged",
         "1 if this node stopped serving because its state differs from the cluster's",

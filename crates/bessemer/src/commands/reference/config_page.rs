@@ -46,7 +46,7 @@ fn table<C: Reloadable>() -> anyhow::Result<String> {
         };
         let reload = if C::RELOADED.contains(key) { "yes" } else { "" };
         let variable = format!("{ENV_PREFIX}{}", key.to_ascii_uppercase());
-        let text = cell(&text).replacen("Deprecated", "**Deprecated**", 1);
+        let text = cell(&text);
         table += &format!("| `{key}`<br>`{variable}` | {default} | {reload} | {text} |\n");
     }
     Ok(table)
