@@ -3,6 +3,8 @@
 //! Invariants: a lock is taken from another deploy only after it has expired, and that deploy can
 //! then not renew it. A resource has at most one owner. A renewal reads and writes one record.
 
+pub(crate) mod lookup;
+
 use std::collections::BTreeSet;
 
 use bessemer_model::limits::{
@@ -14,11 +16,11 @@ use bessemer_model::work::application::{ApplicationUpdate, check_resource_count}
 use bessemer_model::{Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::deployment;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
 use crate::tables::application::{self, ApplicationRow};
 use crate::tables::{end_of, read};
-use crate::{deployment, read_applications};
 
 /// An update that may be applied, with the keys of the resources whose owner changes.
 struct Checked {
@@ -75,7 +77,7 @@ fn check(
         };
     }
     if is_new || !added.is_empty() {
-        let all = read_applications::rows(&state.rows, project)?;
+        let all = lookup::rows(&state.rows, project)?;
         if is_new && all.len() >= APPLICATIONS_MAX {
             let (what, limit) = (Quotum::Applications, APPLICATIONS_MAX as u64);
             return Err(Rejection::OverQuota { what, limit }.into());

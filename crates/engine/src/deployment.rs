@@ -5,6 +5,8 @@
 //! names a complete entry, which is never evicted. A worker's join writes an entry only while the
 //! application is not locked, so an entry that is still being reported stays the last one.
 
+pub(crate) mod lookup;
+
 use std::collections::BTreeSet;
 
 use bessemer_model::work::application::ApplicationUpdate;
@@ -13,15 +15,16 @@ use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{ClusterVersion, CodeId, Millis, RunnerId};
 use bessemer_seam::kv::Table;
 
+use crate::application::{self, lookup as application_lookup};
 use crate::apply::work::OpenCode;
+use crate::code::lookup::function_id;
+use crate::deployment::lookup::{entries, owned_codes, owner, task_counts};
 use crate::fault::Fault;
-use crate::read_deployments::{entries, owned_codes, owner, task_counts};
-use crate::read_workers::{function_id, has_function};
+use crate::runner::lookup::has_function;
 use crate::state::State;
 use crate::tables::application::ApplicationRow;
 use crate::tables::deployment::{self, DeployedCode, DeploymentRow, TaskCounts};
 use crate::tables::read;
-use crate::{application, read_applications};
 
 /// Applies the update's report, if it has one. The caller saves `app`, which must still have the
 /// environment from before the update.
@@ -218,7 +221,7 @@ pub(crate) fn rollback_revisions(
     project: u64,
 ) -> Result<BTreeSet<(CodeId, u32)>, Fault> {
     let mut all = BTreeSet::new();
-    for app in read_applications::rows(&state.rows, project)? {
+    for app in application_lookup::rows(&state.rows, project)? {
         all.extend(target(state, project, &app)?.iter().map(|code| (code.id, code.revision)));
     }
     Ok(all)

@@ -4,6 +4,8 @@
 //! Invariants: open items change in the command that enqueues their message; a subscription has one
 //! queue for each `Stream`; the outbox has no other queues, and exists only while it has any.
 
+pub(crate) mod lookup;
+
 use bessemer_model::limits::PUSH_RETRIES_MAX;
 use bessemer_model::notify::{
     MUTE_MAX, Notice, NotifyAction, OPEN_ITEMS_MAX, OUTBOX, PENDING_MAX, REPORT_MESSAGES_MAX,
@@ -17,10 +19,9 @@ use bessemer_model::{
 use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
-use crate::read_notify::{self, SubscriptionRow};
 use crate::security::keys;
 use crate::state::State;
-use crate::tables::subscription::key;
+use crate::tables::subscription::{SubscriptionRow, key};
 use crate::{project, queue};
 
 /// With `PUSH_RETRIES_MAX`, an event is retried for about eight hours.
@@ -58,7 +59,7 @@ pub(crate) fn apply(
         state.project(project)?;
     }
     check_name(name)?;
-    match (read_notify::subscription(&state.rows, project, name)?, action) {
+    match (lookup::subscription(&state.rows, project, name)?, action) {
         (row, NotifyAction::Put(patch)) if row.is_some() || patch.has_receiver() => {
             put(state, project, name, row, *patch)?;
         }
@@ -81,7 +82,7 @@ pub(crate) fn apply(
             save(state, project, SubscriptionRow { open, ..row })?;
         }
         (Some(row), NotifyAction::Heartbeat) => {
-            let status = read_notify::status(&state.rows, project, name, Stream::Heartbeats)?;
+            let status = lookup::status(&state.rows, project, name, Stream::Heartbeats)?;
             if status.pending == 0 && !row.heartbeat_url.is_empty() {
                 enqueue(state, project, name, Stream::Heartbeats, vec![b"{}".to_vec()])?;
             }
@@ -152,8 +153,7 @@ fn check_put(
 ) -> Result<(), Refusal> {
     let why = if patch.mute_for > Some(MUTE_MAX) {
         "A notification can be muted for at most 30 days. Use a shorter time, or remove it".into()
-    } else if is_new && read_notify::subscriptions(&state.rows, project)?.len() >= SUBSCRIPTIONS_MAX
-    {
+    } else if is_new && lookup::subscriptions(&state.rows, project)?.len() >= SUBSCRIPTIONS_MAX {
         format!("The limit of {SUBSCRIPTIONS_MAX} notifications is reached. Remove one first")
     } else {
         return Ok(());
@@ -204,7 +204,7 @@ fn enqueue(
     stream: Stream,
     bodies: Vec<Vec<u8>>,
 ) -> Result<(), Refusal> {
-    if read_notify::status(&state.rows, project, name, stream)?.pending >= PENDING_MAX {
+    if lookup::status(&state.rows, project, name, stream)?.pending >= PENDING_MAX {
         let why = format!(
             "Notification {name} has {PENDING_MAX} undelivered messages. Try again later, and \
              check that pushes are not paused"
@@ -231,7 +231,7 @@ fn delete(state: &mut State, project: &ProjectId, name: &str) -> Result<(), Refu
 
 /// For a project that is being deleted. Never rejects.
 pub(crate) fn delete_all(state: &mut State, project: &ProjectId) -> Result<(), Refusal> {
-    let rows = read_notify::subscriptions(&state.rows, project)?;
+    let rows = lookup::subscriptions(&state.rows, project)?;
     rows.iter().try_for_each(|row| delete(state, project, &row.name))
 }
 
@@ -243,7 +243,7 @@ pub(crate) fn reencrypt(
     from: &[u8],
     to: &[u8],
 ) -> Result<(), Fault> {
-    let Some(mut row) = read_notify::subscription(&state.rows, project, name)? else {
+    let Some(mut row) = lookup::subscription(&state.rows, project, name)? else {
         return Ok(());
     };
     let SubscriptionRow { url, heartbeat_url, signing_secret, routing_key, .. } = &mut row;

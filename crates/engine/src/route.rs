@@ -14,8 +14,8 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
 use crate::fault::{Fault, Refusal};
+use crate::paging::{Page, each};
 use crate::queue::{check_length, check_time};
-use crate::read_work::{Page, each};
 use crate::security::secrets;
 use crate::state::State;
 use crate::tables::route;

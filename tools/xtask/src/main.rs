@@ -9,6 +9,7 @@ mod features;
 mod files;
 mod generate;
 mod limits;
+mod queries;
 mod source;
 mod workspace;
 
@@ -57,6 +58,7 @@ fn tidy(workspace: &Workspace) -> Result<ExitCode> {
     let mut findings = Vec::new();
     findings.extend(crates::check(workspace)?);
     findings.extend(files::check(workspace)?);
+    findings.extend(queries::check(workspace)?);
     findings.extend(documents::check(workspace)?);
     findings.extend(features::check(workspace)?);
     findings.extend(features::check_test_build(workspace)?);

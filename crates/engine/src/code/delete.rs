@@ -7,10 +7,10 @@ use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
 use crate::code::limits;
+use crate::code::lookup::revisions_kept;
 use crate::code::put::index_standby;
 use crate::fault::{Fault, Refusal};
 use crate::package;
-use crate::read_work::revisions_kept;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::{read, stats};

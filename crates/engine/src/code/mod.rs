@@ -3,6 +3,7 @@
 pub(crate) mod defaults;
 pub(crate) mod delete;
 pub(crate) mod limits;
+pub(crate) mod lookup;
 pub(crate) mod move_waiting;
 pub(crate) mod pause;
 pub(crate) mod policy;

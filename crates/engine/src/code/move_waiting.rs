@@ -9,9 +9,9 @@ use bessemer_seam::kv::Table;
 
 use crate::apply::work::OpenCode;
 use crate::code::defaults;
+use crate::code::lookup::pins;
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
-use crate::read_backlog::pins;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::code_move::Move;

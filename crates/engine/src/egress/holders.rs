@@ -11,8 +11,9 @@ use bessemer_model::egress::{AddressMoves, EgressReport, MoveStage, Provider};
 use bessemer_model::limits::EGRESS_ADDRESSES_MAX;
 use bessemer_model::{Rejection, RunnerId};
 
+use crate::egress::lookup::{self, read_registry};
 use crate::fault::Fault;
-use crate::read_egress::{self, read_registry};
+use crate::runner::lookup::runners;
 use crate::state::State;
 use crate::tables::egress::{Entry, Registry};
 
@@ -75,7 +76,7 @@ pub(crate) fn elect(
 
 /// The addresses that a live runner that is not draining could hold. Reads every runner.
 fn undrained_offers(state: &State) -> Result<BTreeSet<Ipv4Addr>, Fault> {
-    let runners = crate::read_work::runners(&state.rows)?.into_iter();
+    let runners = runners(&state.rows)?.into_iter();
     let live = runners.filter(|runner| !runner.lost && !runner.drained);
     let reports = live.filter_map(|runner| runner.capabilities.filter(|it| !it.stopping)?.egress);
     Ok(reports
@@ -96,7 +97,7 @@ fn successor<'a>(
     let Some(due) = due.filter(|one| entry.holder.as_ref() == Some(&one.from)) else {
         return Ok(None);
     };
-    let report = read_egress::report(&state.rows, &due.to)?.unwrap_or_default();
+    let report = lookup::report(&state.rows, &due.to)?.unwrap_or_default();
     Ok(report.address(address).is_some_and(|it| it.can_hold()).then_some(&due.to))
 }
 
@@ -113,7 +114,7 @@ pub(super) fn set_moves(registry: &mut Registry, moves: AddressMoves) -> Result<
 }
 
 pub(super) fn tenure(state: &State, entry: &Entry, address: Ipv4Addr) -> Result<Tenure, Fault> {
-    let report = entry.holder.as_ref().map(|holder| read_egress::report(&state.rows, holder));
+    let report = entry.holder.as_ref().map(|holder| lookup::report(&state.rows, holder));
     let Some(report) = report.transpose()?.flatten() else { return Ok(Tenure::Ended) };
     Ok(match report.address(address).filter(|it| it.provider != Provider::External) {
         None => Tenure::Ended,

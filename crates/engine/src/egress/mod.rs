@@ -5,13 +5,14 @@
 
 mod addresses;
 pub(crate) mod holders;
+pub(crate) mod lookup;
 pub(crate) mod settings;
 
 use bessemer_model::{Effect, EgressCommand, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
+use crate::egress::lookup::read_registry;
 use crate::fault::Refusal;
-use crate::read_egress::read_registry;
 use crate::state::State;
 use crate::tables::egress::{REGISTRY_KEY, Registry};
 

@@ -7,8 +7,8 @@ use bessemer_model::limits::{EGRESS_DELETED_AGE, EGRESS_PROJECTS_MAX};
 use bessemer_model::{ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
+use crate::egress::lookup::{read_project, read_projects, read_registry};
 use crate::fault::{Fault, Refusal};
-use crate::read_egress::{read_project, read_projects, read_registry};
 use crate::state::State;
 use crate::tables::egress::{ProjectEgress, Registry, project_key};
 

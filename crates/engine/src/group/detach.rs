@@ -15,10 +15,10 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::{KvRead, Table};
 
+use crate::egress::lookup::read_registry;
 use crate::fault::Fault;
+use crate::group::lookup::derived_secret;
 use crate::queue::alerts;
-use crate::read::derived_secret;
-use crate::read_egress::read_registry;
 use crate::runner::lose;
 use crate::schedule::overlap;
 use crate::security::audit;
@@ -118,7 +118,7 @@ pub(crate) fn runner(state: &mut State, id: &RunnerId, detach: &Detach<'_>) -> R
     alerts::evaluate(state)
 }
 
-/// As `read::derived_secret`, but a restored or recovered cluster does not share it with the old one.
+/// As `lookup::derived_secret`, but a restored or recovered cluster does not share it with the old one.
 pub fn unshared_secret(
     view: &dyn KvRead,
     purpose: &'static str,

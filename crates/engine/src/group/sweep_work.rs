@@ -11,10 +11,10 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::{forget, forget_revision};
 use crate::code::limits;
+use crate::code::lookup::revisions_kept;
 use crate::code::put::index_standby;
 use crate::fault::Fault;
 use crate::group::sweep::sweep_prefix;
-use crate::read_work::revisions_kept;
 use crate::runner::slots;
 use crate::state::State;
 use crate::step::journal;

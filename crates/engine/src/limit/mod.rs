@@ -18,7 +18,7 @@ use self::open::OpenLimit;
 use crate::code::limits::{start_review, throttle};
 use crate::fault::{Fault, Refusal};
 use crate::group::sweep::sweep_prefix;
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::state::{OpenProject, State};
 use crate::tables::limit::{self, Backoff, LimitRow};
 use crate::tables::task::TaskRow;

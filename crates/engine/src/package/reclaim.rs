@@ -11,11 +11,11 @@ use bessemer_model::{ClusterVersion, CodeId, Millis, PackageId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::delete::forget_revision;
+use crate::code::lookup::{is_needed, revisions_kept};
 use crate::deployment::rollback_revisions;
 use crate::fault::Fault;
 use crate::package::life;
-use crate::read_backlog::is_needed;
-use crate::read_work::{Page, each, revisions_kept};
+use crate::paging::{Page, each};
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::timer::Timer;

@@ -4,6 +4,7 @@
 
 pub(crate) mod aim;
 pub(crate) mod delete;
+pub(crate) mod lookup;
 pub(crate) mod put;
 pub(crate) mod restriction;
 pub(crate) mod standing;

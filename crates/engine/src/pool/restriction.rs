@@ -10,7 +10,7 @@ use bessemer_model::{CodeName, PoolName, Rejection};
 
 use crate::code::put::newest;
 use crate::fault::Refusal;
-use crate::read_pools::admits;
+use crate::pool::lookup::admits;
 use crate::state::State;
 
 pub(crate) fn check(state: &State, project: u64, pool: &PoolName) -> Result<(), Refusal> {

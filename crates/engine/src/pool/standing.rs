@@ -11,7 +11,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::state::State;
 use crate::tables::pool::PoolRow;
 use crate::tables::runner::RunnerRow;

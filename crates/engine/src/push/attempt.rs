@@ -16,10 +16,9 @@ use crate::push::channels::{self, SHARED};
 use crate::push::delivery::Delivery;
 use crate::push::{finish, settings_of};
 use crate::queue::reservation;
-use crate::read_push::LastAttempt;
 use crate::state::{Place, State};
 use crate::stats::messages::{Event, count};
-use crate::tables::push::{DeliveryState, Try};
+use crate::tables::push::{DeliveryState, LastAttempt, Try};
 use crate::tables::timer::Timer;
 
 pub(crate) const ACCEPTED: u16 = 202;

@@ -14,7 +14,7 @@ use bessemer_model::{Millis, StoreId, SubscriberId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::state::{OpenQueue, State};
 use crate::tables::push::{ChannelRow, channel_key, channel_prefix};
 use crate::tables::timer::Timer;

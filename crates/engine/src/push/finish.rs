@@ -22,11 +22,10 @@ use crate::queue::dead_letter::open_target;
 use crate::queue::depart::remove;
 use crate::queue::forward::check_overdraft;
 use crate::queue::{content, expiry, post};
-use crate::read_push::LastAttempt;
 use crate::state::{Place, State, body};
 use crate::stats::messages::{Event, count};
 use crate::tables::message::{self, Details, MessageRow, MessageState};
-use crate::tables::push::{DeliveryState, Finished};
+use crate::tables::push::{DeliveryState, Finished, LastAttempt};
 
 /// A failed message with results for more subscribers does not keep them with it, outside any byte
 /// limit. They become a status like those of other finished messages.

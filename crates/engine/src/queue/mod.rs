@@ -20,6 +20,7 @@ pub(crate) mod expiry;
 pub(crate) mod extend;
 pub(crate) mod forward;
 pub(crate) mod kick;
+pub(crate) mod lookup;
 pub(crate) mod moves;
 pub(crate) mod options;
 pub(crate) mod ordering;

@@ -18,12 +18,14 @@ use bessemer_seam::kv::Table;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
 use crate::queue::redrive::{check_source, move_one};
-use crate::read_routing::COPIED_BYTES_MAX;
 use crate::state::{Place, State};
 use crate::stats::age;
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::moves::{self, MovesRow};
 use crate::tables::number_at;
+
+/// Ends a page of a redrive early: the body of a failed push may have to be copied.
+pub const COPIED_BYTES_MAX: u64 = 4 << 20;
 
 /// A rate-limited task moves this fraction of a second's messages per step, or more if it is late.
 const STEPS_PER_SECOND: u64 = 10;

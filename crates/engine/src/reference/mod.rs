@@ -3,6 +3,7 @@
 //! Invariant: a part never changes, and the positions of a reference's parts are 1..=`parts`.
 
 pub(crate) mod link;
+pub(crate) mod lookup;
 mod open;
 pub(crate) mod retention;
 

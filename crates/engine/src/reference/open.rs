@@ -8,7 +8,7 @@ use bessemer_seam::kv::Table;
 
 use super::retention;
 use crate::fault::{Fault, Refusal};
-use crate::read_references::{stored, usage};
+use crate::reference::lookup::{stored, usage};
 use crate::state::State;
 use crate::tables::reference::{self as keys, ReferenceRow};
 

@@ -9,7 +9,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use super::open::OpenReference;
 use crate::fault::Fault;
-use crate::read_references::usage;
+use crate::reference::lookup::usage;
 use crate::state::State;
 use crate::tables::end_of;
 use crate::tables::reference as keys;

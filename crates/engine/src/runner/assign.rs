@@ -13,10 +13,10 @@ use bessemer_model::work::{Assignment, ImageFit, Sharing, TaskState};
 use bessemer_model::{Rejection, WorkOutcome};
 
 use crate::apply::work::OpenCode;
+use crate::code::lookup::revision_to_run;
 use crate::fault::{Fault, Refusal};
+use crate::pool::lookup::admits;
 use crate::pool::standing::Pools;
-use crate::read_pools::admits;
-use crate::read_workers::revision_to_run;
 use crate::runner::slots::{self, Slot, Wanted};
 use crate::runner::{egress, grace, image, worker};
 use crate::state::State;

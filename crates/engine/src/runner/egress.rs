@@ -7,8 +7,8 @@ use core::net::Ipv4Addr;
 use bessemer_model::RunnerId;
 use bessemer_model::egress::Unsuitable;
 
+use crate::egress::lookup as egress_lookup;
 use crate::fault::Fault;
-use crate::read_egress;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
@@ -19,6 +19,6 @@ pub(crate) fn admit(
     runner: &RunnerRow,
     project: u64,
 ) -> Result<Result<Option<Ipv4Addr>, Unsuitable>, Fault> {
-    let settings = read_egress::project(&state.rows, project)?;
+    let settings = egress_lookup::project(&state.rows, project)?;
     Ok(settings.map_or(Ok(None), |settings| settings.admit(id, runner.capabilities.as_ref())))
 }

@@ -8,7 +8,7 @@ use bessemer_model::work::RunnerMemory;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
-use crate::read_pools;
+use crate::pool::lookup as pool_lookup;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 
@@ -25,5 +25,5 @@ pub(crate) fn admit(
     let memory = RunnerMemory::of(runner.capabilities.as_ref());
     let used = if mutants::on(Mutant::MemoryNotCounted) { 0 } else { runner.memory_used_mib };
     Ok(mib <= memory.total_mib.saturating_sub(used)
-        && mib <= memory.largest_mib(read_pools::limits(&state.rows, pool)?.memory_mib))
+        && mib <= memory.largest_mib(pool_lookup::limits(&state.rows, pool)?.memory_mib))
 }

@@ -7,6 +7,7 @@ pub(crate) mod egress;
 mod grace;
 pub(crate) mod image;
 pub(crate) mod join;
+pub(crate) mod lookup;
 pub(crate) mod lose;
 mod memory;
 pub(crate) mod refill;

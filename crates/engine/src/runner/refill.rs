@@ -17,16 +17,15 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::code::lookup::settings_of;
 use crate::fault::Fault;
 use crate::pool::standing::Pools;
-use crate::read_queues::{ReadyQueue, ready_queues};
-use crate::read_waiting::{
-    Competitor, WaitingTask, settings_of, startable_code, unavailable_nodes,
-};
+use crate::queue::lookup::{ReadyQueue, ready_queues};
 use crate::runner::{assign, worker};
 use crate::state::State;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::{code, end_of, number_at, refill};
+use crate::task::lookup::{Competitor, WaitingTask, startable_code, unavailable_nodes};
 
 mod shared_limits;
 

@@ -15,10 +15,10 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::{OpenCode, bounds, check_bytes, check_text};
 use crate::code::delete::forget;
+use crate::egress::lookup::excludes;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
 use crate::queue::check_count;
-use crate::read_egress::excludes;
 use crate::runner::slots;
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};

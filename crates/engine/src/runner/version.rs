@@ -12,14 +12,14 @@ use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{Effect, Outcome, ProjectId, Rejection, RunnerId};
 use bessemer_seam::kv::Table;
 
+use crate::deployment;
 use crate::fault::{Fault, Refusal};
-use crate::read_versions::{self, VersionRow};
 use crate::runner::join::Offer;
+use crate::runner::lookup::{self, versions};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::TaskRow;
-use crate::tables::worker_version::key;
-use crate::{deployment, read_workers};
+use crate::tables::worker_version::{VersionRow, key};
 
 /// Records the version of a joining worker, whose functions are stored already. Returns whether
 /// that version is paused, or `None` if the offer has none.
@@ -34,7 +34,7 @@ pub(super) fn record(
     let (project, Some(version)) = (offer.project, &mut offer.version) else { return Ok(None) };
     // Each assignment decodes the worker's row, so the commit is stored only in the version's.
     let git_commit = std::mem::take(&mut version.git_commit);
-    let known = read_versions::find(&state.rows, project, &version.id)?;
+    let known = versions::find(&state.rows, project, &version.id)?;
     let mut row = match known.clone() {
         Some(row) => row,
         None if state.has_ended(project)? || !make_space(state, project)? => {
@@ -55,11 +55,11 @@ pub(super) fn record(
 /// At the limit, deletes the oldest version that is neither paused nor running. Returns whether
 /// another version fits.
 fn make_space(state: &mut State, project: u64) -> Result<bool, Fault> {
-    let all = read_versions::of_project(&state.rows, project)?;
+    let all = versions::of_project(&state.rows, project)?;
     if all.len() < WORKER_VERSIONS_KEPT {
         return Ok(true);
     }
-    let workers = read_workers::with_disconnected(&state.rows, project)?;
+    let workers = lookup::with_disconnected(&state.rows, project)?;
     let running = BTreeSet::from_iter(workers.iter().filter_map(|worker| worker.version()));
     let oldest = all.iter().rfind(|(id, row)| !row.paused && !running.contains(id));
     if let Some((id, _)) = oldest {
@@ -106,10 +106,10 @@ fn check(
     paused: bool,
 ) -> Result<(u64, VersionRow), Refusal> {
     let project = state.project(project)?.row.number;
-    let row = read_versions::find(&state.rows, project, id)?;
+    let row = versions::find(&state.rows, project, id)?;
     let row = row.ok_or_else(|| Rejection::VersionMissing { version: id.clone() })?;
     if paused && !row.paused {
-        let all = read_versions::of_project(&state.rows, project)?;
+        let all = versions::of_project(&state.rows, project)?;
         if all.iter().filter(|(_, row)| row.paused).count() >= WORKER_VERSIONS_PAUSED_MAX {
             return Err(Rejection::setting(format!(
                 "A project can have at most {WORKER_VERSIONS_PAUSED_MAX} paused versions. Resume \
@@ -123,7 +123,7 @@ fn check(
 
 fn change(state: &mut State, project: u64, id: &VersionId, row: &VersionRow) -> Result<(), Fault> {
     state.rows.put(Table::Row, key(project, id), row.encode());
-    let workers = read_workers::with_disconnected(&state.rows, project)?;
+    let workers = lookup::with_disconnected(&state.rows, project)?;
     for worker in workers.iter().filter(|worker| worker.version() == Some(id)) {
         let known = state.find_runner(&worker.id)?.expect("it was just listed");
         let changed = RunnerRow { drained: row.paused, ..known };

@@ -10,10 +10,12 @@ use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::{Rejection, RunnerId};
 use bessemer_seam::kv::Table;
 
+use crate::code::lookup::function_id;
+use crate::egress::lookup::check_egress;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
-use crate::read_workers;
 use crate::runner::join::Offer;
+use crate::runner::lookup;
 use crate::state::State;
 use crate::tables::code::CodeRow;
 use crate::tables::runner::{self, RunnerRow};
@@ -43,7 +45,7 @@ pub(super) fn check(
     }
     if known.is_none() {
         let limit = state.work_usage(*project)?.limits().workers_max;
-        if read_workers::of_project(&state.rows, *project)?.len() as u64 >= limit {
+        if lookup::of_project(&state.rows, *project)?.len() as u64 >= limit {
             return Err(Rejection::OverQuota { what: Quotum::Workers, limit }.into());
         }
     }
@@ -52,7 +54,7 @@ pub(super) fn check(
         offer.pools.iter().try_for_each(|pool| restriction::check(state, *project, pool))?;
     }
     if offer.slots > 0 {
-        read_workers::check_egress(&state.rows, *project)??;
+        check_egress(&state.rows, *project)??;
     }
     Ok(())
 }
@@ -83,7 +85,7 @@ pub(super) fn admit(
     if !code.on_workers || worker.project != code.project {
         return Ok(false);
     }
-    let hash = || Ok::<_, Fault>(read_workers::function_id(&code.name));
+    let hash = || Ok::<_, Fault>(function_id(&code.name));
     let function = state.function_ids.get(code.name.as_str().as_bytes(), hash)?;
-    read_workers::has_function(&state.rows, id, &function)
+    lookup::has_function(&state.rows, id, &function)
 }

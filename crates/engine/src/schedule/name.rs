@@ -10,7 +10,7 @@ use bessemer_model::{ProjectId, Rejection, ScheduleId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::{Fault, Refusal};
-use crate::read_work::number_of;
+use crate::project::lookup::number_of;
 use crate::state::State;
 use crate::tables::number_at;
 use crate::tables::schedule::{self, ScheduleRow};

@@ -8,7 +8,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
 use crate::notify;
-use crate::read_security::active_key;
+use crate::security::lookup::active_key;
 use crate::state::State;
 use crate::tables::secret::{self, SecretRow};
 use crate::tables::{login, project as project_table, read};

@@ -6,6 +6,7 @@ mod access_keys;
 pub(crate) mod audit;
 pub(crate) mod fence;
 pub(crate) mod keys;
+pub(crate) mod lookup;
 mod operators;
 pub(crate) mod secrets;
 mod sign_ins;

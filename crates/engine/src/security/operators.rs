@@ -7,7 +7,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
 use crate::queue::check_length;
-use crate::read_security::{operator, operators};
+use crate::security::lookup::{operator, operators};
 use crate::state::State;
 use crate::stats::activity;
 use crate::tables::{operator as table, project};

@@ -9,7 +9,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use super::{check_count, keys};
 use crate::apply::work::check_bytes;
 use crate::fault::{Fault, Refusal};
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::state::State;
 use crate::tables::secret::{self, SecretRow};
 

@@ -14,7 +14,7 @@ use bessemer_seam::kv::Table;
 use super::check_count;
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
-use crate::read_security::sign_ins;
+use crate::security::lookup::sign_ins;
 use crate::state::State;
 use crate::tables::sign_in as table;
 

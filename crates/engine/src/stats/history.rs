@@ -11,7 +11,7 @@ use bessemer_model::stats::StatsRange;
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::state::State;
 use crate::tables::stats::{Reading, Sample, Series, ring_prefix, sample_key};
 

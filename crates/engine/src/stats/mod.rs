@@ -1,6 +1,6 @@
 //! Maintains the statistics: counters, history, daily usage, and who was seen when.
 //!
-//! Not here: their layout (`tables/stats.rs`) and their reads (`reads/read_stats.rs`).
+//! Not here: their layout (`tables/stats.rs`) and their reads (`queries/read_stats.rs`).
 //! Invariants: no command's outcome depends on them; at cluster version 1 nothing here writes;
 //! counting a message writes no row of its own, except for one sample per project, queue and step.
 

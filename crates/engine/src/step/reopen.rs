@@ -11,11 +11,11 @@ use bessemer_model::{ClusterVersion, Millis, TaskId};
 use super::journal::OpenJournal;
 use super::wait;
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::named;
 use crate::state::{OpenProject, State};
 use crate::tables::journal::{self, JournalRow, Waiter};
 use crate::tables::task::TaskRow;
 use crate::task_group::awaited;
+use crate::task_group::lookup::named;
 
 /// The SDKs raise this error for a wait that has timed out.
 const TIMEOUT_ERROR: &str = "WaitTimeout";

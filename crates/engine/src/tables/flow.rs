@@ -10,7 +10,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
-use crate::read::list;
+use crate::paging::list;
 use crate::tables::{number_at, number_key};
 
 /// Priorities of one queue whose deleted entries a scan can skip.

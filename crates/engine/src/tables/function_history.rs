@@ -12,7 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::tables::history::Cursor;
 use crate::tables::stats::Embedded;
 use crate::tables::task::TaskRow;

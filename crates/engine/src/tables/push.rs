@@ -12,9 +12,17 @@ use bessemer_model::{MessageId, Millis, Position, QueueName, StoreId, Subscriber
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
-use crate::read_push::LastAttempt;
 use crate::tables::stats::{Embedded, OldParked};
 use crate::tables::{bytes_key, number_key};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LastAttempt {
+    pub at: Millis,
+    /// 0 without an HTTP response.
+    pub status: u16,
+    /// Empty after a success. May quote the subscriber's response.
+    pub detail: Box<str>,
+}
 
 const VERSION: u8 = 1;
 /// Tag of a channel's optional field.

@@ -8,13 +8,13 @@ use bessemer_model::{ClusterVersion, MessageId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
-use crate::read::group;
-use crate::read_task_groups::numbers;
+use crate::group::lookup::group;
 use crate::state::State;
 use crate::tables::lineage::{Provenance, ProvenanceRun};
 use crate::tables::message::MessageRow;
 use crate::tables::task::TaskRow;
 use crate::tables::{bytes_key, number_at, usage};
+use crate::task_group::lookup::numbers;
 
 const UPGRADE_KEY: &[u8] = b"n@";
 /// Bounds a batch's row. Later messages lose their provenance when they are acknowledged.

@@ -10,10 +10,11 @@ use bessemer_model::{ClusterVersion, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Fault;
-use crate::read_task_groups::{GroupRow, with_id};
 use crate::state::State;
 use crate::tables::lineage::{Child, Children};
 use crate::tables::task::{self, TaskRow};
+use crate::tables::task_group::GroupRow;
+use crate::task_group::lookup::with_id;
 
 /// Children of each kind that are listed when they are created.
 const FIRST_MAX: usize = 10;

@@ -9,7 +9,7 @@ use bessemer_model::{Effect, Outcome, ProjectId, Rejection, TaskId};
 use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
-use crate::read_work::{Page, each};
+use crate::paging::{Page, each};
 use crate::reference::link;
 use crate::state::State;
 use crate::tables::{function_history, journal, number_at};

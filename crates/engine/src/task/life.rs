@@ -12,13 +12,13 @@ use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::code::lookup::revision_to_run;
 use crate::code::move_waiting::move_one;
 use crate::code::{limits, unknown};
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::limit::permits;
 use crate::pool::aim;
-use crate::read_workers::revision_to_run;
 use crate::reference::link;
 use crate::schedule::overlap;
 use crate::state::State;

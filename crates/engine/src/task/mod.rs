@@ -14,6 +14,7 @@ pub(crate) mod input;
 pub(crate) mod keys;
 pub(crate) mod life;
 pub(crate) mod log;
+pub(crate) mod lookup;
 pub(crate) mod lost;
 pub(crate) mod once;
 pub(crate) mod progress;

@@ -27,13 +27,13 @@ use crate::json;
 use crate::pool::restriction;
 use crate::push::settings::check_destination;
 use crate::queue::check_time;
-use crate::read_task_groups::{GroupRow, member, named, usage_in};
 use crate::state::{OpenProject, State};
 use crate::tables::lineage::Child;
 use crate::tables::number_at;
-use crate::tables::task_group::{self as keys, Identity};
+use crate::tables::task_group::{self as keys, GroupRow, Identity};
 use crate::task::children;
 use crate::task::submit::{check_room, check_task};
+use crate::task_group::lookup::{member, named, usage_in};
 
 pub(super) fn create(
     state: &mut State,

@@ -12,10 +12,11 @@ use super::add::check_quota;
 use super::open::OpenGroup;
 use super::retry;
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::{GroupRow, named, stored, usage_in, with_id};
 use crate::state::{OpenProject, State};
 use crate::step::{invalid, wait};
 use crate::tables::journal::{self, JournalRow, Waiter};
+use crate::tables::task_group::GroupRow;
+use crate::task_group::lookup::{named, stored, usage_in, with_id};
 
 /// Idle groups that cannot be evicted may exceed their limits by this factor.
 const IDLE_FACTOR: u64 = 2;

@@ -11,10 +11,10 @@ use super::open::OpenGroup;
 use crate::fault::Fault;
 use crate::json;
 use crate::queue::forward::{ForTask, explain, forward};
-use crate::read_task_groups::with_id;
 use crate::state::{OpenProject, State};
 use crate::tables::task::HandedTo;
 use crate::tables::task_group::{self as keys, GroupRow};
+use crate::task_group::lookup::with_id;
 
 /// Empties `State::due_groups`.
 pub(crate) fn create_due(state: &mut State) -> Result<(), Fault> {

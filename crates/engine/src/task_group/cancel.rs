@@ -7,10 +7,10 @@ use bessemer_model::work::task_group::{GroupRef, GroupState, MemberState, TaskGr
 use super::open::OpenGroup;
 use super::{closed, find, next_step};
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::{MemberQuery, members};
 use crate::state::{OpenProject, State};
 use crate::tables::task::key;
 use crate::task;
+use crate::task_group::lookup::{MemberQuery, members};
 
 pub(super) fn apply(
     state: &mut State,

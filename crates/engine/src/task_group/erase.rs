@@ -8,10 +8,10 @@ use bessemer_seam::kv::Table;
 use super::awaited;
 use super::open::OpenGroup;
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::{member, with_id};
 use crate::state::State;
 use crate::tables::task::TaskRow;
 use crate::tables::task_group::{self as keys, GroupRow};
+use crate::task_group::lookup::{member, with_id};
 
 /// The groups that are followed in each direction.
 const RETRIES_MAX: usize = 100;

@@ -12,12 +12,12 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use super::open::OpenGroup;
 use crate::fault::Fault;
-use crate::read_task_groups::{member, usage_in, with_id};
 use crate::state::State;
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::tables::task_group::{self as keys, GroupRow, Identity, MemberRow};
 use crate::task::life::begin;
 use crate::task::submit::fresh;
+use crate::task_group::lookup::{member, usage_in, with_id};
 
 /// Creates a checked member and its task. The caller saves the group.
 pub(super) fn add(

@@ -9,6 +9,7 @@ pub(crate) mod callback;
 mod cancel;
 pub(crate) mod erase;
 pub(crate) mod identity;
+pub(crate) mod lookup;
 pub(crate) mod members;
 mod open;
 pub(crate) mod retention;
@@ -22,9 +23,9 @@ use bessemer_model::work::task_group::{
 use bessemer_model::{Millis, ProjectId, Rejection, WorkOutcome};
 
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::{GroupRow, named, stored};
 use crate::state::{OpenProject, State};
-use crate::tables::task_group::Step;
+use crate::tables::task_group::{GroupRow, Step};
+use crate::task_group::lookup::{named, stored};
 use open::OpenGroup;
 
 /// Members that one step cancels, deletes or retries, and the time until the next.

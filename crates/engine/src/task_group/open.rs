@@ -10,10 +10,10 @@ use bessemer_seam::kv::Table;
 
 use super::{awaited, retention};
 use crate::fault::Fault;
-use crate::read_task_groups::usage_in;
 use crate::state::State;
 use crate::tables::task_group::{self as keys, GroupLoad, GroupRow, GroupUsage};
 use crate::tables::timer::Timer;
+use crate::task_group::lookup::usage_in;
 
 pub(super) struct OpenGroup {
     pub row: GroupRow,

@@ -12,9 +12,9 @@ use super::members::{self, MEMBER_ROWS_MAX};
 use super::open::OpenGroup;
 use super::{awaited, find, next_step};
 use crate::fault::{Fault, Refusal};
-use crate::read_task_groups::{list_in, numbers, stored, usage_in};
 use crate::state::{OpenProject, State};
 use crate::tables::task_group as keys;
+use crate::task_group::lookup::{list_in, numbers, stored, usage_in};
 
 /// Rows that `discard` writes besides those of members.
 const GROUP_ROWS_MAX: usize = 8;

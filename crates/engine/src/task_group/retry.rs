@@ -27,15 +27,16 @@ use crate::apply::work::OpenCode;
 use crate::codec::routing::decode_result;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
-use crate::read_task_groups::{self as reads, GroupRow, MemberQuery, MemberView, stored};
 use crate::state::{OpenProject, State};
 use crate::step::reopen;
 use crate::tables::task::{HandedTo, TaskRow};
+use crate::tables::task_group::{self as keys, GroupRow};
 use crate::tables::task_group_retry::{GroupRetry, LinkedGroup, RetryProgress};
-use crate::tables::{read, task, task_group as keys};
+use crate::tables::{read, task};
 use crate::task::life::{Fresh, begin};
 use crate::task::retry::{link_again, next_try, until_due};
 use crate::task::submit::check_room;
+use crate::task_group::lookup::{self, MemberQuery, MemberView, stored};
 
 /// Followed by a number, it ends the name of a retry.
 const SUFFIX: &str = "-retry-";
@@ -62,7 +63,7 @@ pub(super) fn check(
         Err(Rejection::setting(text).into())
     };
     if let Some(retry) = &source.retry.by {
-        return match reads::with_id(&state.rows, retry.id)? {
+        return match lookup::with_id(&state.rows, retry.id)? {
             Some(_) => Ok(Some(retry.id)),
             None => refuse("has been retried, and its retry was deleted"),
         };
@@ -77,7 +78,7 @@ pub(super) fn check(
     if let Some(Destination::Code { code, .. }) = &source.then {
         state.code_meant(project, &CodeRef::Name(code.clone()))?;
     }
-    let (active, counts) = (reads::usage_in(&state.rows, source.project)?.active, source.counts);
+    let (active, counts) = (lookup::usage_in(&state.rows, source.project)?.active, source.counts);
     check_quota(Quotum::TaskGroups, active.groups + 1, TASK_GROUPS_MAX)?;
     let members = active.members + u64::from(counts.total());
     check_quota(Quotum::TaskGroupMembers, members, TASK_GROUPS_MEMBERS_MAX)?;
@@ -95,9 +96,9 @@ fn check_first_members(
     source: &GroupRow,
 ) -> Result<(), Refusal> {
     let mut bytes = 0;
-    for index in reads::unsuccessful(&state.rows, source.id, 0, MEMBERS_PER_STEP)? {
-        let member = reads::member(&state.rows, source.id, index)?;
-        if let Some((id, row)) = reads::latest_try(&state.rows, &member)?
+    for index in lookup::unsuccessful(&state.rows, source.id, 0, MEMBERS_PER_STEP)? {
+        let member = lookup::member(&state.rows, source.id, index)?;
+        if let Some((id, row)) = lookup::latest_try(&state.rows, &member)?
             && has_failed(&row)
         {
             bytes += check_task(state, project, id, &row)?.1.payload.len();
@@ -174,7 +175,7 @@ fn name_for(state: &State, source: &GroupRow, id: TaskGroupId) -> Result<Box<str
     let (base, number) = parts.unwrap_or((&source.name, 0));
     let name = format!("{base}{SUFFIX}{}", number + 1);
     let is_free = name.len() <= TASK_GROUP_NAME_BYTES_MAX
-        && reads::named(&state.rows, source.project, &name)?.is_none();
+        && lookup::named(&state.rows, source.project, &name)?.is_none();
     Ok(if is_free { name } else { format!("@{}", id.0) }.into())
 }
 
@@ -202,7 +203,7 @@ pub(super) fn step(state: &mut State, id: TaskGroupId, count: usize) -> Result<u
 fn copy(state: &mut State, row: GroupRow, count: usize) -> Result<usize, Fault> {
     let source = stored(&state.rows, row.retry.of.as_ref().expect("it is a retry").id)?;
     let query = MemberQuery { from: row.counts.total(), count, state: None, with_results: true };
-    let page = reads::members(&state.rows, &source, &query)?;
+    let page = lookup::members(&state.rows, &source, &query)?;
     let (mut group, copied) = (OpenGroup::of(row), page.members.len());
     for MemberView { index, row, result, .. } in page.members {
         assert_ne!(row.state, MemberState::Pending, "the source was idle, and never reopens");
@@ -231,7 +232,7 @@ fn rerun_some(
 ) -> Result<usize, Fault> {
     let missing = || Fault::corrupt("a task group has no project", keys::key(group.id));
     let project = state.find_project(&group.project_id)?.ok_or_else(missing)?;
-    let mut indexes = reads::unsuccessful(&state.rows, group.id, progress.rerun_from, count + 1)?;
+    let mut indexes = lookup::unsuccessful(&state.rows, group.id, progress.rerun_from, count + 1)?;
     indexes.retain(|index| *index < progress.total);
     let (mut done, mut bytes) = (0, 0);
     while done < count.min(indexes.len()) && bytes < TASK_GROUP_PAGE_BYTES {
@@ -251,8 +252,8 @@ fn rerun(
     index: u32,
 ) -> Result<usize, Fault> {
     let mut group = OpenGroup::of(stored(&state.rows, id)?);
-    let mut member = reads::member(&state.rows, id, index)?;
-    let Some((mut latest, mut row)) = reads::latest_try(&state.rows, &member)? else {
+    let mut member = lookup::member(&state.rows, id, index)?;
+    let Some((mut latest, mut row)) = lookup::latest_try(&state.rows, &member)? else {
         return skip(state, group, index, "its task has left the history").map(|()| 0);
     };
     let bytes = (row.payload_bytes + row.result_bytes.unwrap_or(0)) as usize;
@@ -298,7 +299,7 @@ fn reason(rejection: &Rejection) -> &'static str {
 
 /// Leaves a member unsuccessful, and records why.
 fn skip(state: &mut State, mut group: OpenGroup, index: u32, why: &str) -> Result<(), Fault> {
-    let mut member = reads::member(&state.rows, group.row.id, index)?;
+    let mut member = lookup::member(&state.rows, group.row.id, index)?;
     member.message = format!("Not run again: {why}").into();
     state.rows.put(Table::Row, keys::member_key(group.row.id, index), member.encode());
     group.row.retry.not_rerun += 1;
@@ -313,7 +314,7 @@ pub(super) fn supersede_callback(
     new: TaskId,
 ) -> Result<(), Fault> {
     if let Some(source) = &group.retry.of
-        && let Some(source) = reads::with_id(&state.rows, source.id)?
+        && let Some(source) = lookup::with_id(&state.rows, source.id)?
         && let Some(HandedTo::Task(old)) = source.callback
         && let Some(row) = state.find_task(old)?.filter(|it| has_failed(it) && it.again.is_none())
     {

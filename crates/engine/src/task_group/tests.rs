@@ -17,12 +17,12 @@ use bessemer_seam::kv_memory::MemoryKv;
 
 use super::*;
 use crate::apply::apply_request;
-use crate::read_task_groups::{GroupUsage, member, usage_in};
 use crate::state::core::Core;
 use crate::state::overlay::Overlay;
 use crate::tables::journal::{self, Waiter};
-use crate::tables::task_group::usage_key;
+use crate::tables::task_group::{GroupUsage, usage_key};
 use crate::task::life::finish;
+use crate::task_group::lookup::{member, usage_in};
 
 struct Fixture(State);
 

@@ -1,0 +1,93 @@
+//! Reads of what a task was given, and of all that its runner needs.
+
+use bessemer_model::TaskId;
+use bessemer_model::work::{Job, SharedSlot};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::queries::read_pools;
+use crate::queries::read_queues::environment;
+use crate::queries::read_warm::warm_job;
+use crate::queries::read_work::{RevisionView, pinned_image, revision};
+use crate::tables::read;
+use crate::tables::runner::{self, RunnerRow};
+use crate::tables::task::{self, TaskRow};
+use crate::task::input::{self, Input};
+use crate::task_group::identity::original_id;
+
+/// What the task was given; `None` when it is missing.
+pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    Ok(input::read(view, id, &row)?.map(|input| input.payload))
+}
+
+fn shared_slot(view: &dyn KvRead, row: &TaskRow) -> Result<Option<SharedSlot>, Fault> {
+    let Some((number, holder)) = row.flow.slot.zip(row.holder()) else { return Ok(None) };
+    let runner = read(view, Table::Row, &runner::key(&holder.runner), RunnerRow::decode)?;
+    let slot = runner.as_ref().and_then(|runner| runner.shared.get(number));
+    Ok(slot.map(|slot| SharedSlot { number, concurrency: slot.concurrency }))
+}
+
+/// What a runner needs to run a task, without a login; `None` when it is missing.
+pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
+    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
+        return Ok(None);
+    };
+    let found = (revision(view, row.code, row.revision)?, input::read(view, id, &row)?);
+    let (Some(RevisionView { mut settings, .. }), Some(input)) = found else {
+        // Those of an ended task may be forgotten.
+        return Ok(None);
+    };
+    let Input { payload, headers, mut env, attributes, .. } = input;
+    let mut warm = warm_job(view, row.project, (row.code, row.revision), &settings)?;
+    // Only a task with permissions can create anything. A variable of the code package wins.
+    let original = (!settings.allow.is_empty()).then(|| original_id(id, &row).into());
+    let group = row.flow.group.as_ref().map(|link| link.name.clone());
+    for (name, value) in [
+        ("TASK_ORIGINAL_ID", original),
+        ("TASK_GROUP", group),
+        ("TASK_REFERENCE", Some(row.flow.reference.clone()).filter(|name| !name.is_empty())),
+        ("TASK_RETRY", Some(row.retry.to_string().into())),
+        ("TASK_RETRIES_LEFT", Some(row.retries_left.to_string().into())),
+    ] {
+        let value = value.filter(|_| settings.env.iter().all(|(own, _)| **own != *name));
+        env.extend(value.map(|value| (name.into(), value)));
+    }
+    let variables = warm.as_mut().map_or(&mut settings.env, |warm| &mut warm.variables);
+    variables.extend(env);
+    if let Some(source) = row.only_source() {
+        variables.extend(environment(view, source)?);
+    }
+    if let Some(image) = pinned_image(view, row.code, row.revision)? {
+        settings.image = image;
+    }
+    let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.defaults.memory_mib);
+    let limits = if settings.on_workers { Default::default() } else { limits };
+    let shared = shared_slot(view, &row)?;
+    let planned_stops = row.suspensions().attempt + task::planned_stops(row.recent_attempts());
+    let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
+    Ok(Some(Job {
+        project,
+        task: id,
+        code,
+        revision,
+        package_digest: super::read_packages::digest(view, settings.package)?,
+        settings,
+        payload,
+        timeout,
+        planned_stops,
+        shared,
+        may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && row.attempts.len() == 1,
+        limits,
+        login: None,
+        schedule,
+        headers,
+        attributes,
+        secrets: Vec::new(),
+        credential: None,
+        problem: None,
+        warm,
+    }))
+}

@@ -1,0 +1,195 @@
+//! Lookups of a queue, of its first ready messages, and of those that could become tasks now.
+
+use std::ops::ControlFlow;
+
+use bessemer_model::work::{Priority, Requirements, Sharing};
+use bessemer_model::{CodeId, Millis, PoolName, Position, ProjectId, QueueName};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::fault::Fault;
+use crate::paging::list;
+use crate::pool::lookup::admits;
+use crate::project::lookup::find_project;
+use crate::queue::placement::Next;
+use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::message::{self, MessageRow};
+use crate::tables::project::{self, ProjectRow};
+use crate::tables::queue::{self, QueueRow, StoreOwner};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{end_of, number_at, read};
+use crate::task::lookup::Competitor;
+use crate::task::lookup::turns::unkeyed_ahead;
+
+/// A queue whose next messages could become tasks, as far as its code says.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReadyQueue {
+    pub project: ProjectId,
+    pub queue: QueueName,
+    pub code: CodeId,
+    pub competitor: Competitor,
+    /// Tasks of the code that may begin beside those that run; `None` for any number.
+    pub room: Option<u64>,
+    pub pool: PoolName,
+    /// What each of its tasks declares; 0 for nothing.
+    pub memory_mib: u32,
+    pub priority: Priority,
+    /// Of the code's newest revision.
+    pub requirements: Requirements,
+    pub sharing: Option<Sharing>,
+    /// Messages that can be reserved, as far as they were counted; at least one.
+    pub ready: usize,
+    /// How many of them may start before a key of the code has its turn; `None` for all.
+    pub ahead_of_keys: Option<usize>,
+    /// When the first of them was posted, about: from when it is to expire. Wrong for one with an expiration of
+    /// its own.
+    pub since: Millis,
+}
+
+pub(crate) fn find_queue(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    queue: &QueueName,
+) -> Result<Option<QueueRow>, Fault> {
+    let Some(project) = find_project(view, project)? else { return Ok(None) };
+    read(view, Table::Row, &queue::key(project.number, queue), QueueRow::decode)
+}
+
+/// The message that an index of the queue names.
+pub(crate) fn indexed(
+    view: &dyn KvRead,
+    queue: &QueueRow,
+    position: Position,
+) -> Result<MessageRow, Fault> {
+    let key = message::key(queue.store, position);
+    read(view, Table::Row, &key, MessageRow::decode)?
+        .ok_or_else(|| Fault::corrupt("an index names a missing message", key))
+}
+
+/// The first `limit` ready messages with the default priority.
+pub(crate) fn plain_ready(
+    view: &dyn KvRead,
+    queue: &QueueRow,
+    limit: usize,
+) -> Result<Vec<Position>, Fault> {
+    let count_max = queue.unsent() - queue.flow.sorted_ready();
+    let limit = limit.min(usize::try_from(count_max).unwrap_or(usize::MAX));
+    let from = message::ready_key(queue.store, queue.ready_from);
+    let pairs = list(view, Table::Index, &from, &message::store_end(b'R', queue.store), limit)?;
+    pairs.iter().map(|(key, _)| number_at(key, 9).map(Position)).collect()
+}
+
+/// How many messages are ready, counted up to `limit`, and the first of them.
+pub(crate) fn ready_front(
+    view: &dyn KvRead,
+    queue: &QueueRow,
+    limit: usize,
+) -> Result<(usize, Option<Position>), Fault> {
+    let sorted = usize::try_from(queue.flow.sorted_ready()).unwrap_or(usize::MAX);
+    let plain = plain_ready(view, queue, limit)?;
+    let first = Next::new(view, queue, plain.first().copied())?.best;
+    Ok((sorted.saturating_add(plain.len()).min(limit), first.map(|entry| entry.position)))
+}
+
+/// Queues with a worker in their order, at most `queues_max` after the place `from`, which is empty for the
+/// first. Of each, up to `messages_max` messages are counted; those that have nothing to do are left out.
+/// Gives also the place to go on from; empty after the last.
+pub fn ready_queues(
+    view: &dyn KvRead,
+    from: &[u8],
+    queues_max: usize,
+    messages_max: usize,
+) -> Result<(Vec<ReadyQueue>, Vec<u8>), Fault> {
+    let first = from.max(b"q");
+    let mut keys: Vec<Vec<u8>> = Vec::new();
+    view.scan(Table::Index, first, &end_of(b"q"), &mut |key, _| {
+        keys.push(key.to_vec());
+        if keys.len() == queues_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    let next = match keys.last() {
+        Some(last) if keys.len() == queues_max => [last.as_slice(), &[0]].concat(),
+        Some(_) | None => Vec::new(),
+    };
+    let mut queues = Vec::new();
+    for key in keys {
+        queues.extend(ready_queue(view, &key, messages_max)?);
+    }
+    Ok((queues, next))
+}
+
+/// The project number, name and row of the queue that `key` lists as having a worker.
+pub(crate) fn worker_queue(
+    view: &dyn KvRead,
+    key: &[u8],
+) -> Result<(u64, QueueName, QueueRow), Fault> {
+    let missing = || Fault::corrupt("a queue with a worker is missing", key);
+    let number = number_at(key, 1)?;
+    let name = QueueName::new(std::str::from_utf8(&key[9..]).map_err(|_| missing())?);
+    let row = read(view, Table::Row, &queue::key(number, &name), QueueRow::decode)?;
+    Ok((number, name, row.ok_or_else(missing)?))
+}
+
+/// `None` while no task of it could begin, whatever slots there are.
+fn ready_queue(
+    view: &dyn KvRead,
+    key: &[u8],
+    messages_max: usize,
+) -> Result<Option<ReadyQueue>, Fault> {
+    let missing = || Fault::corrupt("a queue with a worker is missing", key);
+    let (number, name, row) = worker_queue(view, key)?;
+    let worker = row.settings.worker.as_ref().ok_or_else(missing)?;
+    if row.is_paused() {
+        return Ok(None);
+    }
+    let (ready, Some(first)) = ready_front(view, &row, messages_max)? else { return Ok(None) };
+    let first = indexed(view, &row, first)?;
+    let since = match first.details.waits_since() {
+        Some(since) if first.expires_at == Millis::NEVER => since.0,
+        _ => first.expires_at.0.saturating_sub(row.settings.message_expiration.0),
+    };
+
+    let Some(id) = view.get(Table::Row, &code::name_key(number, &worker.code))? else {
+        return Ok(None);
+    };
+    let id = CodeId(number_at(&id, 0)?);
+    let of = read(view, Table::Row, &code::key(id), CodeRow::decode)?.ok_or_else(missing)?;
+    let Some(project) = live_project(view, &row)?.filter(|_| of.has_room()) else {
+        return Ok(None);
+    };
+    let key = code::revision_key(id, of.revision);
+    let revision = read(view, Table::Row, &key, RevisionRow::decode)?.ok_or_else(missing)?;
+    let usage = read(view, Table::Row, &usage::key(number), WorkUsage::decode)?.unwrap_or_default();
+    if usage.tasks >= usage.limits().tasks_max || !usage.may_start() {
+        return Ok(None);
+    }
+    let mut requirements = Requirements::of(&revision.settings);
+    // A runner that returns no results could not report the messages that failed.
+    requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
+    let pool = revision.settings.defaults.pool_for(worker.pool.clone());
+    if !admits(view, &pool, number)? {
+        return Ok(None);
+    }
+    let ahead_of_keys = unkeyed_ahead(view, id, &of.flow, revision.settings.priority, &pool)?;
+    Ok(Some(ReadyQueue {
+        project,
+        queue: name,
+        code: id,
+        competitor: Competitor::new(number, &usage),
+        room: of.room(),
+        sharing: Sharing::of(number, (id, of.revision), &revision.settings, &pool),
+        pool,
+        memory_mib: revision.settings.defaults.memory_mib.unwrap_or(0),
+        priority: revision.settings.priority,
+        requirements,
+        ready,
+        ahead_of_keys,
+        since: Millis(since),
+    }))
+}
+
+/// Whose queue it is; `None` when the project has ended, and its queues are not swept yet.
+fn live_project(view: &dyn KvRead, row: &QueueRow) -> Result<Option<ProjectId>, Fault> {
+    let owner = read(view, Table::Row, &queue::store_key(row.store), StoreOwner::decode)?;
+    let Some(owner) = owner else { return Ok(None) };
+    let known = read(view, Table::Row, &project::key(&owner.project), ProjectRow::decode)?;
+    Ok(known.filter(|known| known.number == owner.number).map(|_| owner.project))
+}

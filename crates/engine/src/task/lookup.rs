@@ -1,0 +1,170 @@
+//! Lookups of the waiting tasks that could start, which refill and the placer both use.
+
+pub(crate) mod turns;
+
+use std::cell::RefCell;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bessemer_model::work::{Priority, Sharing};
+use bessemer_model::{CodeId, Millis, NodeId, PoolName, RunnerId, TaskId, smoke};
+use bessemer_seam::kv::{KvRead, Table};
+
+use crate::code::lookup::{revision_to_run, settings_of};
+use crate::fault::Fault;
+use crate::paging::{Page, each};
+use crate::pool::lookup::admits;
+use crate::project::lookup::smoke::is_smoke;
+use crate::tables::code::{self, CodeRow};
+use crate::tables::task::{self, TaskRow};
+use crate::tables::usage::{self, WorkUsage};
+use crate::tables::{garbage, number_at, read, refill};
+use crate::task::lookup::turns::Turns;
+
+/// A project among those that compete for slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Competitor {
+    pub number: u64,
+    /// Slots that its tasks use.
+    pub running: u64,
+    /// Further slots that it may use; `None` for any number.
+    pub room: Option<u64>,
+    pub weight: u32,
+}
+
+impl Competitor {
+    pub(crate) fn new(number: u64, usage: &WorkUsage) -> Competitor {
+        let (running, room, weight) = (usage.slots(), usage.room(), usage.share.weight);
+        Competitor { number, running, room, weight }
+    }
+}
+
+/// A code of which a task may begin, with the first that wait.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Startable {
+    pub code: CodeId,
+    pub project: Competitor,
+    /// Tasks that may begin beside those that run; `None` for any number.
+    pub room: Option<u64>,
+    /// The first of each priority, the higher before the lower, then the older before the younger. None while
+    /// its project may begin no more.
+    pub tasks: Vec<WaitingTask>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WaitingTask {
+    pub id: TaskId,
+    /// The revision that it would start with.
+    pub revision: u32,
+    pub priority: Priority,
+    pub pool: PoolName,
+    /// What it declares; 0 for nothing.
+    pub memory_mib: u32,
+    /// Where keys take turns, the tasks of a priority and pool trade these to express their order.
+    pub in_line_since: Millis,
+    /// The runner of its last attempt, if that was lost.
+    pub before: Option<RunnerId>,
+    /// The only runner that may take it: set for the tasks of `doctor --smoke`.
+    pub runner: Option<RunnerId>,
+    /// `None` if it runs alone.
+    pub sharing: Option<Sharing>,
+}
+
+/// The nodes of the newest `EnableRefill`; `None` before the first.
+pub fn unavailable_nodes(view: &dyn KvRead) -> Result<Option<Vec<NodeId>>, Fault> {
+    read(view, Table::Row, refill::KEY, refill::decode)
+}
+
+/// Whether no runner may take tasks of this code, revision, pool and declared memory.
+pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName, u32) -> Result<bool, Fault>;
+
+/// Blocked tasks that are passed over per code, priority and pool.
+const BLOCKED_TASKS_MAX: usize = 10_000;
+
+/// Refill assigns by it, so its result is part of the rules of cluster version 4.
+pub(crate) fn startable_code(
+    view: &dyn KvRead,
+    (id, row): (CodeId, &CodeRow),
+    tasks_max: usize,
+    pools: &BTreeSet<PoolName>,
+    is_blocked: IsBlocked<'_>,
+) -> Result<Startable, Fault> {
+    let missing = || Fault::corrupt("a waiting task is missing", code::key(id));
+    let apply_move = |task: &mut TaskRow| row.apply_move(task);
+    let to_run = |revision| revision_to_run(view, id, row, revision);
+    let usage = read(view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
+    let usage = usage.unwrap_or_default();
+    let project = Competitor::new(row.project, &usage);
+    let revisions = RefCell::new(BTreeMap::new());
+    let sharing = |revision, pool: &PoolName| {
+        let mut revisions = revisions.borrow_mut();
+        let settings = match revisions.entry(revision) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(settings_of(view, id, revision)?),
+        };
+        Ok::<_, Fault>(Sharing::of(row.project, (id, revision), settings, pool))
+    };
+    let is_pinned = row.name.as_str() == smoke::CODE && is_smoke(view, row.project)?;
+    // The tasks for busy runners must not hide the others.
+    let tasks_max = if is_pinned { BLOCKED_TASKS_MAX } else { tasks_max };
+    let waiting = |task: TaskId| {
+        let mut row =
+            read(view, Table::Row, &task::key(task), TaskRow::decode)?.ok_or_else(missing)?;
+        apply_move(&mut row);
+        let runner = is_pinned.then(|| RunnerId::new(&*row.label));
+        let revision = to_run(row.revision)?;
+        let sharing = sharing(revision, &row.pool)?.filter(|_| row.may_share());
+        let TaskRow { priority, pool, in_line_since, mut attempts, memory_mib, .. } = row;
+        let before = attempts.pop().filter(|it| it.lost.is_some()).map(|it| it.holder.runner);
+        Ok::<_, Fault>(WaitingTask {
+            id: task,
+            revision,
+            sharing,
+            priority,
+            pool,
+            in_line_since,
+            before,
+            runner,
+            memory_mib,
+        })
+    };
+    let (mut tasks, mut allowed) = (Vec::new(), Vec::new());
+    for pool in pools {
+        allowed.extend(admits(view, pool, row.project)?.then_some(pool));
+    }
+    for priority in Priority::ALL.into_iter().rev().filter(|_| usage.may_start()) {
+        for &pool in &allowed {
+            let load = &|task| {
+                let task = waiting(task)?;
+                let is_passed = task.revision < row.revision
+                    && is_blocked(id, task.revision, pool, task.memory_mib)?;
+                Ok::<_, Fault>((!is_passed).then_some(task))
+            };
+            let (line, start) = (task::waiting(id, priority, pool), tasks.len());
+            let (mut page, mut passed) = (Page::first(tasks_max), 0);
+            // Each further page replaces the tasks that were passed over in the one before.
+            while page.count > 0 && passed < BLOCKED_TASKS_MAX {
+                let mut keys = Vec::new();
+                each(view, Table::Index, &line, &page, &mut |key, _| keys.push(key.to_vec()))?;
+                page.after = keys.last().map(|key| key[line.len()..].to_vec());
+                page.count = 0;
+                for key in keys {
+                    match load(TaskId(number_at(&key, line.len())?))? {
+                        Some(task) => tasks.push(task),
+                        None => page.count += 1,
+                    }
+                }
+                passed += page.count;
+            }
+            if row.flow.waiting > 0 {
+                let (flow, link) = (&row.flow, row.policy.link.as_ref());
+                let turns = Turns { view, code: id, flow, link, priority, pool, load };
+                let unkeyed = tasks.split_off(start);
+                tasks.extend(turns.merge(unkeyed, tasks_max, BLOCKED_TASKS_MAX)?);
+            }
+        }
+    }
+    // Its tasks wait to be swept.
+    let has_ended = view.show(Table::Row, &garbage::project_key(row.project), &mut |_| ())?;
+    Ok(Startable { code: id, project, room: if has_ended { Some(0) } else { row.room() }, tasks })
+}
