@@ -93,3 +93,12 @@ class TokenFileTest(ClusterTest):
         refused = self.cli("config", "check", "--config", str(node.write_config()))
         self.assertEqual(refused.returncode, 2)
         self.assertIn("only comments", refused.stderr)
+
+    def test_a_byte_order_mark_is_no_part_of_a_collector_header(self) -> None:
+        (node,) = self.create_nodes(1)
+        headers = self.directory / "headers.txt"
+        node.config.update(otlp_endpoint="http://127.0.0.1:4318", otlp_headers_file=str(headers))
+        for encoding in ["utf-8-sig", "utf-16"]:
+            headers.write_text("x-api-key=abc\r\n", encoding=encoding)
+            checked = self.cli("config", "check", "--config", str(node.write_config()))
+            self.assertEqual(checked.returncode, 0, checked.stderr)

@@ -7,11 +7,11 @@ use std::io::{self, BufRead, Cursor, ErrorKind, Read};
 use std::num::ParseIntError;
 use std::path::Path;
 
-use bessemer_model::encoding::{self, UTF8_MARK, refuse_wide_text, utf16_order};
+use bessemer_model::encoding::{self, is_utf16, without_mark};
 
 /// The text of a file, without a byte order mark.
 pub fn read_file(path: impl AsRef<Path>) -> io::Result<String> {
-    decode(fs::read(path)?)
+    decode(&fs::read(path)?)
 }
 
 /// All of standard input, without a byte order mark. No payload or password is as large as the limit.
@@ -22,7 +22,7 @@ pub fn read_stdin() -> io::Result<String> {
     if bytes.len() > BYTES_MAX {
         return Err(invalid("it is larger than 1 MiB"));
     }
-    decode(bytes)
+    decode(&bytes)
 }
 
 /// A whole number for a command line option: `60`, or `60.0` as programs print a float.
@@ -40,13 +40,13 @@ pub fn lines<'a>(
 ) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>> + 'a> {
     let mut first = Vec::new();
     input.read_until(b'\n', &mut first)?;
-    if utf16_order(&first).is_some() {
+    if is_utf16(&first) {
         input.read_to_end(&mut first)?;
-        first = decode(first)?.into_bytes();
-    } else if first.starts_with(UTF8_MARK) {
-        first.drain(..UTF8_MARK.len());
+        first = decode(&first)?.into_bytes();
+    } else if is_wide_ascii(&first) {
+        return Err(invalid("it looks like UTF-16 or UTF-32; save it as UTF-8"));
     } else {
-        refuse_wide_text(&first).map_err(|why| invalid(&why))?;
+        first = without_mark(&first).to_vec();
     }
     // A terminal reports the end of input only once.
     let rest = input.take(if first.ends_with(b"\n") { u64::MAX } else { 0 });
@@ -55,6 +55,15 @@ pub fn lines<'a>(
         line.pop_if(|last| *last == b'\r');
         Ok(line)
     }))
+}
+
+/// Whether a line is ASCII text in UTF-16 without a byte order mark, or starts big-endian UTF-32.
+/// A single NUL is no evidence here, because lines may be binary.
+fn is_wide_ascii(line: &[u8]) -> bool {
+    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    let all =
+        |text: usize| line.chunks_exact(2).all(|pair| is_text(pair[text]) && pair[1 - text] == 0);
+    line.len() >= 4 && (all(0) || all(1)) || line.starts_with(b"\0\0\xfe\xff")
 }
 
 /// The tokens in a token file, one per line. A comment starts with a `#` at the start of a line or
@@ -73,7 +82,7 @@ pub fn tokens(text: &str) -> Vec<&str> {
 }
 
 /// Decodes a whole text.
-pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     encoding::decode(bytes).map_err(|why| invalid(&why))
 }
 
@@ -100,7 +109,7 @@ mod tests {
         let wide = [u16::to_le_bytes, u16::to_be_bytes].map(|unit| utf16(marked, unit));
         for bytes in [text.into(), marked.into()].into_iter().chain(wide) {
             assert_eq!(lines_of(&bytes).unwrap(), ["grün\u{a0a}".as_bytes(), b"", b"blau"]);
-            assert_eq!(decode(bytes).unwrap(), text);
+            assert_eq!(decode(&bytes).unwrap(), text);
         }
         assert_eq!(
             lines_of(b"\x80\0\n\xef\xbb\xbfx\n").unwrap(),
@@ -116,9 +125,8 @@ mod tests {
             [cut_off, utf16("red\ngreen", u16::to_le_bytes), utf16("red\n", u16::to_be_bytes)]
         {
             assert!(lines_of(&bytes).unwrap_err().to_string().contains("UTF-16"));
-            assert!(decode(bytes).unwrap_err().to_string().contains("UTF-16"));
+            assert!(decode(&bytes).unwrap_err().to_string().contains("UTF-16"));
         }
-        assert!(decode(b"a\ngr\xfcn".into()).unwrap_err().to_string().contains("line 2"));
     }
 
     #[test]

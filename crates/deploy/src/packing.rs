@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::Path;
 
 use bessemer_connection::exit::{Exit, ended};
+use bessemer_model::encoding::without_mark;
 use bessemer_package::Error;
 
 pub fn pack_error(error: Error) -> anyhow::Error {
@@ -18,6 +19,5 @@ pub fn pack_error(error: Error) -> anyhow::Error {
 pub fn has_shebang(path: &Path) -> bool {
     let mut start = Vec::new();
     let read = path.is_file().then(|| File::open(path)?.take(5).read_to_end(&mut start));
-    let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
-    matches!(read, Some(Ok(_))) && start.starts_with(b"#!")
+    matches!(read, Some(Ok(_))) && without_mark(&start).starts_with(b"#!")
 }

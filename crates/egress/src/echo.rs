@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
+use bessemer_model::encoding::without_mark;
 use bytes::Bytes;
 use http::Method;
 use http::header::{ACCEPT, CACHE_CONTROL};
@@ -76,8 +77,8 @@ impl Echo {
 
 /// Reads an address as text, or in the field `ip` or `origin` of a JSON object.
 pub(crate) fn reported_address(body: &[u8]) -> Result<Ipv4Addr, String> {
-    let body = String::from_utf8_lossy(body);
-    let body = body.trim_start_matches('\u{feff}').trim();
+    let body = String::from_utf8_lossy(without_mark(body));
+    let body = body.trim();
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let text = json["ip"].as_str().or(json["origin"].as_str()).unwrap_or(body);
     // Behind proxies, some servers list every hop. Only a list of one address is conclusive.

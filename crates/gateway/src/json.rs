@@ -6,6 +6,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bessemer_model::Rejection;
+use bessemer_model::encoding::{is_utf16, without_mark};
 use bessemer_model::limits::{ALERTS_MAX, CODE_SECRETS_MAX, PERMISSIONS_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_wire_core::json::{self, LIST_TOO_LONG, Side};
@@ -41,10 +42,10 @@ fn parse<T>(
     read: impl Fn(&str) -> serde_json::Result<T>,
     locate: Locate,
 ) -> Result<T, Refusal> {
-    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
+    if is_utf16(body) {
         return Err(Refusal::Bad("The request body is UTF-16; send it as UTF-8".into()));
     }
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
+    let body = without_mark(body).trim_ascii();
     let body = if body.is_empty() { b"{}" } else { body };
     if body[0] != b'{' {
         return Err(Refusal::Bad("The request body must be a JSON object".into()));

@@ -93,9 +93,9 @@ pub fn failure_log(bytes: &[u8]) -> Option<u8> {
 ///
 /// A value is shown as text that reads the same, and a pattern matches itself.
 pub fn text_field(bytes: &[u8]) -> Option<u8> {
-    let text = encoding::decode(bytes.to_vec()).ok()?;
+    let text = encoding::decode(bytes).ok()?;
     let wide = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_be_bytes);
-    assert_eq!(encoding::decode(wide.collect()).as_ref(), Ok(&text));
+    assert_eq!(encoding::decode(&Vec::from_iter(wide)).as_ref(), Ok(&text));
     let registry = login::registry_of(&text);
     assert_eq!(login::registry_at(&format!("https://{registry}/v2/")), registry);
     let read = [

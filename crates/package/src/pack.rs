@@ -250,10 +250,7 @@ pub(crate) fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
     }
     // Skipping a rule that cannot be read could upload a secret.
     let bytes = fs::read(&path).map_err(|error| failed(&path, error))?;
-    let text = decode(bytes).map_err(|why| failed(&path, why))?;
-    if text.contains('\0') {
-        return Err(failed(&path, "it has NUL bytes, as in UTF-16; save it as UTF-8"));
-    }
+    let text = decode(&bytes).map_err(|why| failed(&path, why))?;
     let mut rules = GitignoreBuilder::new(folder);
     for line in text.split(['\r', '\n']) {
         rules.add_line(None, line).map_err(|error| failed(&path, error))?;

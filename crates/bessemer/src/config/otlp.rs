@@ -53,7 +53,7 @@ impl NodeConfig {
         if !self.otlp_headers.is_empty() {
             return Err("otlp_headers and otlp_headers_file are both set. Remove one".to_owned());
         }
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = crate::text::read_file(path).map_err(|error| {
             format!("cannot read otlp_headers_file {}: {error}", path.display())
         })?;
         headers(&text).map_err(|why| format!("otlp_headers_file: {why}"))

@@ -48,7 +48,7 @@ fn find(zip: &File, script: Option<&Path>) -> Option<&'static str> {
                 bytes
             }
         };
-        let text = bessemer_connection::text::decode(bytes).ok()?;
+        let text = bessemer_connection::text::decode(&bytes).ok()?;
         let count = match list {
             "package.json" => {
                 serde_json::from_str::<Value>(&text).ok()?["dependencies"].as_object()?.len()

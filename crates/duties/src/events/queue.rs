@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_engine::read_trigger::MessageBatch;
+use bessemer_model::encoding::without_mark;
 use bessemer_model::work::{Ran, RetryHint};
 use bessemer_model::{Attribute, AttributeKind, MessageId, ReservedMessage};
 use bessemer_seam::retry_hint;
@@ -102,7 +103,7 @@ pub(super) fn failures(
     body: &[u8],
     batch: &[MessageId],
 ) -> Result<BTreeMap<MessageId, Value>, &'static str> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let body = without_mark(body);
     if body.trim_ascii().is_empty() {
         return Ok(BTreeMap::new());
     }

@@ -12,6 +12,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bessemer_model::encoding;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::identity::{Flow, IdentityError, IdentityProvider, VerifiedIdentity};
 use openidconnect::core::{
@@ -301,8 +302,9 @@ fn unavailable(step: &str, error: &dyn Error) -> IdentityError {
 
 fn read_secret(path: &Path) -> Result<ClientSecret, String> {
     let file = format!("oidc_client_secret_file {}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|why| format!("cannot read {file}: {why}"))?;
-    match text.trim_start_matches('\u{feff}').trim() {
+    let bytes = std::fs::read(path).map_err(|why| format!("cannot read {file}: {why}"))?;
+    let text = encoding::decode(&bytes).map_err(|why| format!("cannot read {file}: {why}"))?;
+    match text.trim() {
         secret if secret.lines().count() == 1 => Ok(ClientSecret::new(secret.to_owned())),
         _ => Err(format!("{file} must contain one line, with the secret")),
     }

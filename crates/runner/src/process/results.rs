@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_model::encoding::without_mark;
 use bessemer_model::limits::{RESPONSE_HEADERS_BYTES_MAX, RESULT_BYTES_MAX};
 use bessemer_model::units::ByteSize;
 use bessemer_model::work::response::{HEADERS, allowed_header, is_content_type, is_header_value};
@@ -69,7 +70,7 @@ pub(crate) async fn collect(dir: PathBuf) -> Result<Option<TaskResult>, String> 
 pub(crate) async fn retry_hint(dir: PathBuf) -> Result<String, String> {
     let bytes = blocking(move || Ok(read(&dir, RETRY, RETRY_BYTES_MAX))).await;
     let bytes = bytes.map_err(|error| error.to_string())??.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(String::from_utf8_lossy(without_mark(&bytes)).trim().to_owned())
 }
 
 fn read_result(dir: &Path) -> Result<Option<TaskResult>, String> {
@@ -110,7 +111,7 @@ fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
 
 /// A result without a body. The error continues a sentence.
 pub(crate) fn parse_response(bytes: &[u8]) -> Result<TaskResult, String> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let bytes = without_mark(bytes);
     let mut result = TaskResult::default();
     if bytes.trim_ascii().is_empty() {
         return Ok(result);

@@ -319,7 +319,7 @@ fn free(port: u16, flag: &str) -> anyhow::Result<()> {
 
 /// The secret in `path`, which becomes `new` if there is no such file.
 fn kept(path: &Path, new: String) -> anyhow::Result<String> {
-    match std::fs::read_to_string(path) {
+    match crate::text::read_file(path) {
         Ok(text) => Ok(text.trim().to_owned()),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
             write_private(path, new.as_bytes())?;
