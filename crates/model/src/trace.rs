@@ -7,6 +7,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
+
 use crate::command::Command;
 use crate::work::{Variables, WorkCommand};
 
@@ -176,11 +178,7 @@ fn parse_parent(text: &str) -> Option<([u8; 16], [u8; 8], u8)> {
 }
 
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    if text.len() != 2 * N || !text.bytes().all(is_digit) {
-        return None;
-    }
-    u128::from_str_radix(text, 16).ok()?.to_be_bytes().last_chunk().copied()
+    HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 /// Without whitespace and empty members, and shortened by whole members to fit.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use data_encoding::HEXLOWER;
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
@@ -86,7 +87,7 @@ impl Packages {
     }
 
     fn path(&self, digest: &[u8]) -> PathBuf {
-        let name: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = HEXLOWER.encode(&digest[..]);
         self.0.join(name)
     }
 }

@@ -12,6 +12,7 @@ use bessemer_duties::TaskToken;
 use bessemer_engine::{Fault, read, read_security};
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
 use bessemer_model::{AttemptId, ClusterVersion, Millis, ProjectId, TokenId, TokenRecord};
+use data_encoding::HEXLOWER;
 
 use crate::audit::cluster;
 use crate::caller::{Caller, Credential, Principal};
@@ -45,13 +46,11 @@ impl Secret {
 
     pub fn parse_after(prefix: &str, text: &str) -> Option<Secret> {
         let (id, secret) = text.strip_prefix(prefix)?.split_once('_')?;
-        if id.len() != 16 || secret.len() != 64 || !id.bytes().all(|b| digit(b).is_some()) {
+        if id.len() != 16 || secret.len() != 64 || HEXLOWER.decode(id.as_bytes()).is_err() {
             return None;
         }
         let mut bytes = [0; 32];
-        for (byte, digits) in bytes.iter_mut().zip(secret.as_bytes().chunks(2)) {
-            *byte = digit(digits[0])? << 4 | digit(digits[1])?;
-        }
+        HEXLOWER.decode_mut(secret.as_bytes(), &mut bytes).ok()?;
         Some(Secret { id: TokenId::new(id), bytes })
     }
 
@@ -61,8 +60,7 @@ impl Secret {
     }
 
     pub fn show_after(&self, prefix: &str) -> String {
-        let secret: String = self.bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{prefix}{}_{secret}", self.id)
+        format!("{prefix}{}_{}", self.id, HEXLOWER.encode(&self.bytes))
     }
 
     /// What the log keeps: the secret hashed under the token's id.
@@ -73,12 +71,6 @@ impl Secret {
         key[..length].copy_from_slice(&id[..length]);
         *blake3::keyed_hash(&key, &self.bytes).as_bytes()
     }
-}
-
-/// What a hex digit in lower case stands for.
-fn digit(letter: u8) -> Option<u8> {
-    let value = char::from(letter).to_digit(16).filter(|_| !letter.is_ascii_uppercase())?;
-    Some(value as u8)
 }
 
 /// What a token of the operator is compared as.

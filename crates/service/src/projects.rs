@@ -8,6 +8,7 @@ use bessemer_model::work::{Share, WorkCommand};
 use bessemer_model::{
     ClusterVersion, Command, Outcome, ProjectId, Quota, QuotaPatch, Rejection, Usage,
 };
+use data_encoding::HEXLOWER;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -190,5 +191,5 @@ impl Service {
 /// 96 bits of a hash of `key`, as 24 hex digits.
 fn project_of_key(key: &str) -> ProjectId {
     let hash = blake3::derive_key("Bessemer 2025 project id of an idempotency key", key.as_bytes());
-    ProjectId::new(hash[..12].iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+    ProjectId::new(HEXLOWER.encode(&hash[..12]))
 }

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use data_encoding::HEXLOWER;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType, SignatureAlgorithm,
@@ -99,8 +100,7 @@ impl Ca {
     pub fn new(name: &str, validity: Validity) -> Result<Ca, IssueError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
-        let suffix: String =
-            params.key_identifier(&key).iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+        let suffix = HEXLOWER.encode(&params.key_identifier(&key)[..6]);
         let name: String = name.chars().take(COMMON_NAME_CHARS_MAX - 16).collect();
         describe(&mut params, &format!("{name} CA {suffix}"), validity);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

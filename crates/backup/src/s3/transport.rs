@@ -8,6 +8,7 @@ use std::io;
 use std::sync::{Arc, OnceLock, Weak};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use futures_util::TryStreamExt;
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
@@ -123,6 +124,5 @@ async fn content_md5(body: HttpRequestBody) -> Result<HeaderValue, HttpError> {
 }
 
 fn from_hex(value: &HeaderValue) -> Option<Vec<u8>> {
-    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    value.as_bytes().chunks(2).map(byte).collect()
+    HEXLOWER_PERMISSIVE.decode(value.as_bytes()).ok()
 }

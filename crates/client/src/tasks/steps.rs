@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bessemer_client_core::milliseconds;
 use bessemer_wire_core::operation::Unary;
+use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -111,7 +112,7 @@ impl<S> Context<S> {
     /// every attempt and retry, until a fresh retry.
     pub async fn step_key(&self, name: &str) -> Result<String, Failure> {
         let hash = digest(&SHA256, format!("{}\n{name}", self.saved().await?.run).as_bytes());
-        Ok(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+        Ok(HEXLOWER.encode(&hash.as_ref()[..16]))
     }
 
     /// Suspends the task for up to 366 days, counted from when an attempt first got here.

@@ -5,6 +5,7 @@ use bessemer_seam::consensus::Member;
 use bessemer_seam::health::{Health, MemberReport};
 use bessemer_service::{ClusterView, GroupView};
 use bessemer_wire_core::v1;
+use data_encoding::HEXLOWER;
 
 pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
     let groups: Vec<v1::GroupStatus> = (0..).zip(&view.groups).map(group).collect();
@@ -15,7 +16,7 @@ pub(crate) fn of(view: &ClusterView) -> v1::ClusterStatus {
         term: first.term,
         committed: first.committed.0,
         applied: first.applied.0,
-        chain: first.chain.iter().map(|byte| format!("{byte:02x}")).collect(),
+        chain: HEXLOWER.encode(&first.chain),
         log_time_ms: first.log_time.0,
         disk_low: first.disk_low,
         members: groups[0].members.clone(),

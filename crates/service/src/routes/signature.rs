@@ -8,6 +8,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bessemer_model::route::SignatureScheme;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use ring::hmac;
 use subtle::ConstantTimeEq;
 
@@ -114,9 +115,7 @@ impl<'a> Claim<'a> {
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    let byte = |pair: &[u8]| Some(digit(pair[0])? << 4 | digit(*pair.get(1)?)?);
-    text.as_bytes().chunks(2).map(byte).collect()
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {

@@ -2,6 +2,7 @@
 //!
 //! `aws-sigv4` only signs: it selects the headers itself, and derives the signing key each time.
 
+use data_encoding::HEXLOWER;
 use http::request::Parts;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::digest::{SHA256, digest};
@@ -28,25 +29,20 @@ pub(super) fn string_to_sign(
     }
     text.push(b'\n');
     put_line(&mut text, &claim.signed_headers);
-    put_hex(&mut text, digest(&SHA256, body).as_ref());
+    text.extend(HEXLOWER.encode(digest(&SHA256, body).as_ref()).bytes());
 
     let hash = digest(&SHA256, &text);
     text.clear();
     for line in [ALGORITHM, &*claim.time, claim.scope()] {
         put_line(&mut text, line);
     }
-    put_hex(&mut text, hash.as_ref());
+    text.extend(HEXLOWER.encode(hash.as_ref()).bytes());
     Ok(text)
 }
 
 fn put_line(text: &mut Vec<u8>, line: &str) {
     text.extend_from_slice(line.as_bytes());
     text.push(b'\n');
-}
-
-fn put_hex(text: &mut Vec<u8>, bytes: &[u8]) {
-    let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
-    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
 }
 
 /// Without empty and dot segments, and percent-encoded a second time.

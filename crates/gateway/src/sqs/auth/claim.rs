@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use chrono::{DateTime, NaiveDate};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use http::header::{AUTHORIZATION, DATE};
 use http::request::Parts;
 
@@ -237,12 +238,5 @@ fn shown(time_s: i64) -> String {
 }
 
 fn from_hex(digits: &str) -> Option<[u8; 32]> {
-    let (mut bytes, digit) = ([0; 32], |byte: u8| char::from(byte).to_digit(16));
-    if digits.len() != 2 * bytes.len() {
-        return None;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.as_bytes().chunks(2)) {
-        *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
-    }
-    Some(bytes)
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()
 }
