@@ -156,6 +156,20 @@ class Python(LayoutTest):
         self.write({"jobs/requirements.txt": "common"})
         self.assertIn("common comes from an index", self.bessemer("deploy", "-f", "jobs").stderr)
 
+    def test_an_invalid_file_of_the_workspace_is_named(self) -> None:
+        root = '[tool.uv.workspace]\nmembers = ["packages/*"]\n'
+        self.write({"packages/jobs/pyproject.toml": project("jobs")})
+        self.member_manifest("packages/jobs")
+        for name, valid in [
+            ("pyproject.toml", root),
+            ("packages/gauge/pyproject.toml", project("gauge")),
+        ]:
+            with self.subTest(name):
+                self.write({name: f"{valid}["})
+                report = self.bessemer("deploy", "-f", "packages/jobs", status=2).stderr
+                self.assertIn(f"{name}:", report)
+            self.write({name: valid})
+
     def test_the_lock_of_the_root_is_applied_or_reported(self):
         self.workspace("gauge")
         self.execute("uv", "lock")
@@ -319,6 +333,24 @@ class Node(LayoutTest):
         files = self.deployed()
         self.assertIn(b"own", files.values())
         self.assertIn("node_modules/bessemer/lib/task.js", files)
+
+    def test_an_invalid_file_of_the_workspace_is_named(self) -> None:
+        self.member("jobs", "", {})
+        self.member_manifest("packages/jobs")
+        # Neither an empty file of settings nor a stray file outside the workspace is an error.
+        self.write({"pnpm-workspace.yaml": "# none\n", "packages/package.json": "{"})
+        self.deploy("-f", "packages/jobs")
+        for name, broken, valid in [
+            ("pnpm-workspace.yaml", "packages: ['packages/*'\n", "packages: ['packages/*']\n"),
+            ("package.json", '{"workspaces": ["packages/*"],}', "{}"),
+            ("packages/gauge/package.json", '{"name": "gauge",}', "{}"),
+        ]:
+            with self.subTest(name):
+                self.write({name: broken})
+                report = self.bessemer("deploy", "-f", "packages/jobs", status=2).stderr
+                self.assertIn(f"{name}:", report)
+            self.write({name: valid})
+        self.deploy("-f", "packages/jobs")
 
     def test_pnpm_catalogs_and_aliases_work_and_its_overrides_are_named(self):
         url = self.serve()

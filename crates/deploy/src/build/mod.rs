@@ -34,6 +34,7 @@ use anyhow::Context;
 use bessemer_package::{Files, Item, pack_files};
 pub use listing::find_listing;
 pub use platform::{check_platform, check_python_version};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::packing::pack_error;
@@ -241,7 +242,19 @@ pub fn read(path: &Path) -> anyhow::Result<String> {
     text.map_err(|error| invalid(format!("cannot read {}: {error}", shown(path))))
 }
 
-/// A JSON or TOML file. Null if it is missing or invalid, which its own tool reports.
+fn parse_json(path: &Path, text: &str) -> anyhow::Result<Value> {
+    serde_json::from_str(text)
+        .map_err(|error| invalid(format!("{}:{}: {error}", shown(path), error.line())))
+}
+
+fn parse_toml<T: DeserializeOwned>(path: &Path, text: &str) -> anyhow::Result<T> {
+    toml::from_str(text).map_err(|error| {
+        let at = location(path, text, error.span().map_or(0, |span| span.start));
+        invalid(format!("{at}: {}", error.message()))
+    })
+}
+
+/// A JSON or TOML file. Null if it is missing or invalid, which its own tool or `Workspace` reports.
 fn document(path: &Path) -> Value {
     let parse = |text: String| serde_json::from_str(&text).or_else(|_| toml::from_str(&text)).ok();
     read(path).ok().and_then(parse).unwrap_or_default()

@@ -14,7 +14,7 @@ use super::platform::{Platform, report_assumed};
 use super::workspace::Workspace;
 use super::{
     NODE_FILE, Source, describe, directory_of, document, errors, has_extension, has_path, invalid,
-    link, location, merged, pnpm, read, run, select, shown,
+    link, location, merged, parse_json, pnpm, read, run, select, shown,
 };
 
 const SDK: &str = "bessemer";
@@ -120,12 +120,12 @@ pub fn find_sdk(source: &Source) -> anyhow::Result<PathBuf> {
 impl Project<'_> {
     fn read(path: &Path) -> anyhow::Result<Project<'_>> {
         let text = read(path)?;
-        let (given, dir) = (parse(path, &text)?, directory_of(path)?);
+        let (given, dir) = (parse_json(path, &text)?, directory_of(path)?);
         let sections = SECTIONS.iter().filter_map(|section| given[section].as_object());
         let mut names: Vec<String> = sections.flat_map(|all| all.keys().cloned()).collect();
         let names_sdk = names.iter().any(|name| name == SDK);
         names.retain(|name| name != SDK);
-        let mut workspace = Workspace::of_node(&dir).filter(|workspace| {
+        let mut workspace = Workspace::of_node(&dir)?.filter(|workspace| {
             let has_own_lock =
                 first_file(&dir, &LOCKS).is_some() && first_file(&workspace.root, &LOCKS).is_none();
             !has_own_lock || names.iter().any(|name| workspace.members.contains_key(name))
@@ -170,7 +170,9 @@ impl Project<'_> {
     /// The project and the members that it uses, or the whole workspace.
     fn needed_dirs(&self, is_whole: bool) -> Vec<PathBuf> {
         let mut dirs = vec![self.dir.clone()];
-        let Some(workspace @ Workspace { root, members }) = &self.workspace else { return dirs };
+        let Some(workspace @ Workspace { root, members, .. }) = &self.workspace else {
+            return dirs;
+        };
         if *root == self.dir || is_whole {
             return members.values().chain([root]).cloned().collect();
         }
@@ -331,7 +333,7 @@ impl Project<'_> {
             }
         }
         if self.has_dependencies() {
-            pnpm::warn_of_unapplied_settings(self.root());
+            pnpm::warn_of_unapplied_settings(self.root(), self.workspace.as_ref());
         }
         if self.has_dependencies() && first_file(self.root(), &LOCKS).is_none() {
             let own = || first_file(&self.dir, &[&LOCKS[..], &OTHER_LOCKS[..]].concat());
@@ -357,7 +359,7 @@ impl Project<'_> {
         let mut inputs = vec![(Path::new(EMPTY_SDK).join(NODE_FILE), sdk.to_string())];
         inputs.extend(self.wanted.iter().map(|(dir, it)| (dir.join(NODE_FILE), it.to_string())));
         if let Some(path) = first_file(self.root(), &LOCKS) {
-            let mut lock = parse(&path, &read(&path)?)?;
+            let mut lock = parse_json(&path, &read(&path)?)?;
             // npm resolves local packages again: their paths are relative, and they may have changed.
             if let Some(packages) = lock.get_mut("packages").and_then(Value::as_object_mut) {
                 let is_copied = |dir: &str| self.wanted.contains_key(Path::new(dir));
@@ -452,7 +454,7 @@ impl Project<'_> {
         files: &Files,
         label: &str,
     ) -> anyhow::Result<()> {
-        let inventory = parse(inventory, &read(inventory)?)?;
+        let inventory = parse_json(inventory, &read(inventory)?)?;
         for (path, about) in inventory["packages"].as_object().into_iter().flatten() {
             let name = path.rsplit("node_modules/").next().unwrap_or(path);
             let has = |file: &str| has_path(files, &Path::new(path).join(file));
@@ -498,9 +500,4 @@ fn blocked_scripts(warnings: &[&str]) -> String {
 fn local_path(spec: &str) -> Option<&str> {
     let is_path = spec.starts_with(['.', '/']) || (spec.ends_with(".tgz") && !spec.contains(':'));
     spec.strip_prefix("file:").or(is_path.then_some(spec))
-}
-
-fn parse(path: &Path, text: &str) -> anyhow::Result<Value> {
-    serde_json::from_str(text)
-        .map_err(|error| invalid(format!("{}:{}: {error}", shown(path), error.line())))
 }

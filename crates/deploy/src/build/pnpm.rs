@@ -6,21 +6,25 @@ use bessemer_connection::terminal::warn;
 use serde_json::Value;
 
 use super::workspace::Workspace;
-use super::{NODE_FILE, document, read, shown};
+use super::{NODE_FILE, document, invalid, read, shown};
 
 const WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
 /// They change which code is installed.
 const UNAPPLIED: [&str; 3] = ["overrides", "patchedDependencies", "packageExtensions"];
 
-/// The content of `pnpm-workspace.yaml`, if `root` has one. It is null if the file is not valid.
-pub fn settings(root: &Path) -> Option<Value> {
-    let text = read(&root.join(WORKSPACE_FILE)).ok()?;
-    Some(serde_norway::from_str(&text).unwrap_or_default())
+/// The content of `pnpm-workspace.yaml`, if `root` has one.
+pub fn settings(root: &Path) -> anyhow::Result<Option<Value>> {
+    let path = root.join(WORKSPACE_FILE);
+    if !path.is_file() {
+        return Ok(None);
+    }
+    let parsed = serde_norway::from_str(&read(&path)?);
+    parsed.map(Some).map_err(|error| invalid(format!("{}: {error}", shown(&path))))
 }
 
-pub fn warn_of_unapplied_settings(root: &Path) {
-    let (package, workspace) =
-        (document(&root.join(NODE_FILE)), settings(root).unwrap_or_default());
+pub fn warn_of_unapplied_settings(root: &Path, workspace: Option<&Workspace>) {
+    let package = document(&root.join(NODE_FILE));
+    let workspace = workspace.map_or(&Value::Null, |workspace| &workspace.pnpm);
     let of_pnpm = UNAPPLIED.iter().flat_map(|key| {
         let in_package = (NODE_FILE, format!("pnpm.{key}"), &package["pnpm"][key]);
         [(WORKSPACE_FILE, (*key).to_owned(), &workspace[key]), in_package]
@@ -44,8 +48,7 @@ impl Workspace {
     pub fn resolve(&self, dir: &Path, name: &str, spec: &Value) -> Option<(String, Value)> {
         let spec = spec.as_str()?;
         if let Some(catalog) = spec.strip_prefix("catalog:") {
-            let (settings, is_default) =
-                (settings(&self.root)?, ["", "default"].contains(&catalog));
+            let (settings, is_default) = (&self.pnpm, ["", "default"].contains(&catalog));
             let named = &settings["catalogs"][if is_default { "default" } else { catalog }][name];
             let version =
                 if is_default && named.is_null() { &settings["catalog"][name] } else { named };

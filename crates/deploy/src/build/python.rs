@@ -115,7 +115,7 @@ impl Python {
         let active = std::env::var_os("VIRTUAL_ENV").filter(|dir| !dir.is_empty());
         let project = dir.canonicalize()?;
         let project = project.parent().filter(|_| dir.ends_with("src")).unwrap_or(&project);
-        let root = Workspace::of_python(project).map_or(project.to_owned(), |it| it.root);
+        let root = Workspace::of_python(project)?.map_or(project.to_owned(), |it| it.root);
         let candidates = [
             active.map(|dir| Path::new(&dir).join("bin/python")),
             Some(dir.join(".venv/bin/python")),

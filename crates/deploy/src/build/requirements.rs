@@ -11,7 +11,9 @@ use toml::Spanned;
 
 use super::locks::{UV_LOCK, UvLock};
 use super::workspace::Workspace;
-use super::{PYPROJECT, directory_of, document, has_extension, invalid, location, read, shown};
+use super::{
+    PYPROJECT, directory_of, document, has_extension, invalid, location, parse_toml, read, shown,
+};
 use crate::syntax::requirements::{leading_name, logical_lines, name_of, option};
 
 const INCLUDE_DEPTH_MAX: usize = 8;
@@ -66,7 +68,7 @@ impl Requirements {
     pub fn read(path: &Path) -> anyhow::Result<Requirements> {
         let text = read(path)?;
         let mut all = Requirements { dir: directory_of(path)?, ..Requirements::default() };
-        all.workspace = Workspace::of_python(&all.dir);
+        all.workspace = Workspace::of_python(&all.dir)?;
         // In any member, `uv export` writes paths from the root.
         if let Some(Workspace { root, .. }) = &all.workspace {
             let is_from_root = |(_, text): &(usize, String)| {
@@ -140,10 +142,7 @@ impl Requirements {
     }
 
     fn add_project(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
-        let Pyproject { project, tool } = toml::from_str(text).map_err(|error| {
-            let at = location(path, text, error.span().map_or(0, |span| span.start));
-            invalid(format!("{at}: {}", error.message()))
-        })?;
+        let Pyproject { project, tool } = parse_toml(path, text)?;
         let has =
             |name: &str, key: &str| tool.get(name).is_some_and(|tool| tool.get(key).is_some());
         let file = shown(path);
@@ -174,7 +173,7 @@ impl Requirements {
 
     /// Whether the workspace decides where one of the project's dependencies comes from.
     fn inherits_source(&self, project: &Project) -> bool {
-        let Some(Workspace { root, members }) = &self.workspace else { return false };
+        let Some(Workspace { root, members, .. }) = &self.workspace else { return false };
         let root = document(&root.join(PYPROJECT));
         let sources = root["tool"]["uv"]["sources"].as_object().into_iter().flatten();
         let mut names = sources.map(|(name, _)| leading_name(name)).chain(members.keys().cloned());
