@@ -24,10 +24,11 @@ def error(status: int, code: str) -> Response:
 
 
 class Store(http.server.ThreadingHTTPServer):
-    def __init__(self, tls: ssl.SSLContext) -> None:
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
-        self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.url = f"https://127.0.0.1:{self.server_port}"
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
         self.objects: dict[str, bytes] = {}
         self.uploads: dict[str, bytes] = {}
         # The error code of a 403, by method and start of the key.

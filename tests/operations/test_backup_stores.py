@@ -19,9 +19,7 @@ class StrictStore(BackupTest):
         bessemer("cluster", "init", "127.0.0.1", "--out", out)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(out / "node-1/node.pem", out / "node-1/node.key")
-        self.store = self.enterContext(Store(tls))
-        threading.Thread(target=self.store.serve_forever, args=(0.05,), daemon=True).start()
-        self.addCleanup(self.store.shutdown)
+        self.store = self.serve(tls)
         self.aws = BackupTest.aws | {
             "AWS_ENDPOINT_URL": self.store.url,
             "AWS_CA_BUNDLE": str(out / "ca.pem"),
@@ -32,6 +30,12 @@ class StrictStore(BackupTest):
         }
         inherited = {name: "" for name in os.environ if name.startswith("AWS_")}
         self.node.environment |= inherited | self.aws
+
+    def serve(self, tls: ssl.SSLContext | None) -> Store:
+        store = self.enterContext(Store(tls))
+        threading.Thread(target=store.serve_forever, args=(0.05,), daemon=True).start()
+        self.addCleanup(store.shutdown)
+        return store
 
     def start(self, **config: object) -> None:
         self.restart(self.node, **config)
@@ -64,6 +68,19 @@ class StrictStore(BackupTest):
             ({"AWS_ENDPOINT_URL": f"{self.store.url}/?region=a"}, USAGE, "without a query"),
         ]:
             self.fails(self.spawn("list", "s3://b/daily/", **variables), status, text)
+
+    def test_a_machine_needs_no_ca_certificates_of_its_own(self) -> None:
+        (self.directory / "no-certificates").mkdir()
+        bare = {"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": f"{self.directory}/no-certificates"}
+        self.backup("list", "s3://b/daily/", **bare)
+        bare["AWS_CA_BUNDLE"] = ""
+        self.fails(self.spawn("list", "s3://b/daily/", **bare), FAILURE, "Set AWS_CA_BUNDLE")
+        plain = self.serve(None)
+        self.backup("list", "s3://b/daily/", AWS_ENDPOINT_URL=plain.url, **bare)
+
+    def test_the_ca_certificates_of_the_system_are_trusted(self) -> None:
+        system = self.aws["AWS_CA_BUNDLE"]
+        self.backup("list", "s3://b/daily/", AWS_CA_BUNDLE="", SSL_CERT_FILE=system)
 
     def test_a_mistyped_location_gets_no_backup(self) -> None:
         self.enterContext(contextlib.chdir(self.directory))

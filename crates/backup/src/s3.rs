@@ -7,24 +7,18 @@ mod explain;
 mod settings;
 mod transport;
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, StatusCode};
 use object_store::aws::AmazonS3;
-use object_store::client::{HttpClient, HttpConnector};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::signer::Signer;
 use object_store::{
     GetOptions, GetRange, HeaderMap, HeaderValue, ObjectMeta, ObjectStore, ObjectStoreExt,
     PutPayload,
 };
-use tokio::sync::OnceCell;
 
 use self::transport::Connector;
 use crate::catalog::Listed;
@@ -41,8 +35,6 @@ const _: () = assert!(BACKUP_GIB_MAX == 244, "the manual states this limit");
 /// A listing reads at most this many pages, each of at most `PAGE_KEYS_MAX` keys.
 const PAGES_MAX: usize = 100;
 const PAGE_KEYS_MAX: usize = 1000;
-const DELETE_RETRIES_MAX: u32 = 2;
-const DELETE_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 fn invalid_settings(error: object_store::Error) -> Error {
     Error::Invalid(format!("the S3 settings are invalid: {error}. Check the AWS_* variables."))
@@ -58,8 +50,6 @@ pub(crate) struct Bucket {
     name: Arc<str>,
     store: AmazonS3,
     connector: Connector,
-    /// Created by the first delete.
-    delete_client: Arc<OnceCell<HttpClient>>,
     /// Whether a read or a listing has succeeded.
     is_authenticated: Arc<AtomicBool>,
 }
@@ -70,8 +60,7 @@ impl Bucket {
         settings::check()?;
         let (name, connector) = (Arc::<str>::from(name), Connector::default());
         let store = build(name.clone(), connector.clone(), HeaderMap::new()).await?;
-        let (delete_client, is_authenticated) = Default::default();
-        Ok(Bucket { name, store, connector, delete_client, is_authenticated })
+        Ok(Bucket { name, store, connector, is_authenticated: Arc::default() })
     }
 
     fn explain(&self, doing: &str, key: &str, error: &(dyn std::error::Error + 'static)) -> Error {
@@ -130,38 +119,11 @@ impl Bucket {
         )))
     }
 
-    /// Uses `DeleteObject`. `object_store` has only `DeleteObjects`, which some stores lack.
+    /// Succeeds if there is no such object.
     pub async fn delete(&self, key: &str) -> Result<(), Error> {
-        let path = path_of(key)?;
-        let failed = |error: object_store::Error| self.explain("delete", key, &error);
-        if settings::is_express() {
-            return self.store.delete(&path).await.map_err(failed);
-        }
-        // The store has no other way to tell an object's URL.
-        let url = self.store.signed_url(Method::DELETE, &path, Duration::ZERO).await;
-        let mut url = url.map_err(failed)?;
-        url.set_query(None);
-        let connector = self.connector.clone();
-        let connect =
-            move || connector.connect(&settings::client_options()).map_err(invalid_settings);
-        let client = self.delete_client.get_or_try_init(|| blocking(connect)).await?;
-        let mut retries = 0;
-        loop {
-            let (error, is_transient) = match self.connector.delete(client, url.as_str()).await {
-                Ok((status, _)) if status.is_success() || status == StatusCode::NOT_FOUND => {
-                    return Ok(());
-                }
-                Ok((status, body)) => (
-                    self.explain("delete", key, &io::Error::other(format!("{status}: {body}"))),
-                    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS,
-                ),
-                Err(error) => (self.explain("delete", key, &error), true),
-            };
-            if !is_transient || retries == DELETE_RETRIES_MAX {
-                return Err(error);
-            }
-            retries += 1;
-            tokio::time::sleep(DELETE_RETRY_PAUSE * retries).await;
+        match self.store.delete(&path_of(key)?).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.explain("delete", key, &error)),
         }
     }
 
@@ -199,8 +161,8 @@ async fn build(
     headers: HeaderMap,
 ) -> Result<AmazonS3, Error> {
     blocking(move || {
-        let options = settings::client_options().with_default_headers(headers);
-        let mut builder = settings::builder(&bucket, options);
+        let options = settings::client_options().map_err(invalid_settings)?;
+        let mut builder = settings::builder(&bucket, options.with_default_headers(headers));
         if let Some(credentials) = connector.credentials() {
             builder = builder.with_credentials(credentials);
         }

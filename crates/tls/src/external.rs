@@ -15,9 +15,18 @@ pub fn authorities(key: &str, path: &Path) -> Result<Vec<CertificateDer<'static>
     let pem = Pem::read(key, path);
     // Fails if none is usable.
     pem.roots()?;
-    let mut certificates = pem.authorities(Purpose::Servers)?;
+    Ok(usable(pem.authorities(Purpose::Servers)?))
+}
+
+/// The system's usable CA certificates, possibly none. `SSL_CERT_FILE` and `SSL_CERT_DIR` override
+/// them.
+pub fn system_authorities() -> Vec<CertificateDer<'static>> {
+    usable(rustls_native_certs::load_native_certs().certs)
+}
+
+fn usable(mut certificates: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
     certificates.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
-    Ok(certificates)
+    certificates
 }
 
 /// Describes the TLS error among the causes of `error`, if there is one. `who` is the server, and

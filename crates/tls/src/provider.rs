@@ -1,7 +1,7 @@
 //! The cryptographic algorithms in use, all from `ring`. There is no post-quantum key exchange.
 //!
-//! The provider is passed to every configuration and never installed for the process, so a program
-//! that embeds the client can use another one for itself.
+//! The provider is passed to every configuration, so a program that embeds the client can use another
+//! one for itself. Only the S3 client of backups installs it for the process, as reqwest requires.
 
 use std::sync::{Arc, LazyLock};
 

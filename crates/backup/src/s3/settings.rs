@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{Certificate, ClientOptions, RetryConfig};
+use rustls::pki_types::CertificateDer;
 
 use crate::error::Error;
 
@@ -55,15 +56,14 @@ pub(super) fn region() -> String {
 }
 
 /// The CAs to trust in addition to the system's.
-pub(super) fn authorities() -> Result<Vec<Certificate>, String> {
+pub(super) fn authorities() -> Result<Vec<CertificateDer<'static>>, String> {
     let Some(path) = variable("AWS_CA_BUNDLE") else { return Ok(Vec::new()) };
-    let all = bessemer_tls::external::authorities("AWS_CA_BUNDLE", path.as_ref())?;
-    all.iter().map(|der| Certificate::from_der(der).map_err(|error| error.to_string())).collect()
+    bessemer_tls::external::authorities("AWS_CA_BUNDLE", path.as_ref())
 }
 
-/// Reads `AWS_CA_BUNDLE`. An unusable one is reported only when TLS fails: the store may not need
-/// it.
-pub(super) fn client_options() -> ClientOptions {
+/// Reads the system's CAs and `AWS_CA_BUNDLE`. An unusable bundle is reported only when TLS fails:
+/// the store may not need it.
+pub(super) fn client_options() -> object_store::Result<ClientOptions> {
     // Whoever configures an http:// endpoint has chosen plain HTTP.
     let is_plain = variables()
         .any(|(name, value)| name.starts_with("AWS_ENDPOINT") && value.starts_with("http://"));
@@ -73,8 +73,12 @@ pub(super) fn client_options() -> ClientOptions {
             options = options.with_config(key, value);
         }
     }
-    let authorities = authorities().unwrap_or_default();
-    authorities.into_iter().fold(options, ClientOptions::with_root_certificate)
+    // If reqwest loads the system's CAs itself and finds none, it fails even for plain HTTP.
+    let system = bessemer_tls::external::system_authorities();
+    for der in system.into_iter().chain(authorities().unwrap_or_default()) {
+        options = options.with_root_certificate(Certificate::from_der(&der)?);
+    }
+    Ok(options.with_no_system_certificates(true))
 }
 
 pub(super) fn builder(bucket: &str, options: ClientOptions) -> AmazonS3Builder {
@@ -96,7 +100,8 @@ pub(super) fn builder(bucket: &str, options: ClientOptions) -> AmazonS3Builder {
     if let Some(endpoint) = partition_endpoint(&region(), host).filter(|_| !has_endpoint) {
         builder = builder.with_endpoint(endpoint);
     }
-    builder.with_bucket_name(bucket)
+    // Some stores lack `DeleteObjects`.
+    builder.with_disable_bulk_delete(true).with_bucket_name(bucket)
 }
 
 /// S3's address in a region outside amazonaws.com, which is the only domain that `object_store`

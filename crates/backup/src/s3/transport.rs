@@ -1,5 +1,5 @@
-//! What `object_store` cannot do at the level of HTTP: send `Content-MD5` with a part, delete a
-//! single object, and stop retrying after an error that will not go away.
+//! What `object_store` cannot do at the level of HTTP: send `Content-MD5` with a part, and stop
+//! retrying after an error that will not go away.
 //!
 //! Object Lock requires a checksum of each part. `Content-MD5` is part of the original S3 API,
 //! whereas some compatible stores refuse the newer `x-amz-checksum-*` headers.
@@ -32,7 +32,7 @@ pub(super) struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         // reqwest uses the process's provider. The error only says that one is installed already.
-        rustls::crypto::ring::default_provider().install_default().ok();
+        Arc::unwrap_or_clone(bessemer_tls::provider()).install_default().ok();
         let client = ReqwestConnector::default().connect(options)?;
         Ok(HttpClient::new(Transport { client, connector: self.clone() }))
     }
@@ -60,19 +60,6 @@ impl Connector {
             .with_request_payer(is_on("AWS_REQUEST_PAYER"))
             .try_authorize(request, digest.as_deref())
             .map_err(permanent)
-    }
-
-    /// Sends `DeleteObject`, and returns the status and the body of the response.
-    pub async fn delete(
-        &self,
-        client: &HttpClient,
-        url: &str,
-    ) -> Result<(StatusCode, String), HttpError> {
-        let request = http::Request::delete(url).body(HttpRequestBody::empty());
-        let mut request = request.map_err(permanent)?;
-        self.sign(&mut request).await?;
-        let response = client.execute(request).await?;
-        Ok((response.status(), text_of(response).await))
     }
 }
 
