@@ -7,7 +7,7 @@ import re
 
 from release import run
 
-LICENSE_FILE = re.compile(r"(licen[cs]e|copying|notice)([-.].*)?", re.IGNORECASE)
+LICENSE_FILE = re.compile(r"(licen[cs]e|copying|notice)([-._].*)?", re.IGNORECASE)
 GLIBC = """\
 GNU C Library (glibc), from Debian's package {package} {version}
 
@@ -55,7 +55,8 @@ def collect(program: str = "bessemer", target: str | None = None) -> str:
         # The subdirectories are those of bundled C libraries, such as RocksDB.
         paths = (path for depth in ["*", "*/*", "*/*/*"] for path in directory.glob(depth))
         for path in sorted(paths):
-            if LICENSE_FILE.fullmatch(path.name) and path.is_file():
+            is_license = LICENSE_FILE.fullmatch(path.name) or path.parent.name == "LICENSES"
+            if is_license and path.is_file():
                 place = f"{name}: {path.relative_to(directory)}"
                 texts.setdefault(path.read_text(errors="replace").strip(), []).append(place)
     sections = ["Libraries in the bessemer binary\n\n" + "".join(summary)]
