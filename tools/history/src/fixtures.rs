@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bessemer_model::work::{End, Overlap};
 use bessemer_model::{
-    Command, DeadLetterPatch, GroupId, LogIndex, MessageId, Millis, NodeId, Outcome, ProjectId,
-    QueuePatch, Quota, Request, ReservationId, TaskId,
+    ClusterVersion, Command, DeadLetterPatch, GroupId, LogIndex, MessageId, Millis, NodeId,
+    Outcome, ProjectId, QueuePatch, Quota, Request, ReservationId, TaskId,
 };
 
 use crate::applied::answer_of;
@@ -108,7 +108,8 @@ pub fn story() -> Story {
 /// A story with a log, whose queues are made.
 pub fn logged() -> Story {
     let mut story = story();
-    let init = Command::InitGroup { cluster_version: 1, secret: [0; 32] };
+    let cluster_version = ClusterVersion::NEWEST.0;
+    let init = Command::InitGroup { cluster_version, secret: [0; 32] };
     story.log(ProjectId::new(""), init).expect("the group is new");
     for tenant in 0..2 {
         let create = Command::CreateProject { name: "story".into(), quota: Quota::default() };

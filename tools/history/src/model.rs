@@ -91,8 +91,6 @@ impl Project {
 struct Counters {
     /// In the id of every message.
     group: GroupId,
-    /// When the current request began.
-    version: ClusterVersion,
     now: Millis,
     sequence: u64,
     generation: u64,
@@ -181,16 +179,13 @@ impl Model {
         if matches!(told, Err(refusal) if is_work || is_range_refusal(refusal)) {
             return told.clone();
         }
-        let has_short_keys = self.version >= ClusterVersion::V2;
-        let mut is_short = has_short_keys && retry.as_ref().is_some_and(|key| key.is_generated());
-        let is_outbox = self.version >= ClusterVersion::V5
-            && !of_group
-            && retry.as_ref().is_some_and(|key| key.is_of_outbox());
+        let mut is_short = retry.as_ref().is_some_and(|key| key.is_generated());
+        let is_outbox = !of_group && retry.as_ref().is_some_and(|key| key.is_of_outbox());
         if let Some(keeper) = keeper.filter(|_| !is_short && !is_outbox) {
             let own = keeper.quota.retry_keys_max;
             let limit = if of_group { PROJECT_RETRY_KEYS_MAX } else { own };
             match within(Quotum::RetryKeys, keeper.usage().retry_keys, 1, limit) {
-                Err(_) if has_short_keys && !command.adds_work() => is_short = true,
+                Err(_) if !command.adds_work() => is_short = true,
                 room => room?,
             }
         }
@@ -239,10 +234,9 @@ impl Model {
         self.doubtful &= log_time <= self.counters.now;
         let now = self.counters.now.max(log_time);
         self.counters.now = now;
-        self.counters.version = self.version;
         let queues = self.projects.values_mut().flat_map(|project| project.queues.values_mut());
         let mut settled: Vec<Millis> =
-            queues.flat_map(|queue| Rc::make_mut(queue).settle_at(self.version, now)).collect();
+            queues.flat_map(|queue| Rc::make_mut(queue).settle(now)).collect();
         for project in self.projects.values_mut() {
             let ends = &mut project.deduplication_ends;
             while ends.first().is_some_and(|(until, _)| *until <= now) {
@@ -280,23 +274,17 @@ impl Model {
                 }
                 None => unreachable!("refusals of work were taken over"),
             },
-            Command::InitGroup { .. } if self.version >= ClusterVersion::V1 => {
+            Command::InitGroup { .. } if self.version != ClusterVersion::default() => {
                 return Err(Rejection::GroupInitialized);
             }
             Command::InitGroup { cluster_version, .. } => {
                 self.version = ClusterVersion(*cluster_version);
+                assert!(self.version.is_served(), "the oracle knows only the served versions");
                 return Ok(Outcome::Done);
             }
             Command::Cluster(command) => {
                 match *command {
-                    ClusterCommand::Upgrade { to } => {
-                        if self.version < ClusterVersion::V2 && to >= ClusterVersion::V2 {
-                            let queues =
-                                self.projects.values_mut().flat_map(|of| of.queues.values_mut());
-                            queues.for_each(|queue| Rc::make_mut(queue).leave_version_1());
-                        }
-                        self.version = self.version.max(to);
-                    }
+                    ClusterCommand::Upgrade { to } => self.version = self.version.max(to),
                     ClusterCommand::RewindClock { to } => {
                         self.counters.now = self.counters.now.min(to)
                     }

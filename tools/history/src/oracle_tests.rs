@@ -1,9 +1,7 @@
 //! Logs that the oracle agrees with, and logs that it does not.
 
 use bessemer_model::alert::AlertsPatch;
-use bessemer_model::{
-    ClusterCommand, ClusterVersion, Millis, QueuePatch, Redriven, Rejection, RoutingCommand,
-};
+use bessemer_model::{Millis, QueuePatch, Redriven, Rejection, RoutingCommand};
 
 use super::*;
 use crate::event::Op;
@@ -105,10 +103,6 @@ fn the_free_are_neither_held_nor_delayed_and_the_oldest_of_their_key() {
     assert!(passed_over > 1_000, "{passed_over}");
 }
 
-fn upgraded() -> Story {
-    logged().commands(Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V2 }))
-}
-
 fn redrive(sequence: u64, target: &str) -> Command {
     let moves = vec![(message(sequence), bessemer_model::QueueName::new(target))];
     Command::Routing(RoutingCommand::Redrive { queue: crate::synthetic::name_of(0), moves })
@@ -121,7 +115,7 @@ fn redriven(result: Redriven) -> Told {
 #[test]
 fn a_redrive_moves_a_free_message_once() {
     let target = crate::synthetic::name_of(1);
-    let posted = || upgraded().applies(&post(0, &[1]));
+    let posted = || logged().applies(&post(0, &[1]));
     let moved = || posted().commands(redrive(1, target.as_str()));
     let reserved = || posted().applies(&reserve_long(0, 1));
     let again = |story: Story| story.commands(redrive(1, target.as_str()));
@@ -153,7 +147,7 @@ fn beside_an_opaque_project_ids_may_skip_but_not_repeat() {
     let patch = QueuePatch { alerts: Some(AlertsPatch::Add(Vec::new())), ..QueuePatch::default() };
     let alerts = Command::PutQueue { queue: crate::synthetic::name_of(0), patch };
     let posts = |alerts: Option<&Command>, sequence| {
-        let mut story = upgraded().applies(&post(0, &[1])).applies(&post(0, &[2]));
+        let mut story = logged().applies(&post(0, &[1])).applies(&post(0, &[2]));
         let applied = &mut story.history.applied;
         let mut last = applied.pop().unwrap();
         if let Some(alerts) = alerts {

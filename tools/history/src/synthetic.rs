@@ -8,8 +8,8 @@ mod tasks;
 mod words;
 
 use bessemer_model::{
-    BootCount, Command, DeadLetterPatch, LaneSeq, LogIndex, MessageId, Millis, NodeId, Outcome,
-    ProjectId, QueuePatch, Quota, Request, RetryKey,
+    BootCount, ClusterVersion, Command, DeadLetterPatch, LaneSeq, LogIndex, MessageId, Millis,
+    NodeId, Outcome, ProjectId, QueuePatch, Quota, Request, RetryKey,
 };
 
 use crate::applied::answer_of;
@@ -141,7 +141,8 @@ pub fn run(seed: u64, operations: usize) -> History {
 
 impl World {
     fn set_up(&mut self) {
-        let init = Command::InitGroup { cluster_version: 1, secret: [7; 32] };
+        let cluster_version = ClusterVersion::NEWEST.0;
+        let init = Command::InitGroup { cluster_version, secret: [7; 32] };
         self.apply(None, ProjectId::new(""), None, init).expect("the group is new");
         for tenant in 0..2 {
             let quota = Quota { tokens_max: u64::MAX, ..Quota::default() };

@@ -16,7 +16,7 @@ impl Plan {
         self.mutant = Some(mutant);
         // Only `More::Ordering` needs one of these.
         (self.push, self.egress, self.ordering) = (false, false, false);
-        (self.upgrade_released, self.flow) = (None, false);
+        (self.upgrade, self.flow) = (false, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();
@@ -28,10 +28,10 @@ impl Plan {
             More::Tasks => self.with_tasks(),
             More::Graces => {
                 let work = Duration::from_secs(90);
-                Plan { remote: true, upgrade: false, work, ..self.with_task_clients(2) }
+                Plan { remote: true, work, ..self.with_task_clients(2) }
             }
-            More::Ordering => Plan { ordering: true, upgrade: false, ..self },
-            More::Flow => self.with_flow(),
+            More::Ordering => Plan { ordering: true, ..self },
+            More::Flow => Plan { flow: true, ..self },
             More::Both => self.with_many_snapshots().with_many_clients(),
             More::ThreeNodes => {
                 self.settings.nodes = 3;

@@ -66,7 +66,7 @@ pub async fn run(cluster: Cluster, workload: Arc<Workload>, mut rng: Rng) {
             match rng.below(5) {
                 0 => {
                     // Many outlast the lease, and some also a grace.
-                    let length = if workload.has_graces { length * 2 } else { length };
+                    let length = length * 2;
                     sim.note(format_args!("machine cut off for {length:?}"));
                     line.cut.store(true, Ordering::Relaxed);
                     sim.sleep(length).await;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bessemer_engine::Engine;
 use bessemer_history::{Check, Report as Judgement, Verdict, judge};
-use bessemer_model::{BootCount, ClusterVersion, GroupId, NodeId};
+use bessemer_model::{BootCount, GroupId, NodeId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
@@ -83,25 +83,19 @@ pub struct Plan {
     pub remote: bool,
     /// Whether an operator changes settings, drains runners and pauses the cluster meanwhile.
     pub operator: bool,
-    /// Whether the cluster starts at version 1 and is upgraded meanwhile.
+    /// Whether the cluster starts at the oldest served version, and is upgraded meanwhile.
     pub upgrade: bool,
-    /// The same from a later released version, with its workloads. `upgrade` takes precedence.
-    pub upgrade_released: Option<ClusterVersion>,
     /// Whether operators manage secrets, keys and tokens, and workers use their task tokens.
     pub security: bool,
-    /// Whether push queues, alerts, redrive and, with task clients, chains are used. They need
-    /// cluster version 2, so `upgrade` leaves them out.
+    /// Whether push queues, alerts, redrive and, with task clients, chains are used.
     pub push: bool,
-    /// Whether machines declare egress addresses and an operator assigns them. It needs task clients
-    /// and cluster version 2, so `upgrade` leaves it out.
+    /// Whether machines declare egress addresses and an operator assigns them. It needs task clients.
     pub egress: bool,
-    /// Whether FIFO groups, deduplication, priorities and move tasks are used. They need cluster
-    /// version 2, so `upgrade` leaves them out.
+    /// Whether FIFO groups, deduplication, priorities and move tasks are used.
     pub ordering: bool,
-    /// Whether the code packages of task clients are warm. `upgrade` leaves this out.
+    /// Whether the code packages of task clients are warm.
     pub warm: bool,
-    /// Whether task limits, unique tasks, retries and task groups are used. They need cluster
-    /// version 3, so either upgrade leaves them out.
+    /// Whether task limits, unique tasks, retries and task groups are used.
     pub flow: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
@@ -154,8 +148,7 @@ impl Plan {
             task_clients: 0,
             remote: works && Rng::new(seed ^ 0x7265_6d6f_7465).chance(500_000),
             operator: Rng::new(seed ^ 0x6f70_6572).chance(250_000),
-            upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(200_000),
-            upgrade_released: crate::upgrade::starting_version(seed),
+            upgrade: Rng::new(seed ^ 0x0075_7067_7261).chance(330_000),
             security: Rng::new(seed ^ 0x7365_6375_7265).chance(if works {
                 600_000
             } else {
@@ -173,21 +166,6 @@ impl Plan {
             mutant: None,
         };
         plan.with_task_clients(if works { 2 } else { 0 })
-    }
-
-    /// The same with the flow workload, and so without an upgrade.
-    pub fn with_flow(self) -> Plan {
-        Plan { flow: true, upgrade: false, upgrade_released: None, ..self }
-    }
-
-    /// Whether the flow workload runs.
-    pub fn has_flow(&self) -> bool {
-        self.flow && self.starting_version() >= ClusterVersion::V3
-    }
-
-    fn starting_version(&self) -> ClusterVersion {
-        let later = self.upgrade_released.unwrap_or(ClusterVersion::NEWEST);
-        if self.upgrade { ClusterVersion::V1 } else { later }
     }
 
     /// The same with so many clients that have tasks run. Without any, no node runs tasks.
@@ -284,8 +262,7 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     let (counts, violations) = cluster.record.security.findings();
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Security, text));
-    // After an upgrade, the counters lack the start of the run.
-    for (rows, history) in states.iter().zip(&histories).filter(|_| !plan.upgrade) {
+    for (rows, history) in states.iter().zip(&histories) {
         if let Some(rows) = rows {
             crate::stats::check(rows, &history.applied, &mut mishaps);
         }
@@ -300,7 +277,7 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     proofs.extend(counts);
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Ordering, text));
     let group = flow::raft_group(plan.settings.groups);
-    if let Some(Some(rows)) = states.get(group).filter(|_| plan.has_flow()) {
+    if let Some(Some(rows)) = states.get(group).filter(|_| plan.flow) {
         let found = flow::findings(&histories[group].applied, rows, group);
         proofs.extend(found.proofs);
         found.violations.into_iter().for_each(|text| mishaps.blame(Kind::Flow, text));
@@ -342,20 +319,19 @@ struct End {
 async fn live(sim: &Sim, plan: &Plan) -> End {
     let rng = sim.fork_rng();
     let cluster = Cluster::new(sim, plan.settings.clone());
-    if plan.starting_version() < ClusterVersion::NEWEST {
-        crate::upgrade::prepare(&cluster, plan.starting_version());
+    if plan.upgrade {
+        crate::upgrade::prepare(&cluster);
     }
-    if plan.push && !plan.upgrade {
+    if plan.push {
         cluster.record.push.enable(plan.seed);
-        if plan.security && plan.starting_version() >= ClusterVersion::V4 {
+        if plan.security {
             cluster.record.push.enable_notifications();
         }
     }
-    if plan.egress && plan.settings.slots > 0 && !plan.upgrade {
+    if plan.egress && plan.settings.slots > 0 {
         cluster.record.egress.enable(sim, plan.settings.groups);
     }
-    let has_graces = plan.starting_version() >= ClusterVersion::V5;
-    let workload = Workload::new(&cluster, plan.operations_max, has_graces);
+    let workload = Workload::new(&cluster, plan.operations_max);
     let circle = Signal::default();
     sim.spawn(Life::HARNESS, cluster.clone().supervise());
     sim.spawn(Life::HARNESS, observe(cluster.clone(), circle.clone()));
@@ -376,7 +352,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         end.mishaps.blame(Kind::Beyond, format!("not ready after {READY_WITHIN:?}"));
         return;
     }
-    if plan.starting_version() < ClusterVersion::NEWEST {
+    if plan.upgrade {
         let set_up = Box::pin(crate::upgrade::busy::set_up(&workload, &mut set_up_rng));
         if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no upgrade projects after {READY_WITHIN:?}"));
@@ -387,7 +363,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let mut security_rng = Rng::new(plan.seed ^ 0x006c_6564_6765);
     if plan.security {
         let (until, rng) = (sim.now() + plan.work, security_rng.fork());
-        let start = Box::pin(security::operator::start(&workload, plan.upgrade, until, rng));
+        let start = Box::pin(security::operator::start(&workload, until, rng));
         if SimRuntime::timeout(READY_WITHIN, start).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no secret is set after {READY_WITHIN:?}"));
             return;
@@ -397,9 +373,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     let pushes = workload.record.push.is_enabled();
     if pushes {
         let mut rng = Rng::new(plan.seed ^ 0x6465_6c69_7665);
-        let (has_chain, is_version_3) =
-            (plan.settings.slots > 0, plan.starting_version() >= ClusterVersion::V3);
-        let set_up = Box::pin(push::set_up(&workload, has_chain, is_version_3, &mut rng));
+        let set_up = Box::pin(push::set_up(&workload, plan.settings.slots > 0, &mut rng));
         if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no push queues after {READY_WITHIN:?}"));
             return;
@@ -410,8 +384,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             pushed.set();
         });
     }
-    let (ordered, orders) = (Signal::default(), plan.ordering && !plan.upgrade);
-    if orders {
+    let ordered = Signal::default();
+    if plan.ordering {
         let mut rng = Rng::new(plan.seed ^ 0x6669_666f);
         let set_up = Box::pin(ordering::set_up(&workload, &mut rng));
         if SimRuntime::timeout(READY_WITHIN, set_up).await.is_err() {
@@ -425,7 +399,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         });
     }
     let flowed = Signal::default();
-    if plan.has_flow() {
+    if plan.flow {
         let mut client = flow::Client::new(workload.clone(), Rng::new(plan.seed ^ 0x6b65_7973));
         if SimRuntime::timeout(READY_WITHIN, Box::pin(client.set_up())).await.is_err() {
             end.mishaps.blame(Kind::Beyond, format!("no task limits after {READY_WITHIN:?}"));
@@ -445,7 +419,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let client = tasks::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
     }
-    let is_warm = plan.warm && plan.task_clients > 0 && !plan.upgrade;
+    let is_warm = plan.warm && plan.task_clients > 0;
     if is_warm {
         sim.spawn(Life::HARNESS, warm::run(workload.clone(), rng.fork()));
     }
@@ -459,7 +433,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         let rng = Rng::new(plan.seed ^ 0x0064_7261_696e);
         sim.spawn(Life::HARNESS, crate::maintenance::run(workload.clone(), until, rng));
     }
-    if plan.starting_version() < ClusterVersion::NEWEST {
+    if plan.upgrade {
         sim.spawn(Life::HARNESS, crate::upgrade::run(end.cluster.clone(), until, rng.fork()));
     }
     let has_egress = workload.record.egress.is_enabled();
@@ -489,7 +463,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             end.mishaps.blame(Kind::Beyond, "the operator's project is not deleted");
         }
     }
-    if plan.starting_version() < ClusterVersion::NEWEST {
+    if plan.upgrade {
         let clean_up = Box::pin(crate::upgrade::busy::clean_up(&workload, &mut rng));
         if SimRuntime::timeout(limit.saturating_sub(sim.now()), clean_up).await.is_err() {
             end.mishaps.blame(Kind::Beyond, "the upgrade's projects are not deleted");
@@ -519,12 +493,10 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         sim.sleep(SWEPT_WITHIN).await;
     }
     // The same holds for this ledger.
-    if orders {
+    if plan.ordering {
         let _late = SimRuntime::timeout(DRAINED_WITHIN, Box::pin(ordered.wait())).await;
     }
-    if plan.has_flow()
-        && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(flowed.wait())).await.is_err()
-    {
+    if plan.flow && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(flowed.wait())).await.is_err() {
         end.mishaps.blame(Kind::Flow, format!("work is left after {DRAINED_WITHIN:?}"));
     }
     if is_warm {
@@ -538,7 +510,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     }
     for group in 0..plan.settings.groups {
         // The tasks of the flow workload keep their payloads.
-        let drained = end.drained_ns.is_some() && !plan.has_flow();
+        let drained = end.drained_ns.is_some() && !plan.flow;
         end.states.push(same_everywhere(&end.cluster, group, drained, &mut end.mishaps).await);
     }
 }

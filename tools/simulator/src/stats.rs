@@ -70,8 +70,7 @@ impl Logged {
     }
 }
 
-/// Checks the projects in `rows`, which are the result of `log`. The cluster must have had version 2
-/// from its start.
+/// Checks the projects in `rows`, which are the result of `log`.
 pub fn check(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) {
     if let Err(fault) = check_projects(rows, log, mishaps) {
         mishaps.blame(Kind::Statistics, format!("they cannot be read: {fault}"));
@@ -96,10 +95,12 @@ fn check_projects(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) -> 
             let what = format!("{posted} posts and {repeats} repeats in the log, but {queue:?}");
             expect(agrees(&queue, posted, repeats), what);
 
-            // Both are absent before cluster version 3.
             let consumers = read_activity::consumers(rows, &id, &name)?;
             let history = read_activity::queue_history(rows, &id, &name, StatsRange::Day, now)?;
-            let (Some(consumers), Some(history)) = (consumers, history) else { continue };
+            let (Some(consumers), Some(history)) = (consumers, history) else {
+                expect(false, format!("{name} has no consumers or no history"));
+                continue;
+            };
             let what = format!("{name} has {consumers:?}, unlike the log");
             expect(consumers.last_seen().is_some() == logged.is_polled, what);
             let range = history.points.first().map_or(now, |point| point.at)..=now;

@@ -236,9 +236,8 @@ pub async fn put_codes(
             concurrency_max: max.map(|max| max as u32),
             secrets: secrets.to_vec(),
             allow: allow.into(),
-            disconnect_grace: (workload.has_graces && tenant == 0).then_some(GRACE),
-            at_most_once: workload.has_graces
-                && tenant as usize * LIMITS.len() + code == AT_MOST_ONCE,
+            disconnect_grace: (tenant == 0).then_some(GRACE),
+            at_most_once: tenant as usize * LIMITS.len() + code == AT_MOST_ONCE,
             ..CodeSettings::default()
         };
         let put = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {
@@ -318,7 +317,7 @@ async fn submit(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
         (0..1 + rng.below(4)).map(|_| Errand::new(workload.uid(), tenant, rng)).collect();
     let delay = if rng.chance(200_000) { rng.below(5_000) } else { 0 };
     let on_machine = workload.is_machine_shared() && rng.chance(300_000);
-    if on_machine && workload.has_graces && tenant == 0 && rng.chance(300_000) {
+    if on_machine && tenant == 0 && rng.chance(300_000) {
         // It is still running when a disconnected machine returns within the grace.
         errands[0].lasts = Duration::from_secs(28);
     }

@@ -1,4 +1,4 @@
-//! A rolling upgrade from a released cluster version while faults happen.
+//! A rolling upgrade from the oldest served cluster version while faults happen.
 //!
 //! Not here: checks. A node stops if the version is raised above what its program supports, which
 //! fails the run, and the oracle replays the log across the change of version.
@@ -17,16 +17,11 @@ use crate::seed::Rng;
 /// Longer than an upgrade can take: two barriers, the check, and a proposal to each group.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// For one seed in five, a released version after the first.
-pub fn starting_version(seed: u64) -> Option<ClusterVersion> {
-    let mut rng = Rng::new(seed ^ 0x0072_656c_6561_7365);
-    let choices = u64::from(ClusterVersion::RELEASED.0 - 1);
-    rng.chance(200_000).then(|| ClusterVersion(2 + rng.below(choices) as u32))
-}
-
-/// Installs the program of version `from` on every machine. Call it before they start.
-pub fn prepare(cluster: &Cluster, from: ClusterVersion) {
-    cluster.nodes().into_iter().for_each(|node| cluster.install(node, from));
+/// Installs the program of the oldest served version on every machine. Call it before they start.
+pub fn prepare(cluster: &Cluster) {
+    for node in cluster.nodes() {
+        cluster.install(node, ClusterVersion::OLDEST_SERVED);
+    }
 }
 
 /// Restarts one node after the other with the new program, and tries to raise the version after

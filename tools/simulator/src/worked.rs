@@ -56,7 +56,7 @@ fn worker(batch: Option<u32>) -> WorkerPatch {
     WorkerPatch::Set(QueueWorker { code, pool, timeout: Millis::from_secs(30), batch })
 }
 
-/// Tries once to change the batch size while tasks run. A size is refused before cluster version 3.
+/// Tries once to change the batch size while tasks run.
 async fn resize(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
     let batch = *rng.pick(&[None, Some(2), Some(10)]);
     let patch = QueuePatch { worker: Some(worker(batch)), ..QueuePatch::default() };

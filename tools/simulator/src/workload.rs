@@ -44,8 +44,6 @@ pub struct Workload {
     pub record: Record,
     /// Tasks that were asked for.
     pub book: Book,
-    /// The cluster starts at a version that has `disconnect_grace` and confirms starts.
-    pub has_graces: bool,
     groups: usize,
     operations_left: AtomicU64,
     next_uid: AtomicU64,
@@ -60,9 +58,8 @@ pub struct Workload {
 
 impl Workload {
     /// Clients end after `operations_max` operations in all.
-    pub fn new(cluster: &Cluster, operations_max: u64, has_graces: bool) -> Arc<Workload> {
+    pub fn new(cluster: &Cluster, operations_max: u64) -> Arc<Workload> {
         Arc::new(Workload {
-            has_graces,
             operations_left: AtomicU64::new(operations_max),
             sim: cluster.sim.clone(),
             doors: cluster.doors.clone(),

@@ -163,14 +163,14 @@ fn check_placement(world: &World, oracle: &Model, seen: &Seen, task: TaskId) -> 
 fn random_egress_requests_match_the_oracle_and_keep_the_invariants() {
     let mut met: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..crate::rounds(6, 200) {
-        let (mut world, mut oracle) = initialized(ClusterVersion::V1);
+        let (mut world, mut oracle) = initialized(ClusterVersion::OLDEST_SERVED);
         let (mut chance, mut tasks) = (Chance(seed), 0);
         // The runner and revision of the newest plan with each address.
         let mut last_holders = BTreeMap::new();
         for step in 0..1_000 {
             world.project = ProjectId::new(if chance.one_in(4) { "other" } else { "p" });
             let line = match chance.below(200) {
-                _ if step == 30 => "upgrade 2".into(),
+                _ if step == 30 => format!("upgrade {}", ClusterVersion::NEWEST),
                 0 => "drop-project".into(),
                 1 | 2 => "sweep".into(),
                 3..=14 => "project".into(),
@@ -227,7 +227,6 @@ fn random_egress_requests_match_the_oracle_and_keep_the_invariants() {
         "EgressSetMissing",
         "ProjectMissing",
         "SettingInvalid",
-        "UpgradeRequired",
     ] {
         assert!(met.get(kind).is_some_and(|times| *times >= 10), "{kind}: {met:?}");
     }

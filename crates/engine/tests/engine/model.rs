@@ -209,7 +209,7 @@ pub fn initialized(version: ClusterVersion) -> (World, Model) {
 /// Which requests a run makes.
 #[derive(Clone, Copy)]
 struct Mix {
-    /// The requests before this one are at cluster version 1.
+    /// The requests before this one are at the oldest served version.
     upgrade_at: u64,
     /// See `MixedOperations::percent`.
     percent: u64,
@@ -221,8 +221,8 @@ const DENSE: Mix = Mix { upgrade_at: 100, percent: 80, compare_every: 16 };
 
 /// Asks engine and oracle the same `count` requests. Fails where their answers differ.
 fn run(count: u64, seed: u64, mix: Mix, bug: Option<Bug>) -> Result<Met, String> {
-    let mut operations = MixedOperations::new(seed, mix.percent.min(3));
-    let (mut world, mut oracle) = initialized(ClusterVersion::V1);
+    let mut operations = MixedOperations::new(seed, mix.percent);
+    let (mut world, mut oracle) = initialized(ClusterVersion::OLDEST_SERVED);
     let (mut met, mut deliverable_before) = (Met::new(), BTreeSet::new());
     for step in 0..count {
         if step % 1_000 == 999 {
@@ -233,7 +233,6 @@ fn run(count: u64, seed: u64, mix: Mix, bug: Option<Bug>) -> Result<Met, String>
             let project = ProjectId::new(PROJECTS[step as usize]);
             (Millis(0), Request { project, retry: None, origin: None, command })
         } else if step == mix.upgrade_at {
-            operations.percent = mix.percent;
             (operations.basic.now, upgrade())
         } else {
             operations.next()
@@ -290,16 +289,8 @@ fn the_engine_keeps_the_promises_of_the_oracle() {
     let seed = number("BESSEMER_MODEL_SEED", 1);
     let mix = Mix { upgrade_at: count / 4, percent: 0, compare_every: 5_000 };
     let met = run(count, seed, mix, None).unwrap_or_else(|difference| panic!("{difference}"));
-    assert!(met.len() >= 26, "every outcome and refusal was met: {met:?}");
-    let common = [
-        "Reserved",
-        "Deleted",
-        "Touched",
-        "UpgradeRequired",
-        "Released",
-        "Transacted",
-        "OverQuota",
-    ];
+    assert!(met.len() >= 25, "every outcome and refusal was met: {met:?}");
+    let common = ["Reserved", "Deleted", "Touched", "Released", "Transacted", "OverQuota"];
     for name in common {
         assert!(met[name] >= count / 200, "{name} was met often enough: {met:?}");
     }
@@ -399,10 +390,9 @@ fn compare_order(view: &dyn KvRead, (id, name): Address, queue: &Queue) {
     assert_eq!(ids(read::peek(view, id, name, 100).unwrap().unwrap()), ready, "{id} {name}");
     let buried = read_messages::buried(view, id, name, 0, 1_000).unwrap().unwrap();
     assert_eq!(ids(buried.messages), kickable(KickFrom::Buried), "{id} {name}");
-    let orders_delays = read::group(view).unwrap().cluster_version >= ClusterVersion::V2.0;
     for (which, expected) in [
         (Peek::Ready, ready),
-        (Peek::Delayed, if orders_delays { kickable(KickFrom::Delayed) } else { Vec::new() }),
+        (Peek::Delayed, kickable(KickFrom::Delayed)),
         (Peek::Buried, kickable(KickFrom::Buried)),
     ] {
         let next = read_messages::peek_next(view, id, name, which).unwrap().unwrap();

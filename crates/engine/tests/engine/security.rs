@@ -223,12 +223,12 @@ fn compare(world: &World, oracle: &Model) {
 fn random_security_requests_match_the_oracle_and_a_rejected_one_changes_no_row() {
     let mut met: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..crate::rounds(6, 200) {
-        let (mut world, mut oracle) = initialized(ClusterVersion::V1);
+        let (mut world, mut oracle) = initialized(ClusterVersion::OLDEST_SERVED);
         let (mut chance, mut tasks, mut joins, mut incarnation) = (Chance(seed), 0, 0, 1);
         for step in 0..1_200 {
             world.project = ProjectId::new(if chance.one_in(8) { "other" } else { "p" });
             let line = match chance.below(400) {
-                _ if step == 100 => "upgrade 2".into(),
+                _ if step == 100 => format!("upgrade {}", ClusterVersion::NEWEST),
                 0 => "drop-project".into(),
                 1..=4 => "sweep".into(),
                 5..=24 => "project".into(),
@@ -269,7 +269,6 @@ fn random_security_requests_match_the_oracle_and_a_rejected_one_changes_no_row()
         "TokenExists",
         "TokenMissing",
         "RetryKeyMismatch",
-        "UpgradeRequired",
     ] {
         assert!(met.get(kind).is_some_and(|times| *times >= 10), "{kind}: {met:?}");
     }

@@ -22,9 +22,7 @@ impl Counters {
         messages: &[NewMessage],
         rules: Option<Rules>,
     ) -> Result<Vec<Posted>, Rejection> {
-        messages
-            .iter()
-            .try_for_each(|new| new.extras.check_version(self.version).and(new.extras.check()))?;
+        messages.iter().try_for_each(|new| new.extras.check())?;
         let (known, is_sqs) = (of.queues.get(name), rules == Some(Rules::Sqs));
         if known.is_none() && is_sqs {
             return Err(Rejection::QueueMissing { queue: name.clone() });

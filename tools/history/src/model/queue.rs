@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
 
 use bessemer_model::{
-    ClusterVersion, Extras, KickFrom, Labels, MessageId, Millis, NewMessage, OrderingKey, Priority,
-    QueueName, QueueSettings, Rejection, ReservationId,
+    Extras, KickFrom, Labels, MessageId, Millis, NewMessage, OrderingKey, Priority, QueueName,
+    QueueSettings, Rejection, ReservationId,
 };
 
 use super::moves::Move;
@@ -54,8 +54,6 @@ pub struct Message {
     pub latest: Option<Hold>,
     /// When it was last reserved, if that was by an SQS receive.
     pub received_at: Option<Millis>,
-    /// Its delay began at cluster version 1, so only a kick by id finds it.
-    pub has_old_delay: bool,
     /// The queue that dead-lettered it.
     pub origin: Option<QueueName>,
     /// Its last reservation in this queue has ended, other than by an undo.
@@ -83,7 +81,6 @@ impl Message {
             buried: None,
             latest: None,
             received_at: None,
-            has_old_delay: false,
             origin: None,
             is_returned: false,
             turn: None,
@@ -139,8 +136,6 @@ pub(super) enum Timer {
 /// What decides where a returned message goes (the exception of P2).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rotation {
-    /// The cluster version is below 3.
-    is_off: bool,
     /// The largest position that was ever added.
     youngest: u64,
     /// The largest position that has been ready; `None` while the queue cannot rotate.
@@ -221,21 +216,11 @@ impl Queue {
         is_unchanged.then_some(attempt)
     }
 
-    /// Version 1 recorded neither ended reservations nor the order of delays.
-    pub(super) fn leave_version_1(&mut self) {
-        for message in self.messages.values_mut() {
-            (message.latest, message.has_old_delay) = (None, message.delayed.is_some());
-            message.is_returned = false;
-        }
-    }
-
     /// Positions of the buried or the delayed messages, in the order in which they are kicked.
     pub fn kickable(&self, from: KickFrom) -> Vec<u64> {
         let ranked = self.messages.iter().filter_map(|(position, message)| match from {
             KickFrom::Buried => Some((message.buried?, *position)),
-            KickFrom::Delayed => {
-                Some((message.delayed.filter(|_| !message.has_old_delay)?.0, *position))
-            }
+            KickFrom::Delayed => Some((message.delayed?.0, *position)),
         });
         ranked.collect::<BTreeSet<_>>().into_iter().map(|(_, position)| position).collect()
     }
@@ -254,7 +239,7 @@ impl Queue {
         }
         let Some(message) = self.messages.get_mut(&position) else { return };
         let (options, rotation) = (self.settings.options, &mut self.rotation);
-        let can_rotate = !rotation.is_off && (options.fifo || options.rotate_returned);
+        let can_rotate = options.fifo || options.rotate_returned;
         rotation.back =
             can_rotate.then(|| rotation.back.unwrap_or(rotation.youngest).max(position));
         if message.is_returned && (options.rotate_returned || message.received_at.is_some()) {
@@ -318,16 +303,8 @@ impl Queue {
             self.remove(position);
             return;
         }
-        message.has_old_delay &= message.delayed.is_some();
         self.timers.push(Reverse((message.due(), position)));
         self.sort(position);
-    }
-
-    /// `settle` before a request at this cluster version.
-    pub(super) fn settle_at(&mut self, version: ClusterVersion, now: Millis) -> Vec<Millis> {
-        self.rotation.is_off = version < ClusterVersion::V3;
-        self.rotation.back.take_if(|_| version < ClusterVersion::V3);
-        self.settle(now)
     }
 
     /// Ends reservations, delays and lives that are over. Returns when each was.

@@ -54,7 +54,7 @@ impl Counters {
     /// Adds a message from another queue at the tail, with a new life.
     pub(super) fn arrive(&mut self, target: &mut Queue, mut message: Message) {
         (message.delayed, message.buried, message.latest) = (None, None, None);
-        (message.has_old_delay, message.is_returned, message.turn) = (false, false, None);
+        (message.is_returned, message.turn) = (false, None);
         message.expires_at = self.end_of_life(&message, target.settings.message_life());
         self.sequence += 1;
         target.add(self.sequence, message);

@@ -97,20 +97,21 @@ struct Arguments {
     /// Clients that have tasks run; 0 leaves tasks out.
     #[arg(long)]
     task_clients: Option<u64>,
-    /// Whether push queues, alerts, redrive and chains are used. `true` leaves out a rolling upgrade.
+    /// Whether push queues, alerts, redrive and chains are used.
     #[arg(long)]
     push: Option<bool>,
-    /// Whether egress addresses are used. It needs task clients; `true` leaves out a rolling upgrade.
+    /// Whether egress addresses are used. It needs task clients.
     #[arg(long)]
     egress: Option<bool>,
-    /// Whether FIFO groups, deduplication, priorities and move tasks are used. `true` leaves out a
-    /// rolling upgrade.
+    /// Whether FIFO groups, deduplication, priorities and move tasks are used.
     #[arg(long)]
     ordering: Option<bool>,
-    /// Whether task limits, unique tasks, retries and task groups are used. `true` leaves out a
-    /// rolling upgrade.
+    /// Whether task limits, unique tasks, retries and task groups are used.
     #[arg(long)]
     flow: Option<bool>,
+    /// Whether the cluster starts at the oldest served version, and is upgraded meanwhile.
+    #[arg(long)]
+    upgrade: Option<bool>,
     /// Nodes at the start: 3 to 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     nodes: Option<u64>,
@@ -158,12 +159,8 @@ impl Arguments {
         plan.push = self.push.unwrap_or(plan.push);
         plan.egress = self.egress.unwrap_or(plan.egress);
         plan.ordering = self.ordering.unwrap_or(plan.ordering);
-        plan.upgrade &= ![self.push, self.egress, self.ordering].contains(&Some(true));
-        match self.flow {
-            Some(true) => plan = plan.with_flow(),
-            Some(false) => plan.flow = false,
-            None => {}
-        }
+        plan.flow = self.flow.unwrap_or(plan.flow);
+        plan.upgrade = self.upgrade.unwrap_or(plan.upgrade);
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
         plan.work = self.work.map_or(plan.work, Duration::from_secs);
@@ -208,17 +205,16 @@ fn command(plan: &Plan) -> String {
     if plan.task_clients != usual.task_clients {
         option("task-clients", plan.task_clients.to_string());
     }
-    if (plan.push, plan.upgrade) != (usual.push, usual.upgrade) {
-        option("push", plan.push.to_string());
-    }
-    if plan.has_flow() != usual.has_flow() {
-        option("flow", plan.flow.to_string());
-    }
-    if (plan.egress, plan.upgrade) != (usual.egress, usual.upgrade) {
-        option("egress", plan.egress.to_string());
-    }
-    if (plan.ordering, plan.upgrade) != (usual.ordering, usual.upgrade) {
-        option("ordering", plan.ordering.to_string());
+    for (name, value, usual) in [
+        ("push", plan.push, usual.push),
+        ("flow", plan.flow, usual.flow),
+        ("egress", plan.egress, usual.egress),
+        ("ordering", plan.ordering, usual.ordering),
+        ("upgrade", plan.upgrade, usual.upgrade),
+    ] {
+        if value != usual {
+            option(name, value.to_string());
+        }
     }
     if plan.settings.nodes != usual.settings.nodes {
         option("nodes", plan.settings.nodes.to_string());

@@ -152,7 +152,6 @@ impl Client {
             _ => vec![add.clone(), add],
         };
         let create = TaskGroupCommand::Create { group, members: first, seal };
-        // Expiry and conditions are refused until the cluster is upgraded.
         if self.work(WorkCommand::TaskGroup(Box::new(create))).await.is_none() {
             return;
         }

@@ -25,8 +25,6 @@ impl Client {
         while self.workload.sim.now() < until {
             let name = *self.rng.pick(&["shop", "shop", "shop", "blog"]);
             let lock_id: Box<str> = self.workload.uid().to_string().into();
-            // Workers need the same cluster version.
-            let has_history = self.number_for_workers().await.is_some();
             for step in 0..self.rng.between(2, 4) {
                 let update = ApplicationUpdate {
                     name: name.into(),
@@ -35,7 +33,7 @@ impl Client {
                     renew: step > 0,
                     own: vec![self.resource()],
                     disown: vec![self.resource()],
-                    deployment: has_history.then(|| DeploymentReport {
+                    deployment: Some(DeploymentReport {
                         git_commit: lock_id.clone(),
                         complete: step == 2,
                         changes_omitted: 1,

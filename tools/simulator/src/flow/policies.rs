@@ -48,12 +48,6 @@ fn kept(rows: &dyn KvRead, project: &ProjectId) -> Result<Vec<read_work::TaskVie
 impl Client {
     /// Submits and deletes tasks until virtual time `until`, and returns when they have ended.
     pub(super) async fn use_policies(mut self, until: Duration) {
-        while !self.may_mix().await {
-            if self.workload.sim.now() >= until {
-                return;
-            }
-            self.sleep(1_000).await;
-        }
         self.declare_policies().await;
         let mut submitted: Vec<(TaskId, NewTask)> = Vec::new();
         while self.workload.sim.now() < until {

@@ -29,9 +29,6 @@ impl Client {
         let mut has_codes = false;
         while self.workload.sim.now() < until {
             self.sleep(1_500).await;
-            if self.number_for_workers().await.is_none() {
-                continue;
-            }
             if !std::mem::replace(&mut has_codes, true) {
                 self.put_guarded_codes().await;
             }
@@ -64,9 +61,9 @@ impl Client {
         }
     }
 
-    /// The successor that the last try of a guarded task leaves in its report, from version 5.
-    pub(super) async fn successor(&mut self, payload: &Value) -> Option<Box<NewTask>> {
-        let is_last = payload["retries"] == 0 && self.may_mix().await;
+    /// The successor that the last try of a guarded task leaves in its report.
+    pub(super) fn successor(&mut self, payload: &Value) -> Option<Box<NewTask>> {
+        let is_last = payload["retries"] == 0;
         let next = json!({"follows": text(payload, "name")});
         // The cluster rejects a missing function, and hands that successor to `on_abort`.
         is_last.then(|| Box::new(new_task(self.rng.pick::<&str>(&[ABORTED, "missing"]), &next)))

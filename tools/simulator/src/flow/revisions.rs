@@ -39,9 +39,6 @@ impl Client {
         let mut exists = false;
         while self.workload.sim.now() < until {
             self.sleep(2_000).await;
-            if self.number_for_workers().await.is_none() {
-                continue;
-            }
             if !std::mem::replace(&mut exists, true) {
                 self.put_revised().await;
             }

@@ -75,8 +75,6 @@ impl Client {
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
         let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
-        let has_version_4 = self.number_for_workers().await.is_some();
-        let is_worker_5 = runner.as_worker().is_some() && self.may_mix().await;
         let join = WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
@@ -89,13 +87,13 @@ impl Client {
             capabilities: Some(Capabilities {
                 memory,
                 handlers: true,
-                concurrent_instances: has_version_4,
-                architecture: super::architectures::of(runner).filter(|_| has_version_4),
+                concurrent_instances: true,
+                architecture: super::architectures::of(runner),
                 threads: runner.as_worker().map_or(0, |_| 1 + boot as u32 % 3),
-                mixed_concurrency: is_worker_5,
+                mixed_concurrency: runner.as_worker().is_some(),
                 stopping,
                 transient: true,
-                worker: super::workers::offer(runner, boot, is_worker_5),
+                worker: super::workers::offer(runner, boot),
                 ..Capabilities::default()
             }),
         };
@@ -129,7 +127,7 @@ impl Client {
             6 => ended(End::Error, hint(RetryHint::Never), None),
             7 => ended(End::Error, hint(RetryHint::After(Millis(1_000))), None),
             _ => {
-                let successor = self.successor(&payload).await;
+                let successor = self.successor(&payload);
                 let result = TaskResult { body, successor, ..TaskResult::default() };
                 ended(End::Complete, None, Some(Box::new(result)))
             }

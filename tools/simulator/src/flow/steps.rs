@@ -39,12 +39,6 @@ const TIMEOUTS: [Millis; 6] =
 impl Client {
     /// Starts runs until virtual time `until`, and returns when they have ended.
     pub(super) async fn use_steps(mut self, until: Duration) {
-        while self.number_for_workers().await.is_none() {
-            if self.workload.sim.now() >= until {
-                return;
-            }
-            self.sleep(1_000).await;
-        }
         self.put_durable(DURABLE).await;
         self.put_durable(CHILD).await;
         let code = CodeRef::Name(CodeName::new(DURABLE));

@@ -4,15 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bessemer_engine::read;
 use bessemer_engine::read_workers::{self, function_id};
 use bessemer_history::event::Applied;
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
 use bessemer_model::work::{Assignment, CodeSettings, MessageTask};
-use bessemer_model::{
-    ClusterVersion, CodeName, Command, Outcome, RunnerId, TaskId, WorkCommand, WorkOutcome,
-};
+use bessemer_model::{CodeName, Command, Outcome, RunnerId, TaskId, WorkCommand, WorkOutcome};
 use serde_json::json;
 
 use super::check::Findings;
@@ -28,7 +25,7 @@ const FUNCTIONS: [&str; 2] = ["function-a", "function-b"];
 const PAUSED_VERSIONS: [&str; 2] = ["v1", "v2"];
 
 /// Worker 0 has every function, so that all tasks end. All claim code packages of runners too.
-pub(super) fn offer(runner: &RunnerId, boot: u64, has_version: bool) -> Option<Box<WorkerOffer>> {
+pub(super) fn offer(runner: &RunnerId, boot: u64) -> Option<Box<WorkerOffer>> {
     let (project, _) = runner.as_worker()?;
     let has_all = *runner == runner_id(0, Some(project));
     let own = if has_all { &FUNCTIONS[..] } else { &FUNCTIONS[boot as usize % 2..][..1] };
@@ -36,8 +33,7 @@ pub(super) fn offer(runner: &RunnerId, boot: u64, has_version: bool) -> Option<B
     let ids: BTreeSet<_> = names.map(|name| function_id(&CodeName::new(*name))).collect();
     let digest = u128::from(boot).to_be_bytes();
     let name = if has_all { "stable" } else { PAUSED_VERSIONS[boot as usize / 2 % 2] };
-    let version =
-        has_version.then(|| WorkerVersion { id: version_id(name), git_commit: "".into() });
+    let version = Some(WorkerVersion { id: version_id(name), git_commit: "".into() });
     Some(Box::new(WorkerOffer { project, digest, functions: Vec::from_iter(ids), version }))
 }
 
@@ -46,24 +42,10 @@ fn version_id(name: &str) -> VersionId {
 }
 
 impl Client {
-    /// The project's number, once the cluster version allows workers.
-    pub(super) async fn number_for_workers(&mut self) -> Option<u64> {
-        let found = self.read(false, |rows| {
-            let is_allowed = read::group(rows)?.cluster_version >= ClusterVersion::V4.0;
-            Ok(read_workers::project_number(rows, &project())?.filter(|_| is_allowed))
-        });
-        found.await?
-    }
-
-    /// Whether the cluster version allows `Capabilities::mixed_concurrency` and worker versions.
-    pub(super) async fn may_mix(&mut self) -> bool {
-        let version = self.read(false, |rows| Ok(read::group(rows)?.cluster_version)).await;
-        version.is_some_and(|version| version >= ClusterVersion::V5.0)
-    }
-
     pub(super) async fn serve_as_worker(mut self, number: u64, until: Duration) {
         loop {
-            if let Some(own) = self.number_for_workers().await {
+            let found = self.read(false, |rows| read_workers::project_number(rows, &project()));
+            if let Some(own) = found.await.flatten() {
                 let project = if number + 1 == COUNT { own + 1 } else { own };
                 return self.serve(number, Some(project), until).await;
             }
@@ -75,16 +57,11 @@ impl Client {
     pub(super) async fn use_functions(mut self, until: Duration) {
         while self.workload.sim.now() < until {
             self.sleep(1_500).await;
-            if self.number_for_workers().await.is_none() {
-                continue;
-            }
             let name = *self.rng.pick(&FUNCTIONS);
             self.put_function(name).await;
-            if self.may_mix().await {
-                let name = *self.rng.pick(&PAUSED_VERSIONS);
-                let (version, paused) = (version_id(name), self.rng.below(2) == 0);
-                self.work(WorkCommand::PauseVersion { version, paused }).await;
-            }
+            let version = version_id(self.rng.pick::<&str>(&PAUSED_VERSIONS));
+            let paused = self.rng.below(2) == 0;
+            self.work(WorkCommand::PauseVersion { version, paused }).await;
             let tasks = vec![new_task(name, &json!({"id": self.workload.uid().to_string()}))];
             // Races the placer with a proposal for every runner.
             let runners = self.read(false, read_workers::with_runners).await.unwrap_or_default();

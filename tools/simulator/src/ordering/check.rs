@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_history::event::Uid;
 use bessemer_model::limits::DEDUPLICATION_WINDOW;
-use bessemer_model::{ClusterVersion, MessageId, Millis, MoveStatus, QueueName, ReservationId};
+use bessemer_model::{MessageId, Millis, MoveStatus, QueueName, ReservationId};
 
 use super::history::{Event, History, Stored, Wait};
 use crate::proofs::Proofs;
@@ -16,9 +16,6 @@ use crate::proofs::Proofs;
 /// In a healthy cluster, a wait ends within this after a message is ready. It covers a reservation
 /// that a killed node left behind, and is well below the length of a wait.
 pub const WOKEN_WITHIN: Duration = Duration::from_secs(10);
-
-/// Counts what is a violation from cluster version 3 on.
-pub const STARVED_AT_VERSION_2: &str = "FIFO groups passed over at cluster version 2";
 
 struct Message {
     stored: Stored,
@@ -28,14 +25,11 @@ struct Message {
     is_doubtful: bool,
     /// The heads of other groups that were ready at its last delivery, with their reservations then.
     ahead: Vec<(MessageId, Option<ReservationId>)>,
-    /// The cluster version at its last delivery.
-    version: ClusterVersion,
 }
 
 impl Message {
     fn new(stored: Stored) -> Message {
-        let version = ClusterVersion::default();
-        Message { stored, held: None, is_doubtful: false, ahead: Vec::new(), version }
+        Message { stored, held: None, is_doubtful: false, ahead: Vec::new() }
     }
 
     fn reservation(&self) -> Option<ReservationId> {
@@ -51,7 +45,6 @@ struct Replay {
     /// The last message that was stored for each uid, and when.
     stored_as: BTreeMap<Option<Uid>, (MessageId, Millis)>,
     paused_until: BTreeMap<QueueName, Millis>,
-    version: ClusterVersion,
     proofs: Proofs,
     violations: Vec<String>,
 }
@@ -137,7 +130,6 @@ impl Replay {
                     (message.held, message.is_doubtful) = (Some((*reservation, now)), true);
                 }
             }
-            Event::Version(version) => self.version = self.version.max(*version),
             Event::Removed { id, by } => match self.messages.remove(id) {
                 None => self.violations.push(format!("{id} was deleted twice")),
                 Some(Message { held: Some((holder, until)), .. })
@@ -168,16 +160,12 @@ impl Replay {
             heads.filter(|it| !it.is_doubtful && it.held.is_none_or(|(_, until)| until <= now));
         let ahead = ready.map(|it| (it.stored.id, it.reservation())).collect();
         if !message.is_doubtful && !message.ahead.is_empty() {
-            if message.version >= ClusterVersion::V3 {
-                self.expect("FIFO groups took turns", starved.is_none(), || {
-                    format!("{id} was delivered twice while the group of {starved:?} starved")
-                });
-            } else if starved.is_some() {
-                *self.proofs.entry(STARVED_AT_VERSION_2).or_default() += 1;
-            }
+            self.expect("FIFO groups took turns", starved.is_none(), || {
+                format!("{id} was delivered twice while the group of {starved:?} starved")
+            });
         }
         if let Some(message) = self.messages.get_mut(&id) {
-            (message.is_doubtful, message.ahead, message.version) = (false, ahead, self.version);
+            (message.is_doubtful, message.ahead) = (false, ahead);
         }
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bessemer_history::event::{Applied, Uid};
 use bessemer_model::{
-    Action, Changed, ClusterCommand, ClusterVersion, Command, MessageId, Millis, MoveTask,
-    NewMessage, Outcome, Posted, Priority, QueueCommand, QueueName, ReservationId,
+    Action, Changed, Command, MessageId, Millis, MoveTask, NewMessage, Outcome, Posted, Priority,
+    QueueCommand, QueueName, ReservationId,
 };
 
 use super::{project, uid_of};
@@ -67,8 +67,6 @@ pub enum Event {
         id: MessageId,
         reservation: ReservationId,
     },
-    /// The Raft group has at least this cluster version from now on.
-    Version(ClusterVersion),
     /// `by` is the receipt handle of an SQS delete.
     Removed {
         id: MessageId,
@@ -86,12 +84,6 @@ pub fn events(log: &[Applied]) -> Vec<(Millis, Event)> {
     let (mut events, mut keys) = (Vec::new(), BTreeSet::new());
     for Applied { log_time: now, request, answer, .. } in log {
         let Ok(outcome) = answer else { continue };
-        let version = match request.command {
-            Command::InitGroup { cluster_version, .. } => Some(ClusterVersion(cluster_version)),
-            Command::Cluster(ClusterCommand::Upgrade { to }) => Some(to),
-            _ => None,
-        };
-        events.extend(version.map(|version| (*now, Event::Version(version))));
         if request.project == project()
             && request.retry.as_ref().is_none_or(|retry| keys.insert(&retry.key))
         {

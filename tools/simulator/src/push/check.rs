@@ -143,7 +143,7 @@ impl<'a> Checker<'a> {
             if id.is_some() && owners.insert(id, owner).is_some_and(|other| other != owner) {
                 self.blame(format!("{request:?} has the webhook-id of another delivery"));
             }
-            if id.is_none() && history.is_version_3 {
+            if id.is_none() {
                 self.blame(format!("{request:?} has no webhook-id"));
             }
         }

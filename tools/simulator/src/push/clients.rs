@@ -205,14 +205,14 @@ async fn change_subscribers(workload: &Workload, rng: &mut Rng) {
         put_queue(workload, source.address(), patch, rng).await;
     };
     if rng.chance(300_000) {
-        put(SubscribersPatch::Add(vec![http_subscriber(workload, steady, rng)]), rng).await;
+        put(SubscribersPatch::Add(vec![http_subscriber(steady, rng)]), rng).await;
     } else if let Some(guest) = guest {
         let name = ledger.lock().history.subscriptions[guest].name.as_str().into();
         put(SubscribersPatch::Remove(vec![name]), rng).await;
         ledger.lock().history.subscriptions[guest].removed_ns = Some(now_ns(workload));
     } else {
         let name = format!("guest-{}", workload.uid());
-        put(SubscribersPatch::Add(vec![http_subscriber(workload, &name, rng)]), rng).await;
+        put(SubscribersPatch::Add(vec![http_subscriber(&name, rng)]), rng).await;
         ledger.lock().history.subscriptions.push(subscription(source, &name, now_ns(workload)));
     }
 }

@@ -45,8 +45,6 @@ pub struct History {
     pub attempts_max: usize,
     /// Of every alert.
     pub trigger: usize,
-    /// Whether the queues were created at cluster version 3.
-    pub is_version_3: bool,
     /// Whether the multicast queue has an `ironworker:///` subscriber.
     pub has_chain: bool,
     /// Each source has one producer, which posts again only after an acknowledgement. So this is
@@ -97,7 +95,7 @@ pub struct Request {
     /// `None` for a body or headers that no post explains.
     pub uid: Option<Uid>,
     pub id: MessageId,
-    /// `None` from a subscriber that was created at cluster version 2.
+    /// `None` if the header is missing, which is a violation.
     pub webhook_id: Option<String>,
     pub arrived_ns: u64,
     /// When the subscriber sent a success, or its ack after a 202. The cluster may not have got it.

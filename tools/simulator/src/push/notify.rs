@@ -60,7 +60,7 @@ pub fn check(notices: &[Notice]) -> Result<BTreeSet<&str>, String> {
 }
 
 impl Ledger {
-    /// Needs cluster version 4 and an encryption key. Call it before the nodes start.
+    /// Needs an encryption key. Call it before the nodes start.
     pub fn enable_notifications(&self) {
         self.lock().notifies = true;
     }

@@ -22,7 +22,7 @@ use crate::seed::Rng;
 /// Failures before a success. From 3 on they need a redrive, and the last is never enough.
 const FAILURES: [usize; 12] = [0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, usize::MAX];
 
-/// From cluster version 3 this subscriber has `delivered_on_202`, and never acknowledges.
+/// This subscriber has `delivered_on_202`, and never acknowledges.
 pub(super) const ANSWERS_202: &str = "b";
 
 pub(super) fn url(subscriber: &str) -> String {
@@ -113,7 +113,7 @@ impl Receivers {
         self.sim.note(format_args!("push of {uid:?} to {name} under {reservation}"));
 
         let entries = &mut *self.ledger.lock();
-        let delivered_on_202 = entries.history.is_version_3 && name == ANSWERS_202;
+        let delivered_on_202 = name == ANSWERS_202;
         let webhook_id = request.header("webhook-id").map(str::to_owned);
         let (seed, requests) = (entries.seed?, &mut entries.history.requests);
         let delivery = u64::from(crc32c::crc32c(name.as_bytes())) << 32 ^ uid.unwrap_or_default();

@@ -23,11 +23,11 @@ pub(super) const STEADY: [(Source, &str); 4] = [
 ];
 
 /// The chain needs runners.
-pub async fn set_up(workload: &Workload, has_chain: bool, is_version_3: bool, rng: &mut Rng) {
+pub async fn set_up(workload: &Workload, has_chain: bool, rng: &mut Rng) {
     {
         let history = &mut workload.record.push.lock().history;
         (history.attempts_max, history.trigger) = (RETRIES as usize + 1, ALERT_TRIGGER);
-        (history.has_chain, history.is_version_3) = (has_chain, is_version_3);
+        history.has_chain = has_chain;
         history.subscriptions.extend(STEADY.map(|(source, name)| subscription(source, name, 0)));
     }
     for project in [push_project(), jobs_project()] {
@@ -56,8 +56,8 @@ pub async fn set_up(workload: &Workload, has_chain: bool, is_version_3: bool, rn
     for (address, patch) in [
         (Sink::Copies.address(), QueuePatch { alerts, ..QueuePatch::default() }),
         (Source::Jobs.address(), QueuePatch { dead_letter, ..QueuePatch::default() }),
-        (Source::Multicast.address(), push_queue(workload, Source::Multicast, has_chain, rng)),
-        (Source::Unicast.address(), push_queue(workload, Source::Unicast, has_chain, rng)),
+        (Source::Multicast.address(), push_queue(Source::Multicast, has_chain, rng)),
+        (Source::Unicast.address(), push_queue(Source::Unicast, has_chain, rng)),
     ] {
         put_queue(workload, address, patch, rng).await;
     }
@@ -67,10 +67,9 @@ pub(super) fn subscription(source: Source, name: &str, added_ns: u64) -> Subscri
     Subscription { name: name.into(), source, added_ns, removed_ns: None, delivered: 0 }
 }
 
-pub(super) fn http_subscriber(workload: &Workload, name: &str, rng: &mut Rng) -> Subscriber {
-    let is_version_3 = workload.record.push.lock().history.is_version_3;
+pub(super) fn http_subscriber(name: &str, rng: &mut Rng) -> Subscriber {
     Subscriber {
-        delivered_on_202: is_version_3 && name == receiver::ANSWERS_202,
+        delivered_on_202: name == receiver::ANSWERS_202,
         concurrency: *rng.pick(&[2, 32]),
         rate_per_s: *rng.pick(&[0, 0, 5]),
         ..Subscriber::new(name, &receiver::url(name))
@@ -85,10 +84,9 @@ pub(super) async fn put_queue(workload: &Workload, at: Address, patch: QueuePatc
     put.await;
 }
 
-fn push_queue(workload: &Workload, source: Source, has_chain: bool, rng: &mut Rng) -> QueuePatch {
+fn push_queue(source: Source, has_chain: bool, rng: &mut Rng) -> QueuePatch {
     let steady = STEADY.iter().filter(|(of, _)| *of == source);
-    let mut subscribers: Vec<_> =
-        steady.map(|(_, name)| http_subscriber(workload, name, rng)).collect();
+    let mut subscribers: Vec<_> = steady.map(|(_, name)| http_subscriber(name, rng)).collect();
     let local = |sink: Sink| Subscriber::new("queue", &format!("ironmq:///{}", sink.address().1));
     let kind = if source == Source::Multicast {
         subscribers.push(local(Sink::Copies));

@@ -20,20 +20,15 @@ use crate::workload::Workload;
 /// The secret that the codes use. It is set again and again; every other one, once.
 const SHARED: &str = "SHARED";
 
-/// Starts both operators, who work until virtual time `until`. Unless the cluster `is_old`, the
-/// codes have their secret and permissions on return.
-pub async fn start(workload: &Arc<Workload>, is_old: bool, until: Duration, mut rng: Rng) {
+/// Starts both operators, who work until virtual time `until`. On return, the codes have their
+/// secret and permissions.
+pub async fn start(workload: &Arc<Workload>, until: Duration, mut rng: Rng) {
     let ledger = &workload.record.security;
     ledger.edit_keys(|keys| keys.push(new_key(&mut rng)));
-    if !is_old {
-        set_up(workload, until, &mut rng).await;
-    }
+    set_up(workload, until, &mut rng).await;
     ledger.lock().running = 2;
     let (own, mut own_rng) = (workload.clone(), rng.fork());
     workload.sim.spawn(Life::HARNESS, async move {
-        if is_old {
-            set_up(&own, until, &mut own_rng).await;
-        }
         administer(&own, until, &mut own_rng).await;
         own.record.security.lock().running -= 1;
     });
@@ -48,7 +43,7 @@ fn new_key(rng: &mut Rng) -> EncryptionKey {
     EncryptionKey::new(std::array::from_fn(|_| rng.draw() as u8))
 }
 
-/// Waits for cluster version 2, at most until `until`.
+/// Repeats a secret that is rejected, at most until `until`.
 async fn set_up(workload: &Workload, until: Duration, rng: &mut Rng) {
     for tenant in 0..TENANTS {
         while !set_secret(workload, tenant, SHARED.into(), rng).await {

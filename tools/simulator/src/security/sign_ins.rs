@@ -17,7 +17,7 @@ pub fn policy() -> SignInPolicy {
     SignInPolicy { issuer, operator_groups, life_ms: 1 << 50, ..SignInPolicy::default() }
 }
 
-/// `None` below cluster version 3.
+/// Returns `None` if a step is rejected.
 pub(super) async fn cycle(workload: &Workload, rng: &mut Rng) -> Option<()> {
     let signed_in = until_known(workload, rng, |service| {
         // Each try is another person, so that delayed ones cannot displace the acknowledged one.

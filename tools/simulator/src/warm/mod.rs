@@ -64,7 +64,7 @@ pub(crate) async fn run(workload: Arc<Workload>, mut rng: Rng) {
     }
 }
 
-/// Uploads a warm revision, and returns it. Refused before cluster version 3, or 4 if `warm_min` is 2.
+/// Uploads a warm revision, and returns it.
 pub async fn deploy(
     workload: &Workload,
     code: CodeNumber,

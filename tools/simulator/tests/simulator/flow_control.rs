@@ -20,7 +20,7 @@ const SEEDS_MAX: u64 = 10;
 fn limits_hold_under_faults_and_each_check_has_a_case() {
     let mut all = Proofs::new();
     for seed in 0..SEEDS_MAX {
-        let plan = Plan::of(seed).with_task_clients(0).with_flow();
+        let plan = Plan { flow: true, upgrade: false, ..Plan::of(seed).with_task_clients(0) };
         let kinds = vec![Fault::KillOne, Fault::Isolate, Fault::Transfer];
         let plan = Plan { push: false, ordering: false, remote: false, clients: 1, kinds, ..plan };
         let report = run(&plan, TraceTo::Hash);

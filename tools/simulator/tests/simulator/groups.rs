@@ -36,7 +36,7 @@ fn on_three_nodes<F: Future<Output = ()>>(
         settings.log_bytes_keep = 128 << 10;
         let cluster = Cluster::new(&sim, settings);
         sim.spawn(Life::HARNESS, cluster.clone().supervise());
-        let workload = Workload::new(&cluster, u64::MAX, true);
+        let workload = Workload::new(&cluster, u64::MAX);
         workload.set_up(&mut sim.fork_rng()).await;
         test(cluster, workload).await;
     });

@@ -15,7 +15,7 @@ fn notifications_survive_leader_changes_and_key_rotation() {
         let mut plan = Plan::of(seed).with_task_clients(0);
         (plan.push, plan.security, plan.clients) = (true, true, 2);
         (plan.ordering, plan.flow, plan.remote) = (false, false, false);
-        (plan.upgrade, plan.upgrade_released) = (false, None);
+        plan.upgrade = false;
         plan.settings.groups = 1 + seed as usize % 2;
         plan.kinds = vec![Fault::KillOne, Fault::Pause, Fault::Isolate, Fault::Transfer];
         let report = run(&plan, TraceTo::Hash);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, Millis, NodeId, Rejection};
+use bessemer_model::{ClusterVersion, Millis, NodeId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{Consensus, Member, MembershipChange, MembershipError};
 use bessemer_seam::health::Health;
@@ -18,16 +18,17 @@ use bessemer_simulator::world::net::Trouble;
 use openraft_rt::AsyncRuntime;
 
 const GROUPS: usize = 2;
-const V1: ClusterVersion = ClusterVersion::V1;
+/// A cluster at this version replicates, but serves no clients.
+const UNSERVED: ClusterVersion = ClusterVersion::V1;
 const RELEASED: ClusterVersion = ClusterVersion::RELEASED;
 const NEWEST: ClusterVersion = ClusterVersion::NEWEST;
 /// A fault must be visible after this long; gRPC health watchers look once a second.
 const DETECTED: Duration = Duration::from_secs(4);
 const LONG: Duration = Duration::from_secs(3_600);
 
-/// Runs `test` for several seeds on a healthy cluster whose `old` nodes support only version 1.
+/// Runs `test` for several seeds on a healthy cluster whose `old` nodes run the last release.
 fn on_cluster<F: Future<Output = ()>>(nodes: u64, old: &[u64], test: impl Fn(Cluster) -> F) {
-    on_mixed_cluster(nodes, old, V1, test);
+    on_mixed_cluster(nodes, old, RELEASED, test);
 }
 
 /// The same with `old` nodes that support versions up to `old_max`.
@@ -249,7 +250,7 @@ fn a_new_cluster_starts_at_the_newest_version() {
 
 #[test]
 fn a_new_cluster_with_a_node_of_the_last_release_starts_at_its_version() {
-    on_mixed_cluster(3, &[3], RELEASED, |cluster| async move {
+    on_cluster(3, &[3], |cluster| async move {
         assert_version(&cluster, RELEASED);
         assert_eq!(blocked(&cluster, NodeId(1)).await, (vec![NodeId(3)], vec![]));
         restart_with(&cluster, NodeId(3), NEWEST).await;
@@ -259,8 +260,43 @@ fn a_new_cluster_with_a_node_of_the_last_release_starts_at_its_version() {
 }
 
 #[test]
+fn a_cluster_below_the_oldest_served_version_replaces_a_member_and_upgrades_and_then_serves() {
+    for from in (1..ClusterVersion::OLDEST_SERVED.0).map(ClusterVersion) {
+        on_mixed_cluster(3, &[1, 2, 3], from, |cluster| async move {
+            for node in cluster.nodes() {
+                restart_with(&cluster, node, NEWEST).await;
+            }
+            // The dead member blocks the upgrade, so membership changes must work before it.
+            let dead = sides(&cluster).1[0];
+            cluster.kill(dead, Death::Power, LONG);
+            cluster.sim.sleep(DETECTED).await;
+            assert_eq!(blocked(&cluster, sides(&cluster).0).await, (vec![], vec![dead]));
+            let new = cluster.add();
+            cluster.sim.sleep(Duration::from_secs(1)).await;
+            let Member { peer_address, http_address, .. } = member(new);
+            let replace = MembershipChange::Replace { old: dead, new, peer_address, http_address };
+            change(&cluster, replace).await.expect("it is replaced");
+            cluster.retire(dead);
+            settle(&cluster).await;
+            assert_version(&cluster, from);
+
+            let raised = upgrade(&cluster, new).await.expect("all support it");
+            assert_eq!(raised, Upgraded { from, to: NEWEST });
+            let created = call(&cluster, new, |service| {
+                let quota = Default::default();
+                Box::pin(service.create_project(Caller::admin(), None, "served", quota, None))
+            });
+            created.await.expect("the cluster serves");
+            settle(&cluster).await;
+            assert_version(&cluster, NEWEST);
+            assert_eq!(cluster.accidents(), []);
+        });
+    }
+}
+
+#[test]
 fn seed_436_a_change_that_races_with_the_upgrade_it_needs_is_audited() {
-    on_cluster(3, &[3], |cluster| async move {
+    on_mixed_cluster(3, &[3], UNSERVED, |cluster| async move {
         restart_with(&cluster, NodeId(3), NEWEST).await;
         let create = async |number: u64| {
             for _ in 0..1_000 {
@@ -290,34 +326,25 @@ fn seed_436_a_change_that_races_with_the_upgrade_it_needs_is_audited() {
 fn the_version_is_raised_only_when_every_member_confirms_it() {
     on_cluster(3, &[2, 3], |cluster| async move {
         let [one, two, three] = [1, 2, 3].map(NodeId);
-        assert_version(&cluster, V1);
+        assert_version(&cluster, RELEASED);
         assert_eq!(blocked(&cluster, one).await, (vec![two, three], vec![]));
-        let lease = Some(Millis::from_secs(30));
-        let early = call(&cluster, one, move |service| {
-            Box::pin(service.configure_cluster(Caller::admin(), lease, None))
-        });
-        let early = early.await;
-        assert!(
-            matches!(early, Err(ServiceError::Rejected(Rejection::UpgradeRequired { .. }))),
-            "{early:?}"
-        );
 
         restart_with(&cluster, two, NEWEST).await;
         restart_with(&cluster, three, NEWEST).await;
         // A rollback counts at once, whatever the node reported before.
-        cluster.install(three, V1);
+        cluster.install(three, RELEASED);
         cluster.kill(three, Death::Process, LONG);
         cluster.sim.sleep(Duration::from_secs(3)).await;
         assert_eq!(blocked(&cluster, two).await, (vec![], vec![three]));
         cluster.start_all_soon();
         settle(&cluster).await;
         assert_eq!(blocked(&cluster, two).await, (vec![three], vec![]));
-        assert_version(&cluster, V1);
+        assert_version(&cluster, RELEASED);
 
         restart_with(&cluster, three, NEWEST).await;
         let follower = sides(&cluster).1[0];
         let raised = upgrade(&cluster, follower).await.expect("all support it");
-        assert_eq!(raised, Upgraded { from: V1, to: NEWEST });
+        assert_eq!(raised, Upgraded { from: RELEASED, to: NEWEST });
         settle(&cluster).await;
         assert_version(&cluster, NEWEST);
         assert_eq!(cluster.accidents(), []);
@@ -336,7 +363,7 @@ fn a_learner_that_does_not_respond_blocks_the_upgrade() {
 }
 
 #[test]
-fn an_old_peer_is_shown_as_old_and_not_dialed_again_and_again() {
+fn a_peer_of_the_last_release_is_shown_with_its_version_and_not_dialed_again_and_again() {
     on_cluster(3, &[3], |cluster| async move {
         cluster.sim.sleep(Duration::from_secs(22)).await;
         let before = cluster.net.counters().connects;
@@ -348,7 +375,7 @@ fn an_old_peer_is_shown_as_old_and_not_dialed_again_and_again() {
             let program = report.program.as_ref().expect("it has responded");
             (report.health, program.version.is_some(), program.cluster_version_max)
         });
-        let (new, old) = ((Health::Healthy, true, NEWEST), (Health::Healthy, false, V1));
+        let (new, old) = ((Health::Healthy, true, NEWEST), (Health::Healthy, true, RELEASED));
         assert_eq!(programs.collect::<Vec<_>>(), [new, new, old]);
     });
 }
@@ -363,7 +390,7 @@ fn a_node_that_is_too_old_cannot_join() {
             assert_eq!(membership::leader(&cluster).expect("a leader").members.len(), 3);
         };
         let node = cluster.add();
-        cluster.install(node, V1);
+        cluster.install(node, RELEASED);
         cluster.sim.sleep(Duration::from_secs(1)).await;
         assert_refused(change(&cluster, join(node)).await);
         let Member { peer_address, http_address, .. } = member(node);
@@ -373,7 +400,7 @@ fn a_node_that_is_too_old_cannot_join() {
 
         // It starts only after it was added as a learner.
         let late = cluster.add();
-        cluster.install(late, V1);
+        cluster.install(late, RELEASED);
         cluster.kill(late, Death::Power, Duration::from_secs(5));
         match change(&cluster, join(late)).await {
             // The log reached it before the check did, and it stopped at the cluster version.
@@ -394,10 +421,10 @@ fn a_node_that_is_too_old_cannot_join() {
     });
 }
 
-/// The node still takes the cluster for one of version 1, which has no audit log.
+/// The node still takes the cluster for one that serves no clients and has no audit log.
 #[test]
 fn a_change_through_a_node_that_has_not_applied_the_upgrade_is_audited() {
-    on_cluster(3, &[1, 2, 3], |cluster| async move {
+    on_mixed_cluster(3, &[1, 2, 3], UNSERVED, |cluster| async move {
         for node in cluster.nodes() {
             cluster.install(node, ClusterVersion::NEWEST);
             cluster.kill(node, Death::Process, Duration::ZERO);

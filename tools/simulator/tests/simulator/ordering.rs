@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use bessemer_model::{
-    ClusterVersion, MessageId, Millis, MoveId, MoveStatus, MoveTask, Priority, QueueName,
-    ReservationId,
+    MessageId, Millis, MoveId, MoveStatus, MoveTask, Priority, QueueName, ReservationId,
 };
 use bessemer_simulator::faults::Fault;
-use bessemer_simulator::ordering::check::{STARVED_AT_VERSION_2, check};
+use bessemer_simulator::ordering::check::check;
 use bessemer_simulator::ordering::history::{Event, History, Stored, Wait};
 use bessemer_simulator::proofs::{self, Proofs};
 use bessemer_simulator::run::{Plan, run};
@@ -34,29 +33,6 @@ fn order_holds_under_faults_and_each_check_has_a_case() {
         }
     }
     panic!("one of {:?} never happened: {all:#?}", proofs::OF_ORDERING);
-}
-
-/// Cluster version 2 does not rotate groups, so a run has real starvation until its upgrade.
-#[test]
-fn the_starvation_check_detects_the_order_of_cluster_version_2() {
-    let is_detected = (0..SEEDS_MAX).any(|seed| {
-        let plan = Plan {
-            clients: 1,
-            kinds: vec![Fault::Transfer],
-            ..Plan::of(seed).with_task_clients(0)
-        };
-        let plan = Plan {
-            ordering: true,
-            upgrade: false,
-            upgrade_released: Some(ClusterVersion::V2),
-            remote: false,
-            ..plan
-        };
-        let report = run(&plan, TraceTo::Hash);
-        assert_eq!(report.complaints(), [""; 0], "seed {seed}");
-        report.proofs.contains_key(STARVED_AT_VERSION_2)
-    });
-    assert!(is_detected);
 }
 
 fn stored(uid: u64, queue: &str, priority: u32) -> Event {
@@ -104,13 +80,12 @@ fn valid() -> History {
         removed(3, 5),
         removed(4, 4),
         removed(5, 3),
-        Event::Version(ClusterVersion::V3),
         stored(7, "fifo-poison", 1024),
         stored(8, "fifo", 1024),
-        delivered(&[7], 6, 23),
-        delivered(&[8], 7, 24),
-        delivered(&[7], 8, 25),
-        delivered(&[8], 9, 26),
+        delivered(&[7], 6, 22),
+        delivered(&[8], 7, 23),
+        delivered(&[7], 8, 24),
+        delivered(&[8], 9, 25),
         removed(7, 8),
         removed(8, 9),
     ];
@@ -153,8 +128,8 @@ fn the_checker_accepts_a_valid_history_and_examines_every_rule() {
 fn the_checker_rejects_wrong_histories() {
     type Change = fn(&mut History);
     let cases: [(&str, Change); 19] = [
+        ("starved", |h| drop(h.log.remove(22))),
         ("starved", |h| drop(h.log.remove(23))),
-        ("starved", |h| drop(h.log.remove(24))),
         ("of its group", |h| h.log[2].1 = delivered(&[2, 1], 1, 100)),
         ("of its group", |h| h.log[2].1 = delivered(&[2], 1, 100)),
         ("two holders", |h| h.log[5].1 = delivered(&[1, 2], 2, 100)),

@@ -77,7 +77,6 @@ fn valid() -> History {
     History {
         attempts_max: 2,
         trigger: 2,
-        is_version_3: true,
         has_chain: true,
         posts: posts.map(post).collect(),
         subscriptions: subscriptions.map(subscription).into(),

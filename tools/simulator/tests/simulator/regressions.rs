@@ -48,7 +48,7 @@ pub fn on_three_nodes_with_log<F: Future<Output = ()>>(
         settings.log_bytes_keep = 0;
         let cluster = Cluster::new(&sim, settings);
         sim.spawn(Life::HARNESS, cluster.clone().supervise());
-        let workload = Workload::new(&cluster, u64::MAX, true);
+        let workload = Workload::new(&cluster, u64::MAX);
         workload.set_up(&mut sim.fork_rng()).await;
         test(Stage { sim, cluster, workload }).await;
     });

@@ -203,7 +203,7 @@ fn no_slot_comes_twice_or_early_while_clocks_jump() {
         let cluster = Cluster::new(&sim, settings);
         sim.spawn(Life::HARNESS, cluster.clone().supervise());
         let (workload, mut rng): (Arc<Workload>, _) =
-            (Workload::new(&cluster, u64::MAX, true), sim.fork_rng());
+            (Workload::new(&cluster, u64::MAX), sim.fork_rng());
         workload.set_up(&mut rng).await;
         tasks::set_up(&workload, &mut rng).await;
         make_schedules(&cluster).await;

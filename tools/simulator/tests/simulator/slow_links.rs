@@ -36,7 +36,7 @@ fn survives(link: Link, election_ms: (u64, u64), settle: Duration) {
             sim.sleep(settle).await;
             let first = membership::leader(&cluster).unwrap_or_else(|| panic!("{context}"));
             assert!(first.term <= 3, "{} elections at the first start: {context}", first.term);
-            let (workload, mut rng) = (Workload::new(&cluster, u64::MAX, true), sim.fork_rng());
+            let (workload, mut rng) = (Workload::new(&cluster, u64::MAX), sim.fork_rng());
             let set_up = SimRuntime::timeout(10 * settle, Box::pin(workload.set_up(&mut rng)));
             assert!(set_up.await.is_ok(), "{context}");
             serves(&sim, &cluster, &workload, &cluster.nodes(), &context).await;

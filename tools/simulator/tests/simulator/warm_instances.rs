@@ -40,7 +40,7 @@ fn none_is_left_after_replacement_drain_lease_loss_or_deletion() {
         (settings.nodes, settings.groups) = (3, 1);
         let (cluster, rng) = (Cluster::new(&sim, settings), &mut sim.fork_rng());
         sim.spawn(Life::HARNESS, cluster.clone().supervise());
-        let workload = Workload::new(&cluster, u64::MAX, true);
+        let workload = Workload::new(&cluster, u64::MAX);
         workload.set_up(rng).await;
         let all = cluster.nodes();
         let (first, others) = (all[0], &all[1..]);
