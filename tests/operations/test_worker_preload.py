@@ -3,10 +3,10 @@
 import os
 import pathlib
 import signal
+import sys
 
 import pytest
 
-from released_support import unpack
 from testkit import wait_until
 from testkit.processes import family, signal_all
 from worker_command_support import PYTHON, Worker, WorkerTest
@@ -50,6 +50,57 @@ def doze():
         sleep(600)
     finally:
         print("woken")
+"""
+MULTIPROCESSING = """
+import multiprocessing, multiprocessing.util, threading
+
+handled, items = [], multiprocessing.Queue()
+multiprocessing.util.register_after_fork(items, lambda _: handled.append(os.getpid()))
+
+def collect():
+    for item in iter(items.get, None):
+        print("collected", item.strip())
+
+threading.Thread(target=collect, daemon=True).start()
+items.put("at import")
+helper = multiprocessing.Process(target=time.sleep, args=[600], daemon=True)
+helper.start()
+pathlib.Path("helper").write_text(str(helper.pid))
+
+@bessemer.hooks.on_start
+def check_handled():
+    os.environ["IS_HANDLED"] = str(handled == [os.getpid()])
+    # It is larger than a pipe, so the process must wait for the queue's thread before it exits.
+    atexit.register(items.put, "at exit".ljust(4 << 20))
+
+@bessemer.task
+def put(item):
+    items.put(item)
+    return os.environ["IS_HANDLED"]
+"""
+TELEMETRY = """
+from opentelemetry import _logs, metrics, trace
+from opentelemetry.sdk._logs import LoggerProvider, export as log_export
+from opentelemetry.sdk.metrics import MeterProvider, export as metric_export
+from opentelemetry.sdk.trace import TracerProvider, export as span_export
+
+file, never = open("telemetry", "a"), 3_600_000
+tracers, loggers = TracerProvider(), LoggerProvider()
+spans = span_export.ConsoleSpanExporter(out=file)
+tracers.add_span_processor(span_export.BatchSpanProcessor(spans, schedule_delay_millis=never))
+logs = log_export.ConsoleLogRecordExporter(out=file)
+loggers.add_log_record_processor(log_export.BatchLogRecordProcessor(logs, never))
+counts = metric_export.ConsoleMetricExporter(out=file)
+trace.set_tracer_provider(tracers)
+_logs.set_logger_provider(loggers)
+reader = metric_export.PeriodicExportingMetricReader(counts, never)
+metrics.set_meter_provider(MeterProvider([reader]))
+
+@bessemer.task
+def observe():
+    trace.get_tracer("shop").start_span("own.span").end()
+    metrics.get_meter("shop").create_counter("own.metric").add(1)
+    _logs.get_logger("shop").emit(body="own.log")
 """
 
 
@@ -99,6 +150,25 @@ class Preload(WorkerTest):
         self.assertEqual((worker.stop(), self.processes()), (0, []))
         self.assertEqual((self.pids("exits"), worker.output().count("importing")), ([parent], 1))
         self.assertTrue((self.work / "exited").exists())
+
+    def test_a_process_starts_and_ends_like_one_of_multiprocessing(self) -> None:
+        (self.work / "tasks.py").write_text(PYTHON + MULTIPROCESSING)
+        worker = self.preload("--max-tasks-per-child=1")
+        self.assertEqual(self.result(self.submit("put", "in a task")), "True")
+        worker.prints("collected in a task").prints("collected at exit")
+        self.result(self.submit("put", "in the next process"))
+        self.assertTrue(is_running(self.pids("helper")[0]))
+        self.assertNotIn("Traceback", worker.output())
+
+    def test_a_process_exports_its_telemetry_when_it_exits(self) -> None:
+        (self.work / "tasks.py").write_text(PYTHON + TELEMETRY)
+        worker = self.preload("--max-tasks-per-child=1", f"--python={sys.executable}")
+        for _ in range(2):
+            self.result(self.submit("observe"))
+        self.assertEqual(worker.stop(), 0)
+        exported = (self.work / "telemetry").read_text()
+        counts = [exported.count(f'"own.{kind}"') for kind in ("span", "metric", "log")]
+        self.assertEqual(counts, [2, 2, 2])
 
     @pytest.mark.slow
     def test_a_task_ends_with_all_its_processes_while_the_parent_hangs(self) -> None:
@@ -179,8 +249,6 @@ class Preload(WorkerTest):
         check("not for a command", "--", "true")
         check("cannot run /missing/python", "tasks", "--python=/missing/python")
         check("No module named 'missing'", "missing")
-        released = unpack("0.4.0", "python", self.work / "released").parent
-        check("needs version 0.5 or later", "tasks", PYTHONPATH=str(released))
         self.use_node()
         check("not for Node", "tasks.mjs")
         self.assertEqual(self.processes(), [])

@@ -16,7 +16,7 @@ from .parent import Lifecycle, Parent
 
 VARIABLE = "_BESSEMER_PRELOAD"
 
-# The worker's offer to keep this process. A worker of release 0.4.0 makes none.
+# The worker's offer to keep this process. It is None if its descriptors were not inherited.
 offered: Parent | None = None
 is_selected = False
 

@@ -27,6 +27,11 @@ from .._runtime import loader
 
 PR_SET_PDEATHSIG = 1
 REQUEST_SECONDS_MAX = 5
+TELEMETRY_PROVIDERS = {
+    "opentelemetry.trace": "get_tracer_provider",
+    "opentelemetry.metrics": "get_meter_provider",
+    "opentelemetry._logs": "get_logger_provider",
+}
 
 
 class Lifecycle:
@@ -132,6 +137,8 @@ class Forker:
         os.environ.update(one for one in given if self.environment.get(one[0]) != one[1])
         signal.signal(signal.SIGTERM, self.sigterm_handler or signal.SIG_DFL)
         renew_inherited_state()
+        flush_telemetry_at_exit()
+        adopt_multiprocessing()
         hooks._started.clear()
         hooks._starts.insert(0, self.lifecycle.start_process)
         loader.main(is_forked=True)
@@ -158,6 +165,36 @@ def renew_inherited_state() -> None:
     if asyncio := sys.modules.get("asyncio"):
         # The parent's loop has an epoll instance, which all its forks would share.
         asyncio.set_event_loop(asyncio.new_event_loop())
+
+
+def flush_telemetry_at_exit() -> None:
+    """OpenTelemetry's providers buffer in every process, but their exit handlers are the parent's.
+
+    A provider that this process creates later registers its own exit handler.
+    """
+    for name, getter in TELEMETRY_PROVIDERS.items():
+        provider = getattr(sys.modules[name], getter)() if name in sys.modules else None
+        if flush := getattr(provider, "force_flush", None):
+            atexit.register(flush)
+
+
+def adopt_multiprocessing() -> None:
+    """Starts and ends this process as `multiprocessing` does for the processes that it forks.
+
+    Libraries drop the parent's connections and locks in its after-fork handlers. Celery's billiard
+    uses the same registries.
+    """
+    util = sys.modules.get("multiprocessing.util")
+    if not util:
+        return
+    # Otherwise this process would terminate the parent's children when it exits.
+    for name in "multiprocessing.process", "billiard.process":
+        if process := sys.modules.get(name):
+            process._children.clear()
+    util._finalizer_registry.clear()
+    # Among other things, it waits until the items of each queue have been written.
+    atexit.register(util._exit_function)
+    util._run_after_forkers()
 
 
 def flush_streams() -> None:
