@@ -12,7 +12,7 @@ app.conf.task_acks_late = True
 if not url:
     import bessemer.celery
 
-    bessemer.celery.install(app, defaults="0.5")
+    bessemer.celery.install(app)
 
 
 def work(number: int, seconds: float) -> int:

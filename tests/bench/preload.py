@@ -28,7 +28,7 @@ CACHES = {"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"
 if "BESSEMER_URL" in os.environ:
     import bessemer.celery
 
-    bessemer.celery.install_all(defaults="0.5")
+    bessemer.celery.install_all()
 """
 APP = """
 import os, pathlib

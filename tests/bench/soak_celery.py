@@ -8,7 +8,7 @@ import celery
 app = celery.Celery("soak-celery")
 # Results and chords must start to expire in the first third of the run.
 app.conf.update(result_expires=120, result_chord_expires=120)
-bessemer.celery.install(app, defaults="0.5")
+bessemer.celery.install(app)
 
 
 def upper_on_retry(task: Any, text: str) -> str:

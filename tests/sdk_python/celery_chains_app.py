@@ -9,7 +9,7 @@ from bessemer.celery import _references
 from celery import Celery, Task, signals
 
 app = Celery("chains")
-bessemer.celery.install(app, defaults="0.5")
+bessemer.celery.install(app)
 
 
 def path(name):

@@ -19,7 +19,7 @@ from celery import Celery, bootsteps, signals
 import bessemer.celery
 
 app = Celery(__name__, task_default_queue=__name__)
-bessemer.celery.install(app, defaults="0.5")
+bessemer.celery.install(app)
 
 @app.task
 def hold():
@@ -70,7 +70,7 @@ class Nautobot(CeleryTest):
     def setUp(self) -> None:
         super().setUp()
         self.sender = Celery("sender", set_as_current=False, fixups=[])
-        bessemer.celery.install(self.sender, defaults="0.5")
+        bessemer.celery.install(self.sender)
 
     def start(self, module: str, more: str = "") -> pathlib.Path:
         """Starts a worker for the queue `module`, and returns its directory."""

@@ -22,7 +22,7 @@ from celery import Celery
 import bessemer.celery
 
 app = Celery(__name__, task_default_queue={queue!r})
-bessemer.celery.install(app, defaults={defaults!r})
+bessemer.celery.install(app)
 
 @app.task
 def name():
@@ -38,8 +38,8 @@ import pickle, celery, bessemer.celery
 
 earlier, own = celery.Celery(broker="redis://127.0.0.1:1"), celery.Celery()
 bessemer.celery.install(own, results=False)
-bessemer.celery.install_all(defaults="0.5")
-bessemer.celery.install_all(defaults="0.5")
+bessemer.celery.install_all()
+bessemer.celery.install_all()
 
 class Subclass(celery.Celery):
     pass
@@ -66,7 +66,7 @@ from celery.contrib.testing.worker import start_worker
 import bessemer.celery
 
 app = Celery(broker="memory://", backend="cache+memory://")
-bessemer.celery.install(app, defaults="0.5")
+bessemer.celery.install(app)
 
 @app.task
 def add(a, b):
@@ -84,7 +84,7 @@ assert results == (3, 10), results
 
 def application(**settings: Any) -> Celery:
     app = Celery("sender", set_as_current=False, fixups=[], **settings)
-    bessemer.celery.install(app, defaults="0.5")
+    bessemer.celery.install(app)
     return app
 
 
@@ -152,12 +152,10 @@ class Reading(CeleryTest):
 
 @pytest.mark.slow
 class Workers(CeleryTest):
-    def start(
-        self, module: str, queue: str, *arguments: str, more: str = "", defaults: str = "0.5"
-    ) -> pathlib.Path:
+    def start(self, module: str, queue: str, *arguments: str, more: str = "") -> pathlib.Path:
         """Returns the worker's log."""
         directory = self.enterContext(temporary_directory())
-        (directory / f"{module}.py").write_text(APP.format(queue=queue, defaults=defaults) + more)
+        (directory / f"{module}.py").write_text(APP.format(queue=queue) + more)
         arguments = ("--app", module, "-n", f"{module}@host", *arguments)
         self.start_worker(self, directory / "log", module, *arguments)
         self.addCleanup(lambda: print((directory / "log").read_text()))
@@ -181,14 +179,13 @@ class Workers(CeleryTest):
         (value,) = backend.mget([backend.get_key_for_task(result.id)])
         self.assertEqual(backend.decode(value)["status"], "SUCCESS")
 
-    def test_a_worker_serves_both_pools_during_the_change_of_defaults(self) -> None:
+    def test_a_worker_serves_both_pools_while_its_queue_moves(self) -> None:
         self.start("moving", "moving", "-c1", "--pools", "default,moving")
-        old, new = (application(task_default_queue="moving") for _ in range(2))
-        bessemer.celery.install(old)
-        results = [app.send_task("moving.name") for app in (old, new)]
+        app = application(task_default_queue="moving")
+        results = [app.send_task("moving.name", queue=queue) for queue in ("celery", None)]
         self.assertEqual([result.get(SECONDS) for result in results], ["moving"] * 2)
         self.assertEqual([self.task_of(one)["pool"] for one in results], ["default", "moving"])
-        registered = new.control.inspect(["moving@host"]).registered()
+        registered = app.control.inspect(["moving@host"]).registered()
         self.assertEqual(registered, {"moving@host": ["moving.name"]})
 
     def test_each_worker_reports_its_own_tasks_and_concurrency(self) -> None:
@@ -204,8 +201,7 @@ class Workers(CeleryTest):
 
     def test_the_first_worker_may_send_tasks_while_it_imports(self) -> None:
         more = "name.apply_async(task_id='warm')\napp.send_task('another.application')"
-        log = self.start("warming", "warming", "-c1", more=more, defaults="0.4")
-        self.assertIn("warning: task_default_queue is 'warming'", log.read_text())
+        self.start("warming", "warming", "-c1", "-Psolo", more=more)
         self.assertEqual(application().AsyncResult("warm").get(SECONDS), "warming")
 
     def test_two_applications_share_the_task_of_a_library(self) -> None:

@@ -9,8 +9,7 @@ import unittest
 from unittest import mock
 
 import celery
-from bessemer import ConfigurationError
-from bessemer.celery import _submit, _transport, install
+from bessemer.celery import _submit, install, install_all
 from bessemer.celery._backend import Backend
 from celery.exceptions import ImproperlyConfigured, QueueNotFound
 from kombu import Exchange, Queue
@@ -53,8 +52,8 @@ class Install(unittest.TestCase):
 
     def test_a_variable_turns_it_off(self):
         self.set_variables(BESSEMER_CELERY_DISABLED="1")
-        app = application(broker_url="memory://")
-        self.assertEqual(app.connection().transport.driver_type, "memory")
+        app = application(broker_url=RABBITMQ)
+        self.assertEqual(app.connection().transport.driver_type, "amqp")
         self.set_variables(BESSEMER_CELERY_DISABLED="maybe")
         self.assertRaisesRegex(ImproperlyConfigured, "1 or 0", application)
 
@@ -153,19 +152,17 @@ class Install(unittest.TestCase):
             sent(app, exchange="media", routing_key="audio.cut")
         self.assertRaisesRegex(ImproperlyConfigured, "broadcast", sent, app, queue="everyone")
 
-    def test_new_defaults_give_each_queue_its_own_pool(self):
-        queues = "billing", "celery", "default"
-        app = application({"defaults": "0.5"}, task_default_queue="billing")
-        with self.assertNoLogs("bessemer"):
-            pools = [sent(app, queue=queue)[0]["pool"] for queue in queues]
-        self.assertEqual(pools, ["billing", "default", "queue-default"])
+    def test_only_the_name_of_a_queue_selects_its_pool(self):
         app = application(task_default_queue="billing")
-        _transport.warn_once.cache_clear()
-        with self.assertLogs("bessemer") as logs:
-            pools = [sent(app, queue=queue)[0]["pool"] for queue in queues]
-        self.assertEqual(pools, ["default", "celery", "queue-default"])
-        (warning,) = logs.output
-        self.assertIn("task_default_queue is 'billing'", warning)
+        pools = [sent(app, queue=queue)[0]["pool"] for queue in (None, "celery", "default")]
+        self.assertEqual(pools, ["billing", "default", "queue-default"])
+
+    def test_the_removed_defaults_name_the_upgrade_step(self) -> None:
+        self.assertEqual(sent(application({"defaults": "0.5"}))[0]["pool"], "default")
+        step = 'Remove the argument.*"Celery queues" in docs/upgrades.md'
+        self.assertRaisesRegex(ValueError, step, application, {"defaults": "0.4"})
+        self.assertRaisesRegex(ValueError, step, install_all, defaults="0.4")
+        self.assertRaisesRegex(ValueError, '"0.5" or omitted', application, {"defaults": "0.6"})
 
     def test_a_key_template_does_not_evaluate_annotations(self):
         # Since Python 3.14, annotations are evaluated on demand without this import.
@@ -205,20 +202,20 @@ class Install(unittest.TestCase):
         ]:
             self.assertRaisesRegex(OperationalError, url, call)
 
-    def test_with_the_new_defaults_a_ping_does_not_outwait_its_timeout(self):
+    def test_a_ping_does_not_outwait_its_timeout(self):
         node = self.enterContext(Receiver())
         self.set_variables(BESSEMER_URL=node.url(""), BESSEMER_PROJECT="p", BESSEMER_TOKEN="t")
         self.enterContext(mock.patch("bessemer._client.RANDOM.uniform", return_value=5))
         self.enterContext(mock.patch("time.sleep"))
 
-        def ping(defaults, timeout):
+        def ping(timeout):
             """The second try would succeed, after a pause of 5 seconds."""
             outage = Reply(503, body=b'{"code": "NoLeader", "detail": "none"}')
             node.script("/v1/projects/p/workers", outage, Reply(body=b'{"workers": []}'))
-            return application({"defaults": defaults}).control.ping(timeout=timeout)
+            return application().control.ping(timeout=timeout)
 
-        self.assertEqual([ping("0.4", 1), ping("0.5", 600)], [[], []])
-        self.assertRaises(OperationalError, ping, "0.5", 1)
+        self.assertEqual(ping(600), [])
+        self.assertRaises(OperationalError, ping, 1)
 
 
 class MemoryBroker(unittest.TestCase):
@@ -228,8 +225,8 @@ class MemoryBroker(unittest.TestCase):
         variables = {"BESSEMER_DIR": str(self.enterContext(temporary_directory()))}
         self.enterContext(mock.patch.dict(os.environ, variables, clear=True))
 
-    def add_task(self, defaults, **settings):
-        app = application({"defaults": defaults}, broker_url="memory://", **settings)
+    def add_task(self, **settings):
+        app = application(broker_url="memory://", **settings)
 
         @app.task(shared=False, bessemer={"unique": True})
         def add(a, b):
@@ -237,14 +234,10 @@ class MemoryBroker(unittest.TestCase):
 
         return add
 
-    def test_new_defaults_keep_tasks_in_the_process(self):
+    def test_tasks_stay_in_the_process(self):
         for backend in "cache+memory://", None:
-            add = self.add_task("0.5", result_backend=backend, task_default_queue=celery.uuid())
+            add = self.add_task(result_backend=backend, task_default_queue=celery.uuid())
             result = add.delay(1, 2)
             self.assertEqual(result.state, "PENDING")
             result.revoke()
             self.assertEqual(add.app.control.purge(), 1)
-
-    def test_old_defaults_name_the_variable(self):
-        add = self.add_task("0.4", result_backend="cache+memory://")
-        self.assertRaisesRegex(ConfigurationError, "BESSEMER_CELERY_DISABLED=1", add.delay, 1, 2)

@@ -52,6 +52,7 @@ def owners() -> list[tuple[Any, str]]:
     app = celery.Celery(broker="memory://", set_as_current=False, fixups=[])
     return [
         (app, "_backend_cache _connection _fixups _get_backend _local _pool _tasks"),
+        (app, "_ensure_after_fork"),
         (app.amqp, "_producer_pool"),
         (app.connection().channel(), "_lookup"),
         (app.AsyncResult("id"), "_cache _maybe_set_cache _parents"),

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from released_support import unpack
 from testkit import free_ports, wait_until
 from worker_command_support import WorkerTest
 
@@ -19,7 +18,7 @@ from celery import Celery, bootsteps, signals
 import bessemer.celery
 
 app = Celery("shop")
-bessemer.celery.install(app, defaults=os.environ.get("DEFAULTS", "0.5"))
+bessemer.celery.install(app)
 app.conf.worker_max_tasks_per_child = 1
 
 def note(event):
@@ -111,6 +110,14 @@ def query(**_):
     connection.cursor().execute("select 1")
     return os.getpid()
 """
+AFTER_FORK = """
+import billiard.util, multiprocessing.util
+
+multiprocessing.util.register_after_fork(app, lambda _: note("multiprocessing"))
+billiard.util.register_after_fork(app, lambda _: note("billiard"))
+app.on_after_fork.connect(lambda **_: note("on_after_fork"), weak=False)
+signals.worker_process_init.connect(lambda **_: note("worker_process_init"), weak=False)
+"""
 GEVENT = "from gevent import monkey\nmonkey.patch_all()\n"
 
 
@@ -158,9 +165,9 @@ class CeleryParent(WorkerTest):
         )
 
     @pytest.mark.slow
-    def test_bootsteps_run_in_a_parent_also_with_the_old_defaults(self) -> None:
+    def test_bootsteps_run_in_a_parent_also_with_the_pool_solo(self) -> None:
         self.write(APP + STEPS)
-        worker = self.start("-A", "shop", DEFAULTS="0.4").ready()
+        worker = self.start("-A", "shop", "-Psolo").ready()
         for pid in self.evaluate("[where.delay().get(60)[0] for _ in range(2)]"):
             self.assertEqual(self.events_of(pid), ["prerun"])
         wait_until("the timer runs", 60, (self.work / "alive").exists)
@@ -178,14 +185,10 @@ class CeleryParent(WorkerTest):
         self.assertEqual((worker.process.wait(60), " is ready" in worker.output()), (1, False))
 
     @pytest.mark.slow
-    def test_only_the_new_defaults_of_prefork_and_the_flag_select_a_parent(self) -> None:
+    def test_prefork_and_the_flag_select_a_parent(self) -> None:
         self.write(APP)
-        for defaults, flag, imports in (
-            ("0.4", "-Pprefork", 2),
-            ("0.5", "-Psolo", 2),
-            ("0.4", "--preload", 1),
-        ):
-            self.assertEqual(self.start("-A", "shop", flag, DEFAULTS=defaults).ready().stop(), 0)
+        for flags, imports in ("-Pprefork", 1), ("-Psolo", 2), ("-Psolo --preload", 1):
+            self.assertEqual(self.start("-A", "shop", *flags.split()).ready().stop(), 0)
             self.assertEqual(len(self.events()), imports)
             (self.work / "events").unlink()
 
@@ -196,6 +199,13 @@ class CeleryParent(WorkerTest):
         self.start("-A", "shop", DJANGO_SETTINGS_MODULE="settings").ready()
         self.assertEqual(self.events_of(self.evaluate("query.delay().get(60)")), ["connect"])
 
+    def test_after_fork_handlers_run_before_a_process_is_initialized(self) -> None:
+        self.write(APP + AFTER_FORK)
+        self.start("-A", "shop").ready()
+        expected = ["multiprocessing", "billiard", "on_after_fork", "worker_process_init"]
+        for pid in self.evaluate("[where.delay().get(60)[0] for _ in range(2)]"):
+            self.assertEqual(self.events_of(pid), expected)
+
     @pytest.mark.slow
     def test_gevents_patches_work_with_processes_and_are_refused_with_threads(self) -> None:
         self.write(GEVENT + APP)
@@ -204,11 +214,3 @@ class CeleryParent(WorkerTest):
         worker = self.start("-A", "shop").ready()
         self.assertEqual(len(self.evaluate("list({where.delay().get(60)[0] for _ in 'ab'})")), 2)
         self.assertEqual(worker.stop(), 0)
-
-    @pytest.mark.slow
-    def test_the_sdk_of_0_4_0_runs_without_a_parent(self) -> None:
-        self.write(APP.replace(', defaults=os.environ.get("DEFAULTS", "0.5")', ""))
-        self.environment["PYTHONPATH"] = str(unpack("0.4.0", "python", self.work / "sdk").parent)
-        worker = self.start("-A", "shop").ready()
-        self.assertEqual(self.evaluate("where.delay().get(60)")[1], "MainProcess")
-        self.assertEqual((worker.stop(), self.processes()), (0, []))

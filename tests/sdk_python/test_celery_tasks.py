@@ -12,7 +12,7 @@ import pytest
 
 from bessemer.celery import _submit
 from celery import group
-from celery.exceptions import NotRegistered, TaskRevokedError, TimeLimitExceeded
+from celery.exceptions import TaskRevokedError, TimeLimitExceeded
 from kombu.exceptions import ContentDisallowed
 from testkit import wait_until
 from testkit.celery import CeleryTest
@@ -118,9 +118,8 @@ class Tasks(CeleryTest):
             self.assertEqual(result.get(60), [0, 1, 2, 3])
         self.assertEqual([len(call.args[1]) for call in send.call_args_list], [4, 1, 3])
 
-    def test_unknown_names_and_content_types_are_refused(self):
-        with self.assertRaisesRegex(NotRegistered, "shop.missing.*bessemer worker --celery"):
-            self.app.send_task("shop.missing")
+    def test_an_unknown_name_waits_and_an_unknown_content_type_is_refused(self):
+        self.assertEqual(self.task_of(self.app.send_task("shop.missing"))["state"], "waiting")
         with self.assertRaisesRegex(ContentDisallowed, "python-serialize.*accept_content"):
             self.tasks.note.apply_async(kwargs={"name": "pickled"}, serializer="pickle").get(60)
         self.assertEqual(self.tasks.records("pickled"), [])
@@ -143,7 +142,7 @@ class Tasks(CeleryTest):
             for index in range(2)
         ]
         env = {"ALSO_ACCEPT": "pickle", "WORKER_NAME": "other"}
-        worker = self.extra_worker("other", "-c", "1", "--max-tasks-per-child=2", **env)
+        worker = self.extra_worker("other", "-P", "solo", "--max-tasks-per-child=2", **env)
         self.assertEqual([result.get(60) for result in results], ["{0}", "{1}"])
         self.assertEqual(self.tasks.echo.apply_async([1], queue="other").get(60), 1)
         self.assertNotIn("worker_shutdown", self.tasks.records("worker-other"))

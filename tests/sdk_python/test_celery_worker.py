@@ -218,7 +218,7 @@ class CeleryWorker(WorkerTest):
     @pytest.mark.slow
     def test_a_worker_refuses_the_broker_of_a_test_suite(self) -> None:
         self.write(
-            'bessemer.celery.install(app, defaults="0.5")\napp.conf.broker_url = "memory://"'
+            'bessemer.celery.install(app)\napp.conf.broker_url = "memory://"'
         )
         self.assertIn("memory:// keeps tasks in the process", self.refusal("-A shop"))
 
@@ -232,13 +232,12 @@ class CeleryWorker(WorkerTest):
         self.assertIn("5.6", self.refusal("-A shop"))
 
     @pytest.mark.slow
-    def test_startup_signals_identify_the_process_and_cannot_change_the_registration(self) -> None:
+    def test_startup_signals_identify_the_process_and_need_a_parent_to_change_queues(self) -> None:
         self.write(STARTUP)
-        refused = self.start("-A", "shop")
+        refused = self.start("-A", "shop", "-Psolo")
         self.assertNotEqual(refused.process.wait(120), 0)
         self.assertRegex(refused.output(), "changes task_time_limit .* Give -Q celery,own")
-        self.write(f"{STARTUP}app.conf.task_time_limit = 60")
-        self.start("-A", "shop", "-Q", "celery,own", "--processes", "2").ready()
+        self.start("-A", "shop", "--processes", "2").ready()
         names = sorted(path.name for path in self.work.glob("celery-worker-*"))
         self.assertEqual(names, ["celery-worker-0", "celery-worker-1"])
 

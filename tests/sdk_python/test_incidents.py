@@ -30,7 +30,7 @@ CELERY = f"""{HOLD}
 import bessemer.celery, celery
 
 app = celery.Celery("shop")
-bessemer.celery.install(app, defaults=os.environ.get("DEFAULTS", "0.5"))
+bessemer.celery.install(app)
 job = app.task(name="job")(hold)
 """
 PYTHON = f"""{HOLD}
@@ -173,8 +173,6 @@ class Deploys(IncidentTest):
         self.assert_ran_once("charge", "ship")
 
     def test_a_celery_task_waits_for_the_worker_that_registers_it(self):
-        refused = self.python("import shop; shop.job.delay('a')", env={"DEFAULTS": "0.4"}, status=1)
-        self.assertIn('defaults="0.5"', refused.stderr)
         self.python("import shop; shop.job.delay('a')")
         (item,) = self.ok(self.call("GET", f"{self.v1}/attention"))["items"]
         self.assertEqual((item["kind"], item["subject"], item["count"]), ("no_worker", "job", 1))

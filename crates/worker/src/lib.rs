@@ -72,7 +72,7 @@ pub struct WorkerArgs {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(INSTANCE_CONCURRENCY_MAX)))]
     threads: Option<u32>,
     /// Import a Python application once, in a lasting parent process, and fork the processes from
-    /// it. Celery's prefork pool does so with defaults="0.5".
+    /// it. Celery's prefork pool always does so.
     #[arg(long)]
     preload: bool,
     /// Replace a process after this many tasks. 0 disables the limit.

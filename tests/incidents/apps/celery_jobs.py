@@ -8,7 +8,7 @@ from ledger import GRACE_S, PREFIX, work
 
 REDIS = os.environ.get("INCIDENT_REDIS", "redis://127.0.0.1:1")
 app = Celery("incidents", broker=f"{REDIS}/0", backend=f"{REDIS}/1")
-bessemer.celery.install(app, defaults="0.5")
+bessemer.celery.install(app)
 
 
 @app.task(name=f"{PREFIX}celery")

@@ -7,7 +7,7 @@ from celery import Celery
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "orders.settings")
 app = Celery("orders")
-bessemer.celery.install(app, defaults="0.5", outbox=os.environ.get("OUTBOX_MODE", "on_commit"))
+bessemer.celery.install(app, outbox=os.environ.get("OUTBOX_MODE", "on_commit"))
 
 
 @app.task(name="bill")

@@ -24,7 +24,7 @@ _options_of_all: _state.Options | None = None
 def install(
     app: Any,
     *,
-    defaults: Literal["0.4", "0.5"] = "0.4",
+    defaults: Literal["0.5"] = "0.5",
     results: bool | None = None,
     rerun_lost: bool = False,
     priorities: Literal["redis", "rabbitmq"] | None = None,
@@ -32,9 +32,7 @@ def install(
 ) -> None:
     """Sends the application's tasks to the cluster. It reads no setting and opens no connection.
 
-    `defaults`: with "0.5", a task that no worker has registered yet waits for one, instead of
-    raising UnknownTask; a queue's name alone selects its pool; and an application with the broker
-    memory:// stays in its own process. New applications should set it.
+    `defaults`: has no effect, because "0.5" is the only set of defaults.
     `results`: True stores results in the cluster, and False keeps `result_backend`. By default a
     configured backend is kept, unless it is `rpc://` or on the old broker's server.
     `rerun_lost`: tasks without `acks_late` also run again when their worker is lost.
@@ -54,7 +52,7 @@ def install(
 
 def install_all(
     *,
-    defaults: Literal["0.4", "0.5"] = "0.4",
+    defaults: Literal["0.5"] = "0.5",
     results: bool | None = None,
     rerun_lost: bool = False,
     priorities: Literal["redis", "rabbitmq"] | None = None,
@@ -100,15 +98,21 @@ def _checked_options(
     priorities: str | None,
     outbox: str | None,
 ) -> _state.Options:
-    if defaults not in ("0.4", "0.5"):
-        raise ValueError(f'defaults must be "0.4" or "0.5", not {defaults!r}')
+    if defaults == "0.4":
+        raise ValueError(
+            'defaults="0.4" is no longer supported. Remove the argument. If task_default_queue is '
+            'not "celery", its tasks move to another pool, so first follow "Celery queues" in '
+            "docs/upgrades.md."
+        )
+    if defaults != "0.5":
+        raise ValueError(f'defaults must be "0.5" or omitted, not {defaults!r}')
     if results not in (None, True, False):
         raise ValueError(f"results must be True, False or None, not {results!r}")
     if priorities not in (None, "redis", "rabbitmq"):
         raise ValueError(f'priorities must be "redis" or "rabbitmq", not {priorities!r}')
     if outbox not in (None, "on_commit", "all"):
         raise ValueError(f'outbox must be "on_commit" or "all", not {outbox!r}')
-    return _state.Options(results, rerun_lost, priorities, defaults, outbox)
+    return _state.Options(results, rerun_lost, priorities, outbox)
 
 
 def _install(app: Any, options: _state.Options) -> None:

@@ -150,7 +150,7 @@ def call(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
         **own,
         "code": _names.code_name(app, name),
         "payload": payload(app, args, kwargs, options, queue),
-        "pool": _names.pool_name(app, queue),
+        "pool": _names.pool_name(queue),
         "priority": _names.priority(app, options.get("priority")),
     }
     for key, option in ("delay", "countdown"), ("expires", "expires"), ("timeout", "time_limit"):

@@ -169,8 +169,8 @@ def refused_steps(app: Any, *, has_parent: bool) -> Iterator[str]:
                 yield f"{subject} needs {missing}, which does not run. {remedy}"
             elif not has_parent:
                 yield (
-                    f"{subject} needs a parent process. Upgrade the program bessemer to 0.5 or "
-                    "later, and add the step where the application is created."
+                    f"{subject} needs a parent process. Add the step where the application is "
+                    "created, and use an interpreter that inherits open files."
                 )
 
 

@@ -37,7 +37,7 @@ class Control(control.Control):
     def broadcast(self, *args: Any, **options: Any) -> Any:
         if _state.stays_in_process(self.app):
             return super().broadcast(*args, **options)
-        with _errors.as_broker(self.app):
+        with _errors.as_broker():
             return self.run_command(*args, **options)
 
     def run_command(
@@ -64,7 +64,7 @@ class Control(control.Control):
             raise NotImplementedError(
                 f"Bessemer does not support Celery's remote command {command!r}. {remedy(command)}"
             )
-        elif timeout and _state.has_new_defaults(self.app) and not _state.CURRENT.get():
+        elif timeout and not _state.CURRENT.get():
             # A health check must not wait out an outage. A task does, so that it does not fail.
             until = time.monotonic() + max(timeout, _transport.check_seconds(self.app))
         if not reply:
@@ -83,7 +83,7 @@ class Control(control.Control):
     def purge(self, connection: Any = None) -> int:
         if _state.stays_in_process(self.app):
             return int(super().purge(connection))
-        with _errors.as_broker(self.app):
+        with _errors.as_broker():
             return purge(self.app, self.app.amqp.queues.consume_from)
 
     discard_all = purge
@@ -112,7 +112,7 @@ def purge(app: Any, queues: Iterable[str]) -> int:
     """Cancels the application's tasks that wait in these queues, and returns their number."""
     aborted, count = _names.code_name(app, _describe.ABORTED), 0
     own = {code["name"] for code in celery_codes() if code.get("on_abort") == aborted}
-    for pool in {_names.pool_name(app, queue) for queue in queues}:
+    for pool in {_names.pool_name(queue) for queue in queues}:
         for page in pages("tasks", pool=pool, state="delayed,waiting"):
             ids = [task["id"] for task in page if task["code"] in own]
             while ids:
@@ -207,8 +207,8 @@ def stats(app: Any, found: Workers, arguments: dict[str, Any]) -> dict[str, Any]
 
 
 def active_queues(app: Any, found: Workers, arguments: dict[str, Any]) -> dict[str, Any]:
-    known = [_names.default_pool_queue(app), "default", *app.amqp.queues]
-    queues = {_names.pool_name(app, queue): queue for queue in known}
+    known = ["celery", "default", *app.amqp.queues]
+    queues = {_names.pool_name(queue): queue for queue in known}
     pools = {node: {pool for one in found[node] for pool in one["pools"]} for node in found}
     return {node: [{"name": queues.get(one, one)} for one in sorted(pools[node])] for node in found}
 

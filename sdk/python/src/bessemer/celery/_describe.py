@@ -31,11 +31,9 @@ def describe(app: Any, flags: dict[str, Any], hostname: str) -> dict[str, Any]:
     report = _checks.check(app, flags)
     if _state.stays_in_process(app):
         report.errors.append(
-            'With defaults="0.5", the broker memory:// keeps tasks in the process that sends '
-            "them, so this worker would get none. Remove that broker_url."
+            "The broker memory:// keeps tasks in the process that sends them, so this worker "
+            "would get none. Remove that broker_url."
         )
-    if warning := _names.default_queue_warning(app):
-        report.warnings.append(warning)
     aborted = {"allow": PERMISSIONS, "retries": 3, "retry_delay_ms": 1000, "priority": "high"}
     functions = [function(app, ABORTED, describe, aborted)]
     for name, task in sorted(app.tasks.items()):
@@ -43,7 +41,7 @@ def describe(app: Any, flags: dict[str, Any], hostname: str) -> dict[str, Any]:
             functions.append(function(app, name, task.run, settings(app, task)))
     worker: dict[str, Any] = {
         "name": _names.fit(hostname, _workers.NAME_BYTES_MAX),
-        "pools": [_names.pool_name(app, queue) for queue in app.amqp.queues.consume_from],
+        "pools": [_names.pool_name(queue) for queue in app.amqp.queues.consume_from],
         "manifests": {},
     }
     with report.about("settings"):
@@ -68,12 +66,11 @@ def describe(app: Any, flags: dict[str, Any], hostname: str) -> dict[str, Any]:
 
 def store_profile(app: Any, flags: dict[str, Any], worker: dict[str, Any]) -> None:
     fields = {
-        # A worker of release 0.4.0 does not give its id, and is the parent of this process.
-        "pid": flags.get("pid") or os.getppid(),
+        "pid": flags["pid"],
         "started_at": time.time(),
         "threads": flags["threads"] or worker.get("threads") or 1,
     }
-    pools = flags.get("pools") or worker["pools"]
+    pools = flags["pools"] or worker["pools"]
     _workers.store_profile(worker["name"], pools, sorted(app.tasks), fields)
 
 

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from typing import Any
 
 from kombu.exceptions import OperationalError
 
-from .._errors import ConfigurationError, Rejected, Unavailable
-from . import _state
+from .._errors import Rejected, Unavailable
 
 
-# Each has two bases, because programs written for release 0.4.0 catch the SDK's exception.
+# Each has two bases, so that callers can catch either kombu's exception or the SDK's.
 class ClusterUnavailable(OperationalError, Unavailable):
     """No node served the request."""
 
@@ -22,7 +20,7 @@ class ClusterRefused(OperationalError, Rejected):
 
 
 @contextlib.contextmanager
-def as_broker(app: Any) -> Iterator[None]:
+def as_broker() -> Iterator[None]:
     """Raises the errors of requests to the cluster as kombu's OperationalError."""
     try:
         yield
@@ -33,10 +31,3 @@ def as_broker(app: Any) -> Iterator[None]:
     except Rejected as error:
         message = f"The Bessemer cluster refused the request. {error}"
         raise ClusterRefused(message, error.code, error.status) from error
-    except ConfigurationError as error:
-        if not _state.has_memory_broker(app):
-            raise
-        raise ConfigurationError(
-            f"{error} To use the broker memory:// instead of a cluster, as in a test suite, set "
-            f'{_state.DISABLED}=1, or give defaults="0.5" to install().'
-        ) from None

@@ -156,7 +156,7 @@ def receive(
     call.has_ended, call.is_referenced = variables is None, "id" in payload
     if variables:
         call.is_referenced = variables.get("TASK_REFERENCE") == _names.reference(call.id)
-        call.offer = variables if _successor.is_offered(app, variables) else None
+        call.offer = variables if _successor.is_offered(variables) else None
         if variables["TASK_ATTEMPT"] != "1":
             delivery["redelivered"] = True
     if call.has_ended or task_id != original_id or delivery.get("redelivered"):

@@ -100,6 +100,11 @@ def prepare_worker(app: Any, hostname: str) -> None:
     trace.setup_worker_optimizations(app, hostname)
 
 
+def announce_forks(app: Any) -> None:
+    """Makes each fork send `on_after_fork`. Celery itself arranges that only when it connects."""
+    app._ensure_after_fork()
+
+
 def forbid_waiting() -> None:
     """As in the prefork pool, `result.get()` in a task raises instead of risking a deadlock."""
     from celery._state import _set_task_join_will_block

@@ -30,27 +30,11 @@ def reference(celery_id: object) -> str:
     return fit(str(celery_id))
 
 
-def default_pool_queue(app: Any) -> str:
-    """The queue whose pool is `default`. In release 0.4.0, each application chose its own."""
-    return "celery" if _state.has_new_defaults(app) else str(app.conf.task_default_queue)
-
-
-def pool_name(app: Any, queue: str) -> str:
-    if queue == default_pool_queue(app):
+def pool_name(queue: str) -> str:
+    if queue == "celery":
         return "default"
-    # A queue named `default` must not share the workers of that other queue.
+    # A queue named `default` must not share the workers of the queue `celery`.
     return "queue-default" if queue == "default" else fit(queue, POOL_BYTES_MAX)
-
-
-def default_queue_warning(app: Any) -> str | None:
-    if (queue := default_pool_queue(app)) == "celery":
-        return None
-    return (
-        f"task_default_queue is {queue!r}, and uses the pool `default` together with the default "
-        f"queue of every other application. Tasks that those send to {queue!r} do not reach it. "
-        'With install(app, defaults="0.5"), each queue has its own pool; before you change that, '
-        'read "Celery queues" in docs/upgrades.md.'
-    )
 
 
 def broker_urls(app: Any) -> list[str]:

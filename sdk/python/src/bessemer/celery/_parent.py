@@ -17,16 +17,16 @@ from celery import bootsteps, signals
 
 from .. import _preload
 from .._preload.parent import Lifecycle
-from . import _checks, _internals, _state
+from . import _checks, _internals
 from ._process import Worker
 
 
 def is_wanted(app: Any, flags: dict[str, Any]) -> bool:
-    """Bootsteps select a parent with either value of `defaults`, because they need one."""
+    """Bootsteps select a parent with any pool, because they need one."""
     if not _preload.offered:
         return False
-    is_default = _state.has_new_defaults(app) and _checks.pool(app, flags) in _checks.FORKING_POOLS
-    return _preload.is_selected or is_default or bool(app.steps["worker"] or app.steps["consumer"])
+    is_forking = _checks.pool(app, flags) in _checks.FORKING_POOLS
+    return _preload.is_selected or is_forking or bool(app.steps["worker"] or app.steps["consumer"])
 
 
 class ParentWorker(Worker, Lifecycle):
@@ -72,6 +72,7 @@ class ParentWorker(Worker, Lifecycle):
     def start(self) -> None:
         # Otherwise each process would import it for its first task.
         importlib.import_module("celery.worker.request")
+        _internals.announce_forks(self.app)
         self.blueprint.start(self)
 
     def connect(self) -> Any:

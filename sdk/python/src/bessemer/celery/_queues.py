@@ -19,8 +19,8 @@ POOLS_LISTED_MAX = 100
 
 def measure(app: Any, queue: str) -> tuple[int, int]:
     """Returns the numbers of the queue's waiting tasks, and of the workers that serve it."""
-    pool = _names.pool_name(app, queue)
-    with _errors.as_broker(app):
+    pool = _names.pool_name(queue)
+    with _errors.as_broker():
         listed = _state.send(Request[Any]("GET", "/workers"))
         waiting = sum(one["waiting"] for one in listed["pools"] if one["name"] == pool)
         if not waiting and len(listed["pools"]) >= POOLS_LISTED_MAX:
@@ -45,7 +45,7 @@ class RedisClient:
 
     def lrange(self, name: str | bytes, start: int, end: int) -> list[bytes]:
         """The newest message is the first, and `end` is included."""
-        with _errors.as_broker(self.app):
+        with _errors.as_broker():
             ids = list(itertools.islice(self.waiting_ids(bytes_to_str(name)), self.llen(name)))
             return [self.envelope(task_id) for task_id in ids[start : end + 1 or None]]
 
@@ -53,7 +53,7 @@ class RedisClient:
         return next(iter(self.lrange(name, index, index)), None)
 
     def waiting_ids(self, queue: str) -> Iterator[str]:
-        for page in _state.pages("tasks", pool=_names.pool_name(self.app, queue), state="waiting"):
+        for page in _state.pages("tasks", pool=_names.pool_name(queue), state="waiting"):
             yield from (task["id"] for task in page)
 
     def envelope(self, task_id: str) -> bytes:

@@ -28,7 +28,6 @@ class Options:
     results: bool | None = None
     rerun_lost: bool = False
     priorities: str | None = None
-    defaults: str = "0.4"
     outbox: str | None = None
 
 
@@ -86,19 +85,10 @@ def options(app: Any) -> Options | None:
     return getattr(app, "_bessemer_options", None)
 
 
-def has_new_defaults(app: Any) -> bool:
-    installed = options(app)
-    return installed is not None and installed.defaults != "0.4"
-
-
-def has_memory_broker(app: Any) -> bool:
-    url = str(app.conf.broker_write_url)
-    return url.startswith("memory:") or app.conf.broker_transport == "memory"
-
-
 def stays_in_process(app: Any) -> bool:
     """Whether the application keeps the broker of a test suite, and never contacts a cluster."""
-    return has_new_defaults(app) and has_memory_broker(app)
+    url = str(app.conf.broker_write_url)
+    return url.startswith("memory:") or app.conf.broker_transport == "memory"
 
 
 def client() -> Client:

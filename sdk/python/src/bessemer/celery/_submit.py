@@ -16,8 +16,6 @@ from kombu.exceptions import EncodeError
 
 from .. import _operations as operations
 from .._batches import ITEMS_MAX, split
-from .._config import is_on
-from .._context import ATTEMPT
 from .._errors import Rejected
 from . import _errors, _message, _names, _outbox, _replacement, _state, _successor
 
@@ -31,7 +29,7 @@ SMALLER = "Store large data elsewhere and pass its id, or set the task's compres
 
 
 class UnknownTask(NotRegistered):
-    """No worker has registered a task of this name in the project."""
+    """A task was retried after its function had been deleted from the project."""
 
     def __str__(self) -> str:
         return str(self.args[0])
@@ -193,21 +191,18 @@ def unknown_task(tasks: list[Any], error: Rejected) -> UnknownTask:
     names = sorted({task["code"] for task in tasks})
     named = [name for name in names if f" {name} " in str(error)] or names
     return UnknownTask(
-        f"No worker has registered the task {' or '.join(named)}. Check the name, or first "
-        "start a `bessemer worker --celery` that has this task. With "
-        'install(app, defaults="0.5") and cluster version 5, the task waits for one.'
+        f"The function {' or '.join(named)} has been deleted, so its task cannot be retried. "
+        "Restart a `bessemer worker --celery` that has this task."
     )
 
 
 def send(app: Any, tasks: list[Any]) -> None:
     """Raises the exceptions that Celery and its applications expect from a broker."""
-    request = operations.submit_tasks({"tasks": tasks})
-    # A starting worker may send a task that neither it nor another worker has registered yet.
-    is_starting = is_on("WORKER") and ATTEMPT.get() is None
-    request.accepts_unknown = is_starting or _state.has_new_defaults(app)
+    # As on a broker, a task may be sent before any worker has registered it.
+    request = operations.submit_tasks({"tasks": tasks}).with_accept_unknown()
     if _outbox.takes(app, tasks):
         return _outbox.write(request)
-    with _errors.as_broker(app):
+    with _errors.as_broker():
         try:
             response = _state.send(request)
         except Rejected as error:

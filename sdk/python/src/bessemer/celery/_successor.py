@@ -18,10 +18,8 @@ PREFIX = b"\0bessemer-successor\n"
 BYTES_MAX = 128 << 10
 
 
-def is_offered(app: Any, variables: Mapping[str, str]) -> bool:
-    # With the old defaults, an unknown successor must fail its predecessor.
-    is_known = "BESSEMER_SUCCESSOR" in variables and "BESSEMER_TOKEN" in variables
-    return is_known and _state.has_new_defaults(app)
+def is_offered(variables: Mapping[str, str]) -> bool:
+    return "BESSEMER_SUCCESSOR" in variables and "BESSEMER_TOKEN" in variables
 
 
 def allow(call: _state.Call, task: Any) -> None:
@@ -34,7 +32,7 @@ def allow(call: _state.Call, task: Any) -> None:
 def take(app: Any, task: dict[str, Any]) -> bool:
     """Whether the running call keeps the task for its result. It keeps only one."""
     call = _state.CURRENT.get()
-    if not (call and call.offer and call.takes_successor and _state.has_new_defaults(app)):
+    if not (call and call.offer and call.takes_successor):
         return False
     if "unique" in task:
         return False

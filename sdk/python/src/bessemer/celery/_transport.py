@@ -21,7 +21,6 @@ from kombu.transport import virtual
 from .. import __version__
 from .. import _operations as operations
 from .._client import LOG
-from .._config import is_on
 from .._errors import Rejected, Unavailable
 from . import _errors, _internals, _message, _names, _queues, _state, _submit
 
@@ -66,10 +65,7 @@ class Channel(virtual.Channel):
         app = self.connection.app
         if {"task", "id"} <= message["headers"].keys():
             queues = self.bound_queues(exchange, routing_key) if exchange else [routing_key]
-            # A worker has printed this warning when it started.
-            if (warning := _names.default_queue_warning(app)) and not is_on("WORKER"):
-                warn_once(warning)
-            pools = [_names.pool_name(app, queue) for queue in queues]
+            pools = [_names.pool_name(queue) for queue in queues]
             _submit.publish(app, _message.encode(message, exchange, routing_key), pools)
         elif exchange == app.conf.event_exchange:
             warn_once("Celery's events are not sent. Bessemer's console and metrics show tasks.")
@@ -116,7 +112,7 @@ class Channel(virtual.Channel):
     def queue_purge(self, queue: str, **_: object) -> int:
         from ._control import purge
 
-        with _errors.as_broker(self.connection.app):
+        with _errors.as_broker():
             return purge(self.connection.app, [queue])
 
     def refuse(self, *_args: object, **_kwargs: object) -> NoReturn:
@@ -151,7 +147,7 @@ class Transport(virtual.Transport):
 
     def check(self) -> None:
         """Sends a read that needs a valid token and a leader."""
-        with _errors.as_broker(self.app):
+        with _errors.as_broker():
             try:
                 request = operations.read_references({"references": ["celery-connection"]})
                 _state.send(request, time.monotonic() + check_seconds(self.app))

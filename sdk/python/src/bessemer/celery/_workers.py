@@ -1,7 +1,7 @@
 """The cluster's Celery workers, and the profile that each one stores when it starts.
 
 The cluster lists a worker's name, pools and processes, but not its tasks or threads. The profile
-is a reference that holds those. Workers with the SDK of release 0.4.0 store none.
+is a reference that holds those. A worker that failed to store it runs without one.
 """
 
 from __future__ import annotations
