@@ -488,7 +488,7 @@ export interface Attempt {
   readonly isRetry: boolean;
   /** The number of earlier tries, or of earlier deliveries of a message. */
   readonly retry: number;
-  /** 0 in the last try. Undefined for a message, and on a cluster before 0.4.0. */
+  /** 0 in the last try. Undefined for a message. */
   readonly retriesLeft: number | undefined;
   /** Whether `testing.eager` is running it in its submitter. */
   readonly isEager: boolean;

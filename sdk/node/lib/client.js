@@ -53,8 +53,6 @@ const RESPONSE_MS_MAX = 10_000;
 const FIRST_RESPONSE_MS_MAX = 4000;
 /** A load balancer causes these while it has a failed node, whereas a wrong address is refused. */
 const TRANSIENT = ["ETIMEDOUT", "ECONNRESET"];
-/** How a node of 0.4.0, or a cluster that is not upgraded yet, refuses `accept_unknown`. */
-const NEEDS_VERSION_5 = ["RequestMalformed", "UpgradeRequired"];
 const BACKOFF_MS_MAX = 1000;
 /** The second error means that the attempt ended after the node had accepted its token. */
 const ENDED_TOKEN = ["Unauthorized", "AttemptEnded"];
@@ -189,12 +187,9 @@ class Client {
       const tasks = tasksOf(request).map((task) => ({ ...task, accept_unknown: true }));
       if (!(isRejected(missing, "CodeMissing") && acceptsUnknown && tasks.length > 0))
         throw missing;
-      // Only this second request has the field, so other submits also work with an older cluster.
-      return this.#retry({ ...request, body: { ...request.body, tasks } }, options).catch(
-        (error) => {
-          throw NEEDS_VERSION_5.includes(error.code) ? missing : error;
-        },
-      );
+      // The field is part of what an idempotency key identifies. Only this second request has it,
+      // so that clients with and without the setting can repeat each other's submits.
+      return this.#retry({ ...request, body: { ...request.body, tasks } }, options);
     }
   }
 

@@ -32,8 +32,6 @@ class Journal {
   openWait = "";
   #variables;
   #hasEnded = false;
-  /** An older cluster refuses a step that has a run time. */
-  #acceptsRunMs = false;
   /** @type {Promise<void> | undefined} */
   #loading;
   /** As they were at the load. @type {Map<string, Step>} */
@@ -129,14 +127,12 @@ class Journal {
     }
     const found = await readJournal(this.taskId, (request) => this.#send(request));
     this.run = found.run;
-    this.#acceptsRunMs = found.accepts_run_ms ?? false;
     this.#rows = new Map(found.steps.map((row) => [row.name, row]));
   }
 
   /** @param {string} name @param {string} value @param {number} runMs */
   save(name, value, runMs) {
-    const timing = this.#acceptsRunMs ? { run_ms: Math.round(runMs) } : {};
-    return this.#send(operations.saveStep(this.taskId, { name, value, ...timing }));
+    return this.#send(operations.saveStep(this.taskId, { name, value, run_ms: Math.round(runMs) }));
   }
 
   /** Resolves to the outcome, or suspends and never settles. @param {BeginWaitRequest} wait */

@@ -170,7 +170,7 @@ async function handleMessages(definition, records, variables) {
  * @param {any} event
  * @param {Variables} variables
  * @param {AbortSignal} [signal]
- * @param {import("./runtime/session.cjs").Host} [host] A runner before 0.5.0 has none.
+ * @param {import("./runtime/session.cjs").Host} [host] Only the loader and `serve` provide it.
  * @returns {Promise<unknown>}
  */
 async function handleEvent(definition, event, variables, signal, host) {
@@ -191,7 +191,7 @@ function current() {
   const variables = owner ?? {};
   const { TASK_ID: taskId = "", TASK_ORIGINAL_ID: originalId = taskId, RESERVED_COUNT } = variables;
   const attempt = Number(variables.TASK_ATTEMPT ?? 1);
-  const { TASK_RETRY = originalId !== taskId, TASK_RETRIES_LEFT = taskId ? "" : "0" } = variables;
+  const { TASK_RETRY = 0, TASK_RETRIES_LEFT = 0 } = variables;
   const isEager = Boolean(variables.BESSEMER_EAGER);
   const canReport = () => taskId && (isEager || isAttached() || process.env.BESSEMER_URL);
   /** @type {import("./api.js").Attempt["backOff"]} */
@@ -209,7 +209,7 @@ function current() {
     attempt,
     isRetry: attempt > 1 || (RESERVED_COUNT ? Number(RESERVED_COUNT) > 1 : originalId !== taskId),
     retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),
-    retriesLeft: TASK_RETRIES_LEFT && !RESERVED_COUNT ? Number(TASK_RETRIES_LEFT) : undefined,
+    retriesLeft: RESERVED_COUNT ? undefined : Number(TASK_RETRIES_LEFT),
     isEager,
     group: variables.TASK_GROUP,
     reference: variables.TASK_REFERENCE,

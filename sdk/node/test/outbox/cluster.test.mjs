@@ -216,7 +216,7 @@ test("keys are released after the deletion, and a failed report stops nothing", 
   t.mock.method(Client.prototype, "send", async function (request, options) {
     if (request.path !== "/outbox/reports") return send.call(this, request, options);
     if (request.body.deleted_keys) released.push([request.body.deleted_keys, await outbox.list()]);
-    throw new Error("an older cluster");
+    throw new Error("the report is lost");
   });
   const [request] = submits({ code: "echo" }).requests;
   const id = await insert({ requests: [request, request] });

@@ -39,8 +39,6 @@ TRANSIENT = (TimeoutError, ConnectionResetError, ssl.SSLEOFError)
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 1.0
 # Refusals that can precede the lookup of the idempotency key, so they say nothing of earlier tries.
 BEFORE_THE_LOG = {"Unauthorized", "Forbidden", "RequestTooLarge", "TlsRequired", "AttemptEnded", ""}
-# How a node of 0.4.0, or a cluster that is not upgraded yet, refuses `accept_unknown`.
-NEEDS_VERSION_5 = {"RequestMalformed", "UpgradeRequired"}
 # Unaffected by the application's seed and by `fork`.
 RANDOM = random.SystemRandom()
 
@@ -192,15 +190,11 @@ class Client:
         try:
             return await self._retry(io, request, until)
         except Rejected as error:
-            accepts_unknown = self._accepts_unknown or request.accepts_unknown
-            if not (error.code == "CodeMissing" and accepts_unknown and request.tasks()):
+            if not (error.code == "CodeMissing" and self._accepts_unknown and request.tasks()):
                 raise
-            missing = error
-        # Only this second request has the field, so other submits also work with an older cluster.
-        try:
-            return await self._retry(io, request.with_accept_unknown(), until)
-        except Rejected as error:
-            raise missing if error.code in NEEDS_VERSION_5 else error from None
+        # The field is part of what an idempotency key identifies. Only this second request has it,
+        # so that clients with and without the setting can repeat each other's submits.
+        return await self._retry(io, request.with_accept_unknown(), until)
 
     async def _retry(self, io: Io, request: Request[Any], until: float) -> Response:
         is_read = request.is_read or request.method == "GET"

@@ -51,11 +51,10 @@ class Attempt:
         self.attempt = int(variables.get("TASK_ATTEMPT", 1))
         """1, or higher after a lost runner or a wait. A retry is a new task, and starts at 1."""
         self.is_retry = self.original_id != self.task_id
-        self.retry = int(variables.get("TASK_RETRY", self.is_retry))
+        self.retry = int(variables.get("TASK_RETRY", 0))
         """The number of earlier tries, or of earlier deliveries of a message."""
-        left = variables.get("TASK_RETRIES_LEFT", None if self.task_id else 0)
-        self.retries_left = None if left is None else int(left)
-        """0 in the last try. None for a message, and on a cluster before 0.4.0."""
+        self.retries_left: int | None = int(variables.get("TASK_RETRIES_LEFT", 0))
+        """0 in the last try. None for a message."""
         self.is_eager = "BESSEMER_EAGER" in variables
         """Whether `testing.eager` is running it in its submitter."""
         self.group = variables.get("TASK_GROUP")

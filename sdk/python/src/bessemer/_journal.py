@@ -71,8 +71,6 @@ class Journal:
         self.attempt, self.is_typed = attempt, is_typed
         self.run = ""
         """Empty until the journal has been read."""
-        self.accepts_run_ms = False
-        """An older cluster refuses a step that has a run time."""
         self.rows: dict[str, schemas.Step] = {}
         self.used: set[str] = set()
         self.issued: set[object] = set()
@@ -139,7 +137,6 @@ class Journal:
             if not self.run:
                 found = await read_steps(io, self.attempt.client, self.attempt.task_id)
                 self.rows = {step["name"]: step for step in found["steps"]}
-                self.accepts_run_ms = found.get("accepts_run_ms", False)
                 with self.lock:
                     self.run, self.exclusive = found["run"], None
         finally:

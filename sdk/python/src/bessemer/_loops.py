@@ -13,7 +13,7 @@ LoopWait = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
 def wait_here(work: Coroutine[Any, Any, Any]) -> Any:
-    """The `LoopWait` for a loader before 0.5.0, which adopts this thread's loop for its tasks."""
+    """The `LoopWait` where no loader provides one. It uses this thread's loop."""
     import asyncio
 
     loop = None

@@ -26,8 +26,6 @@ class Request(Generic[T]):
     """The headers `traceparent` and `tracestate`, in place of the client's."""
     is_read: bool = False
     """Whether it changes nothing, although it is not a GET."""
-    accepts_unknown: bool = False
-    """Whether its tasks wait for an unknown function, whatever the client's setting is."""
 
     def tasks(self) -> list[dict[str, Any]]:
         """The tasks that it submits, or adds to a group."""

@@ -175,7 +175,7 @@ async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, k
             text = encode_value(name, value, journal.is_typed)
             body: schemas.SaveStepRequest = {"name": name, "value": text}
             # A library that fakes the clock must not make the cluster refuse the result.
-            if journal.accepts_run_ms and 0 <= run_ms <= WAIT_DAYS_MAX * DAY_MS:
+            if 0 <= run_ms <= WAIT_DAYS_MAX * DAY_MS:
                 body["run_ms"] = run_ms
             request = operations.save_step(task, body)
             if transactions and save_at_commit(journal, name, transactions, request):

@@ -113,7 +113,7 @@ class Handler:
     def handle(self, event: Any, context: Any) -> Any:
         """Returns the result, or for `async def` a coroutine that the loader runs."""
         variables = context.client_context.custom
-        # The context has no `_wait` before 0.5.0, or if a plain handler has passed it on.
+        # The context has no `_wait` if a plain handler or another runtime has passed it on.
         wait = getattr(context, "_wait", None)
         if self.is_async or (self.wraps_async and wait is None):
             return self.dispatch(None, event, variables, context)

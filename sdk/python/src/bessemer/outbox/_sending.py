@@ -52,11 +52,6 @@ class Deadline:
 async def send_request(io: Io, client: Client, request: Request[Any], seconds: float) -> None:
     if seconds <= 0:
         raise Unavailable("The time for sending the row is over.")
-    if (tasks := request.tasks()) and all(task.get("accept_unknown") for task in tasks):
-        # The client adds the field only when it is needed, because an older cluster refuses it.
-        request.accepts_unknown = True
-        for task in tasks:
-            del task["accept_unknown"]
     try:
         await client._call(io, request, time.monotonic() + seconds)
     except Rejected as error:
@@ -94,8 +89,6 @@ def batch_item(row: Row) -> dict[str, Any] | None:
         age_request(request, row)
     except (ValueError, TypeError, RecursionError):
         return None
-    for task in request.tasks():
-        task.pop("accept_unknown", None)
     item = {"key": request.idempotency_key, "tasks": request.tasks()}
     return item if len(row.body) <= BATCH_BYTES_MAX else None
 
@@ -105,8 +98,7 @@ async def send_batched(
 ) -> list[Outcome]:
     """Sends plain submits in few requests, and returns those that are known to be applied.
 
-    The caller sends the others alone, which also finds out why one is refused. That includes all
-    rows if the cluster is too old for batches.
+    The caller sends the others alone, which also finds out why one is refused.
     """
     batches: list[list[tuple[Row, Any]]] = []
     size = 0
@@ -151,7 +143,7 @@ async def report(io: Io, client: Client, body: schemas.ReportOutboxRequest, seco
 
 
 async def release(io: Io, client: Client, keys: Sequence[str], seconds: float) -> None:
-    """After a failure, the keys expire by themselves. A cluster before version 5 always fails."""
+    """After a failure, the keys expire by themselves."""
     with contextlib.suppress(Error):
         for start in range(0, len(keys), REPORT_KEYS_MAX):
             some = list(keys[start : start + REPORT_KEYS_MAX])

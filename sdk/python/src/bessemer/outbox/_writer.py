@@ -62,7 +62,7 @@ class Writer:
         """A sweeper has another client, so the row includes the settings of this one."""
         client, finished = default_client(), []
         for request in requests:
-            if request.accepts_unknown or client._accepts_unknown:
+            if client._accepts_unknown:
                 request = request.with_accept_unknown()
             if client._traceparent and not request.trace:
                 request.trace = {"traceparent": client._traceparent}
