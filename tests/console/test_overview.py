@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 from playwright.sync_api import Locator
 
 from console_support import ConsoleTest, expect, segment
@@ -123,26 +122,6 @@ class Charts(OverviewTest):
             expect(plot).to_contain_text(text)
         page.get_by_role("button", name="Last hour").click()
         expect(page.get_by_role("group", name="Tasks in the last hour. Peak 44")).to_be_visible()
-
-
-@pytest.mark.slow
-class OldCluster(OverviewTest):
-    def test_statistics_say_that_they_need_an_upgrade(self) -> None:
-        page = self.new_page()
-        problem = {"code": "UpgradeRequired", "detail": "cluster version 2 is required"}
-        page.route("**/stats?*", lambda route: route.fulfill(status=409, json=problem))
-        page.goto(f"{self.url()}#token={self.token()}")
-        expect(page.get_by_text("bessemer cluster upgrade")).to_be_visible()
-        expect(page.get_by_text("Nothing needs attention")).to_be_visible()
-
-    def test_failures_are_reported_without_the_newer_kind(self) -> None:
-        page = self.new_page()
-        item = {"kind": "tasks_failing", "subject": "resize", "detail": "3 of 20 tasks failed."}
-        problem = {"code": "UpgradeRequired", "detail": "cluster version 4 is required"}
-        page.route("**/attention", lambda route: route.fulfill(json={"items": [item]}))
-        page.route("**/code-stats", lambda route: route.fulfill(status=409, json=problem))
-        page.goto(f"{self.url()}#token={self.token()}")
-        expect(page.get_by_role("link", name="High failure rate: resize")).to_be_visible()
 
 
 class Outages(OverviewTest):

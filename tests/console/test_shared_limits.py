@@ -3,7 +3,6 @@
 import re
 
 import pytest
-from playwright.sync_api import Route
 
 from console_support import expect
 from work_support import WorkTest
@@ -85,22 +84,3 @@ class SharedLimits(WorkTest):
         self.confirm("Delete task")
         expect(page.get_by_text("No tasks match")).to_be_visible()
         self.assertEqual(self.api("GET", "tasks?code=export")["tasks"], [])
-
-    def test_an_older_cluster_is_offered_none_of_it(self) -> None:
-        def as_version_4(route: Route) -> None:
-            project = self.api("GET", "")
-            del project["quota"]["tasks_max"]
-            route.fulfill(json=project)
-
-        self.put_code("old", "true")
-        page = self.open(role="member")
-        page.route(re.compile(rf"/v1/projects/{self.project}$"), as_version_4)
-        page.goto(self.url("code/old/limits"))
-        expect(self.button("Edit limits")).to_be_visible()
-        expect(self.button("Set a key")).to_have_count(0)
-        self.button("Edit limits").click()
-        self.field("Rate").fill("5/s")
-        expect(self.field("Shared limit")).to_have_count(0)
-        with page.expect_request(lambda request: request.method == "PATCH") as sent:
-            self.confirm("Save")
-        self.assertEqual(sent.value.post_data_json, {"rate": "5/s"})

@@ -250,11 +250,10 @@ class WithoutVersions(WorkersTest):
 
 
 class NoWorkers(WorkTest):
-    def test_the_old_address_leads_to_the_waiting_pools(self) -> None:
+    def test_the_page_shows_the_waiting_pools(self) -> None:
         self.api("PUT", "codes/mail", {"on_workers": True})
         self.submit("mail", 3, pool="emails")
-        page = self.open("project/workers")
-        expect(page).to_have_url(self.url("workers"))
+        page = self.open("workers")
         expect(page.get_by_text("No workers")).to_be_visible()
         expect(self.rows("Pools")).to_contain_text([re.compile("emails.*3")])
         self.check_page()

@@ -45,17 +45,10 @@ const NUMBERS = /** @type {const} */ ([...CONCURRENCIES, "unfinished_max", ...RE
 /** The values of `limited_by` that are no setting. @type {Record<string, string | undefined>} */
 const PAUSES = { paused: "Paused", backoff: "Paused by a task" };
 
-/** False while it is unknown, as for a scoped token. The server then refuses what it lacks. @param {string} project */
-export function useIsBelowVersion5(project) {
-  const url = useSession().scoped ? null : path`/v1/projects/${project}`;
-  const quota = useGet(url, {}, { everyMs: 60_000 }).data?.quota;
-  return quota !== undefined && quota.tasks_max === undefined;
-}
-
 /** @param {Props["code"]} code @returns {Limits} */
 const limitsOf = ({ concurrency_max, limits }) => ({ concurrency_max, ...limits });
 
-/** A patch with only what changed, which older clusters accept too. @param {Limits} before @param {Record<string, any>} values */
+/** A patch with only what changed. @param {Limits} before @param {Record<string, any>} values */
 function limitChanges(before, values) {
   /** @type {Limits} */
   const body = {};
@@ -75,7 +68,7 @@ function limitChanges(before, values) {
 }
 
 /**
- * `withPolicy` adds what only a code package has, from cluster version 5.
+ * `withPolicy` adds what only a code package has.
  * @param {{url: string, name: string, before: Limits, withPolicy?: boolean, onClose: () => void}} props
  */
 export function LimitsDialog({ url, name, before, withPolicy, onClose }) {
@@ -203,14 +196,13 @@ const policyItems = (project, { limit, unfinished_max, ...limits }) => [
 /** @param {Props} props */
 export function LimitsView({ project, code }) {
   const [name, before] = [code.name, limitsOf(code)];
-  const withPolicy = !useIsBelowVersion5(project);
   const url = path`/v1/projects/${project}/codes/${name}/limits`;
   const onClick = () =>
-    openDialog((onClose) => h(LimitsDialog, { url, name, before, withPolicy, onClose }));
+    openDialog((onClose) => h(LimitsDialog, { url, name, before, withPolicy: true, onClose }));
   const actions =
     useSession().can("member", "deploy", name) &&
     h(Button, { icon: "edit", onClick }, "Edit limits");
-  const items = [...startLimitItems(before), ...(withPolicy ? policyItems(project, before) : [])];
+  const items = [...startLimitItems(before), ...policyItems(project, before)];
   return h(
     "div",
     { className: "stack" },
@@ -219,8 +211,8 @@ export function LimitsView({ project, code }) {
       { title: "Limits", description: "Across the cluster", actions },
       h(KeyValues, { items }),
     ),
-    withPolicy && h(HistoryCard, { project, code: name }),
+    h(HistoryCard, { project, code: name }),
     h(BusiestKeys, { project, code }),
-    withPolicy && h(KeySettings, { project, of: "codes", name }),
+    h(KeySettings, { project, of: "codes", name }),
   );
 }

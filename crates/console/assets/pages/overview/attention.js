@@ -28,8 +28,8 @@ import { stripEscapes } from "../tasks/escapes.js";
 const TONES = ["bad", "warn", "info"];
 
 /**
- * `tasks_failing` also counts failures that were retried, so it is a finding only in a cluster that
- * is too old for `tasks_failed`. Otherwise its items are in `retried`.
+ * `tasks_failing` also counts failures that were retried, so it is no finding. Its items are in
+ * `retried`.
  * @param {string} project
  */
 export function useAttention(project) {
@@ -38,19 +38,10 @@ export function useAttention(project) {
   const all = poll.error ? [] : (poll.data?.items ?? []);
   const failed = all.filter(({ kind }) => kind === "tasks_failed").map(({ subject }) => subject);
   const failing = all.filter(({ kind }) => kind === "tasks_failing");
-  // The statistics of the last hour need the same cluster version.
-  const unsure = failing.length > 0 && failed.length === 0;
-  const probe = useGet(
-    unsure ? path`/v1/projects/${project}/code-stats` : null,
-    {},
-    { everyMs: 60_000 },
-  );
-  if (probe.error) return { poll, findings: all, retried: [], unresolved: true };
   return {
     poll,
     findings: all.filter((item) => !failing.includes(item)),
-    retried:
-      unsure && probe.loading ? [] : failing.filter(({ subject }) => !failed.includes(subject)),
+    retried: failing.filter(({ subject }) => !failed.includes(subject)),
     unresolved: failed.length > 0,
   };
 }

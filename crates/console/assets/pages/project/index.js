@@ -6,12 +6,10 @@ import {
   Empty,
   h,
   href,
-  navigate,
   PageHeader,
   path,
   Tabs,
   Text,
-  useEffect,
   useGet,
   useSession,
 } from "../../kit.js";
@@ -46,12 +44,6 @@ export default function Project({ project, segments }) {
   const allowed = TABS.filter((tab) => !tab.owner || session.can("owner"));
   const current = segments[0] ?? allowed[0].id;
   const view = TABS.find((tab) => tab.id === current)?.view;
-  // Release 0.4.0 showed the workers in a tab here.
-  const moved = current === "workers";
-  useEffect(() => {
-    if (moved) navigate(href(project, "workers"), { replace: true });
-  }, [moved]);
-  if (moved) return null;
   const description = h(
     "div",
     { className: "row" },

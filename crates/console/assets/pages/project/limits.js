@@ -21,7 +21,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { KeySettings } from "../code/key-settings.js";
-import { LimitsDialog, startLimitItems, useIsBelowVersion5 } from "../code/limits.js";
+import { LimitsDialog, startLimitItems } from "../code/limits.js";
 import { CodeLink } from "../tasks/common.js";
 
 /**
@@ -83,15 +83,11 @@ function SharedLimit({ project, name }) {
 /** @param {{project: string}} props */
 function List({ project }) {
   const list = useGet(path`/v1/projects/${project}/limits`);
-  const empty = h(
-    Empty,
-    {
-      icon: "clock",
-      title: "No shared limits",
-      command: ["bessemer", "limit", "set", "NAME", { rate: "100/s" }],
-    },
-    useIsBelowVersion5(project) && "They require cluster version 5.",
-  );
+  const empty = h(Empty, {
+    icon: "clock",
+    title: "No shared limits",
+    command: ["bessemer", "limit", "set", "NAME", { rate: "100/s" }],
+  });
   /** @param {Limit} limit */
   const running = ({ running, settings: { concurrency_max: max } = {} }) =>
     formatCount(running) + (max ? ` of ${formatCount(max)}` : "");

@@ -17,13 +17,13 @@ import {
 } from "../../kit.js";
 
 /**
- * @typedef {Record<string, number | undefined>} Numbers
+ * @typedef {Record<string, number>} Numbers
  * @typedef {{quota: Numbers, usage: Numbers, share: {running_max: number | null, weight: number}}} Project
  */
 
-/** @param {{label: string, used?: number, max?: number | null, format?: (value: number) => string}} props */
+/** @param {{label: string, used?: number, max: number | null, format?: (value: number) => string}} props */
 function Gauge({ label, used, max, format = formatCount }) {
-  if (used === undefined || max === undefined) return null;
+  if (used === undefined) return null;
   return h(
     "div",
     { className: "project-quota" },
@@ -48,10 +48,8 @@ function Gauge({ label, used, max, format = formatCount }) {
  * @param {{quota: Numbers, usage: Numbers}} props
  */
 function History({ quota, usage }) {
-  if (quota.history_tasks_max === undefined) return null;
   /** @param {string} name @param {(value: number) => string} format */
-  const use = (name, format) =>
-    `${format(usage[name] ?? 0)} of ${format(quota[`${name}_max`] ?? 0)}`;
+  const use = (name, format) => `${format(usage[name] ?? 0)} of ${format(quota[`${name}_max`])}`;
   return h(
     Card,
     {
@@ -71,11 +69,8 @@ function History({ quota, usage }) {
 export function Quotas({ project }) {
   const url = path`/v1/projects/${project}`;
   const poll = useGet(url);
-  // Only the statistics count schedules. Like that quota, they start at cluster version 2.
-  const counted = poll.data?.quota.schedules_max !== undefined;
-  const stats = useGet(counted ? `${url}/stats` : null, { range: "day" }, { everyMs: 30_000 });
-  /** @param {number | undefined} value @param {(value: number) => string} format */
-  const known = (value, format) => value !== undefined && format(value);
+  // Only the statistics count schedules.
+  const stats = useGet(`${url}/stats`, { range: "day" }, { everyMs: 30_000 });
   /** @param {Project} found */
   const render = ({ quota, usage, share }) =>
     h(
@@ -142,10 +137,10 @@ export function Quotas({ project }) {
                 "Posts per second",
                 quota.posts_per_s_max ? formatCount(quota.posts_per_s_max) : "No limit",
               ],
-              ["Long polls per node", known(quota.waiters_max, formatCount)],
-              ["Task timeout", known(quota.run_time_ms_max, formatDuration)],
-              ["Webhook body", known(quota.webhook_bytes_max, formatBytes)],
-              ["Code package", known(quota.package_bytes_max, formatBytes)],
+              ["Long polls per node", formatCount(quota.waiters_max)],
+              ["Task timeout", formatDuration(quota.run_time_ms_max)],
+              ["Webhook body", formatBytes(quota.webhook_bytes_max)],
+              ["Code package", formatBytes(quota.package_bytes_max)],
               ["Scheduling weight", formatCount(share.weight)],
             ],
           }),

@@ -235,7 +235,7 @@ function expires({ expires_at_ms: ms }) {
 }
 
 const unknown = () =>
-  h("span", { className: "muted", title: "Recorded from cluster version 3 on" }, "Unknown");
+  h("span", { className: "muted", title: "An earlier release did not record it" }, "Unknown");
 
 /** @param {Token} token */
 const createdAt = ({ created_at_ms: ms }) => (ms === undefined ? unknown() : h(Time, { ms }));

@@ -254,7 +254,7 @@ function settings(values, isPush) {
   };
 }
 
-/** The API omits settings with these values. Sending one would need cluster version 2 or 3. */
+/** The API omits settings with these values. */
 const OMITTED = { delay_ms: 0, content_based_deduplication: false, rotate_returned: false };
 
 /** @param {any} wanted @param {any} current @returns {boolean} */

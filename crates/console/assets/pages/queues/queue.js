@@ -53,8 +53,7 @@ function Counts({ queue, explained }) {
   const taker = queue.push ? "For subscribers" : queue.worker ? "For the worker" : "For consumers";
   const { activity, push } = queue;
   /** @param {number | undefined} count */
-  const total = (count) =>
-    count === undefined ? "Needs cluster version 2" : `${formatCount(count)} in total`;
+  const total = (count) => `${formatCount(count)} in total`;
   return h(
     "div",
     { className: "stats queues-stats" },
@@ -80,7 +79,7 @@ function Counts({ queue, explained }) {
     h(Stat, {
       label: "Posts",
       value: rate(activity?.posted_per_minute),
-      hint: total(activity?.posted ?? queue.total),
+      hint: total(activity?.posted),
     }),
     h(Stat, {
       label: "Acks",

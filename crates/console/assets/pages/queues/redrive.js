@@ -125,12 +125,7 @@ function Plan({ project, name, ids, source, title, onMoved, onClose }) {
       refresh();
       return false;
     }
-    await api.post(movesPath(project, name), { ...request, rate_per_s }, { key }).catch((error) => {
-      if (source && error.code === "UpgradeRequired")
-        error.message +=
-          ". Until then, redrive selected messages, or use `bessemer queue redrive --source`";
-      throw error;
-    });
+    await api.post(movesPath(project, name), { ...request, rate_per_s }, { key });
     toast("Redrive started");
   }
   const scope = ids ? "" : "Moves the messages that are there when it starts, in the background. ";

@@ -156,10 +156,6 @@ export function tasks(project, search, previous = "") {
     async (signal, wanted) => {
       const query = { search, previous, per_page: wanted };
       const page = await api.get(path`/v1/projects/${project}/tasks`, query, { signal });
-      if (page.examined === undefined) {
-        const detail = "A node of an older release responded. Upgrade it to search tasks.";
-        throw new ApiError(501, { code: "Unexpected", detail });
-      }
       const more = page.next ? tasks(project, search, page.next) : [];
       return { rows: page.tasks, examined: page.examined, more };
     },

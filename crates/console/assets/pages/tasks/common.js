@@ -131,10 +131,6 @@ export const RETENTION =
 export async function listTasks(project, query, signal) {
   const url = path`/v1/projects/${project}/tasks`;
   const page = await api.get(url, { ...query, examine_max: EXAMINE_MAX }, { signal });
-  // During an upgrade, a load balancer may pick a node that ignores these filters.
-  if ((query.search || query.ended_from_ms || query.ended_to_ms) && page.examined === undefined) {
-    throw new Error("The node is too old to filter by text or end time. Upgrade it.");
-  }
   return { rows: page.tasks, next: page.next, examined: page.examined ?? 0 };
 }
 

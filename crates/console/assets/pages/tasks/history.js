@@ -60,7 +60,7 @@ export function HistoryCard({ project, code }) {
       empty: h(
         Empty,
         { icon: "clock", title: "No finished tasks to count" },
-        "This counts the tasks that ended at cluster version 5 or later.",
+        "A task is counted from its end until it leaves the history.",
       ),
       columns: [
         code === undefined && {

@@ -60,15 +60,8 @@ async function loadSteps(project, id, preview, signal) {
   return { steps, runName };
 }
 
-/**
- * The journal with shortened values. It is empty on a cluster or node that is too old for steps.
- * @param {string} project @param {string} id @param {AbortSignal} signal
- */
-export const previewSteps = (project, id, signal) =>
-  loadSteps(project, id, true, signal).catch((error) => {
-    if (error.code === "UpgradeRequired" || error.status === 404) return { steps: [] };
-    throw error;
-  });
+/** The journal with shortened values. @param {string} project @param {string} id @param {AbortSignal} signal */
+export const previewSteps = (project, id, signal) => loadSteps(project, id, true, signal);
 
 /** @param {Props & {onClose: () => void}} props */
 export function SignalDialog({ project, task, onClose }) {

@@ -20,7 +20,6 @@ import {
   useSession,
   useState,
 } from "../../kit.js";
-import { useIsBelowVersion5 } from "../code/limits.js";
 import { CancelDialog, DeleteDialog, EditDialog, RetryDialog } from "./actions.js";
 import {
   CallLink,
@@ -49,7 +48,6 @@ const TABS = { log: "Log", payload: "Payload", result: "Result", attempts: "Atte
 function Actions({ project, task, hasSteps }) {
   const session = useSession();
   const { can } = session;
-  const isBelowVersion5 = useIsBelowVersion5(project);
   /** @param {typeof RetryDialog} dialog */
   const open = (dialog) => () =>
     openDialog((onClose) => h(dialog, { project, task, hasSteps, onClose }));
@@ -68,8 +66,7 @@ function Actions({ project, task, hasSteps }) {
   }
   const invokes = can("member", "invoke", task.code);
   return [
-    !isBelowVersion5 &&
-      can("owner", "erase", task.code) &&
+    can("owner", "erase", task.code) &&
       h(
         Button,
         { key: "delete", kind: "danger", icon: "trash", onClick: open(DeleteDialog) },

@@ -52,9 +52,6 @@ function Workers({ project, query: { application, version }, workers }) {
     Card,
     {
       title: scope ? `Workers of ${scope}` : "Workers",
-      description:
-        rows.some((worker) => !worker.version) &&
-        "A worker reports its version from release 0.5, once the cluster is at version 5.",
       actions: scope && h(Button, { small: true, href: href(project, "workers") }, "Show all"),
       flush: true,
     },
