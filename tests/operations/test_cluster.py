@@ -208,6 +208,7 @@ class Upgrade(Base):
         self.assertEqual(self.status(node)["cluster_version"], 1)
         self.assertEqual(node.metric("bessemer_cluster_version "), 1)
         self.assertEqual(node.metric("bessemer_cluster_version_supported"), NEWEST)
+        self.assertGreater(node.metric("bessemer_cluster_version_oldest_served"), 1)
         early = self.cli("cluster", "settings", "--lease-ms", "30000")
         self.assertNotEqual(early.returncode, 0)
         self.assertIn("bessemer cluster upgrade", early.stderr)

@@ -26,6 +26,19 @@ groups:
           summary: Cluster {{ $labels.cluster }} has no quorum and refuses requests.
           runbook: docs/runbooks.md#bessemernoquorum
 
+      # A new member replays the log from an old version, so the cluster's highest one counts.
+      - alert: BessemerUpgradeRequired
+        expr: |
+          max by (cluster) (bessemer_cluster_version)
+            < max by (cluster) (bessemer_cluster_version_oldest_served)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Nodes of cluster {{ $labels.cluster }} refuse requests, because its cluster version
+            {{ $value }} is too old for them.
+          runbook: docs/runbooks.md#bessemerupgraderequired
+
       # Waits long enough for a reboot.
       - alert: BessemerQuorumAtRisk
         expr: |

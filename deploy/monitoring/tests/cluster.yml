@@ -385,14 +385,33 @@ tests:
               summary: Cluster a takes no scheduled backups.
               runbook: docs/runbooks.md#bessemerbackupnotscheduled
 
+  - name: one cluster is too old for one of its nodes, and a new member of the other replays its log
+    interval: 1m
+    input_series:
+      - {series: 'bessemer_cluster_version{cluster="a", instance="n1"}', values: 4 4 4 5}
+      - {series: 'bessemer_cluster_version{cluster="a", instance="n2"}', values: 4 4 4 5}
+      - {series: 'bessemer_cluster_version_oldest_served{cluster="a", instance="n2"}', values: 5x3}
+      - {series: 'bessemer_cluster_version{cluster="b", instance="n4"}', values: 5x3}
+      - {series: 'bessemer_cluster_version{cluster="b", instance="n5"}', values: 1x3}
+      - {series: 'bessemer_cluster_version_oldest_served{cluster="b", instance="n5"}', values: 5x3}
+    alert_rule_test:
+      - alertname: BessemerUpgradeRequired
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: a}
+            exp_annotations:
+              summary: Nodes of cluster a refuse requests, because its cluster version 4 is too old for them.
+              runbook: docs/runbooks.md#bessemerupgraderequired
+      - {alertname: BessemerUpgradeRequired, eval_time: 3m, exp_alerts: []}
+
   - name: all nodes of one cluster are upgraded, and one of the other is not
     interval: 5m
     input_series:
-      - {series: 'bessemer_cluster_version{cluster="a", instance="n1"}', values: 1x146}
-      - {series: 'bessemer_cluster_version_supported{cluster="a", instance="n1"}', values: 2x146}
-      - {series: 'bessemer_cluster_version{cluster="b", instance="n4"}', values: 1x146}
-      - {series: 'bessemer_cluster_version_supported{cluster="b", instance="n4"}', values: 2x146}
-      - {series: 'bessemer_cluster_version_supported{cluster="b", instance="n5"}', values: 1x146}
+      - {series: 'bessemer_cluster_version{cluster="a", instance="n1"}', values: 5x146}
+      - {series: 'bessemer_cluster_version_supported{cluster="a", instance="n1"}', values: 6x146}
+      - {series: 'bessemer_cluster_version{cluster="b", instance="n4"}', values: 5x146}
+      - {series: 'bessemer_cluster_version_supported{cluster="b", instance="n4"}', values: 6x146}
+      - {series: 'bessemer_cluster_version_supported{cluster="b", instance="n5"}', values: 5x146}
     alert_rule_test:
       - {alertname: BessemerUpgradePending, eval_time: 1h, exp_alerts: []}
       - alertname: BessemerUpgradePending
@@ -400,7 +419,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
-              summary: All nodes of cluster a support a newer cluster version than 1.
+              summary: All nodes of cluster a support a newer cluster version than 5.
               runbook: docs/runbooks.md#bessemerupgradepending
 
   - name: one runner stops, one loses the cluster, and one works

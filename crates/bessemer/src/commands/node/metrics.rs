@@ -301,6 +301,11 @@ fn versions(out: &mut Out<'_>, of_groups: &[u64]) -> Result<(), fmt::Error> {
         of_groups,
     )?;
     out.gauge(
+        "bessemer_cluster_version_oldest_served",
+        "Lowest cluster version at which this binary serves requests",
+        ClusterVersion::OLDEST_SERVED.0.into(),
+    )?;
+    out.gauge(
         "bessemer_cluster_version_supported",
         "Highest cluster version that this binary supports",
         ClusterVersion::NEWEST.0.into(),
