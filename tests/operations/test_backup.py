@@ -22,7 +22,6 @@ from backup_support import (
     SLOW,
     USAGE,
     BackupTest,
-    Stub,
     rows,
 )
 from testkit import ADMIN_TOKEN, bessemer, wait_until
@@ -185,7 +184,7 @@ class CreateTest(BackupTest):
         self.wait_newer(node, last["created_at_ms"])
         self.assertNotIn("last_error", self.status())
 
-    def test_a_cluster_of_the_last_release_is_backed_up_before_its_upgrade(self):
+    def test_a_cluster_that_is_too_old_to_serve_is_backed_up_before_its_upgrade(self):
         (node,) = self.create_nodes(1, **data_sample.CONFIG)
         archive = data_sample.TESTS / "compat/format-1/data.tar.gz"
         subprocess.run(["tar", "-xzf", archive, "-C", node.directory], check=True)
@@ -195,13 +194,6 @@ class CreateTest(BackupTest):
         self.assertEqual(self.backup("create", self.directory / "old")["cluster_version"], 1)
         scheduled = self.backup("verify", self.wait_newer(node)["location"])
         self.assertEqual((scheduled["cluster_version"], scheduled["scheduled"]), (1, True))
-
-        # As a node of that release responds.
-        old = self.serve(Stub, status=404, content=b'{"code": "RouteMissing"}', paths=[])
-        mixed = self.directory / "mixed"
-        self.fails(self.spawn("create", mixed, BESSEMER_URL=old), FAILURE, "upgrade one node")
-        created = self.backup("create", mixed, BESSEMER_URL=f"{old},{node.url}")
-        self.assertEqual(created["node"], node.id)
 
 
 class ScheduleTest(BackupTest):

@@ -11,6 +11,7 @@ import threading
 import pytest
 
 from data_sample import NEWEST_VERSION as NEWEST
+from data_sample import OLDEST_SERVED_VERSION
 from testkit import ClusterTest, Unknown, free_ports, wait_until
 
 COMPAT = pathlib.Path(__file__).resolve().parent.parent / "compat"
@@ -208,7 +209,8 @@ class Upgrade(Base):
         self.assertEqual(self.status(node)["cluster_version"], 1)
         self.assertEqual(node.metric("bessemer_cluster_version "), 1)
         self.assertEqual(node.metric("bessemer_cluster_version_supported"), NEWEST)
-        self.assertGreater(node.metric("bessemer_cluster_version_oldest_served"), 1)
+        oldest = node.metric("bessemer_cluster_version_oldest_served")
+        self.assertEqual(oldest, OLDEST_SERVED_VERSION)
         early = self.cli("cluster", "settings", "--lease-ms", "30000")
         self.assertNotEqual(early.returncode, 0)
         self.assertIn("bessemer cluster upgrade", early.stderr)

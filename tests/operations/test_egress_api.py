@@ -5,13 +5,10 @@ Addresses are only data here: nothing connects to them, and no firewall rule is 
 
 import http.client
 import json
-import pathlib
-import tarfile
 
 from egress_support import VERIFIED_AT_MS, FakeRunner
-from testkit import ADMIN_TOKEN, ClusterTest, ProjectTest, wait_until
+from testkit import ADMIN_TOKEN, ProjectTest, wait_until
 
-VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 GROUPS = 3
 A, B, C = "203.0.113.9", "203.0.113.10", "203.0.113.11"
 WRONG = "198.51.100.1"
@@ -401,26 +398,3 @@ class EgressTest(ProjectTest):
         for text in [*outputs, self.egress("list", "--json").stdout]:
             self.assertTrue(text.replace("\n", "").isprintable(), text)
             self.assertNotIn("\nnft", text)
-
-
-class VersionOneTest(ClusterTest):
-    def test_every_operation_needs_the_upgrade(self):
-        [node] = self.create_nodes(1, cluster_id="dev-63b8df5d")
-        with tarfile.open(VERSION_1_DATA) as archive:
-            archive.extractall(node.directory)
-        node.start()
-        self.wait_ready()
-        self.create_project("p")
-        requests = [
-            ("POST", "/v1/egress/assign", {"project": "p", "addresses": [A]}),
-            ("PUT", "/v1/projects/p/egress/rules", {"rules": []}),
-            ("GET", "/v1/projects/p/egress?format=text"),
-            ("GET", "/v1/egress"),
-            ("POST", "/v1/egress/verify", {}),
-            ("POST", "/v1/egress/release", {"addresses": [A]}),
-        ]
-        for request in requests:
-            self.assertEqual(node.call(*request).body["code"], "UpgradeRequired", request)
-        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
-        for request in requests:
-            self.ok(node.call(*request))

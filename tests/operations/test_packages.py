@@ -11,13 +11,11 @@ import pty
 import socket
 import stat
 import subprocess
-import tarfile
 import threading
 import zipfile
 
 import pytest
 
-from test_cluster import CLUSTER_ID, COMPAT
 from testkit import ADMIN_TOKEN, ProjectTest, binary, wait_until
 
 MIB = 1 << 20
@@ -288,31 +286,6 @@ class Revisions(PackageTest):
         for arguments, words in [([], "no previous revision"), (["--revision", "7"], "Revision 7")]:
             done = self.bessemer("code", "rollback", "job", *arguments, status=3)
             self.assertIn(words, done.stderr)
-
-
-class BeforeTheUpgrade(PackageTest):
-    @classmethod
-    def launch(cls, owner):
-        (node,) = owner.create_nodes(1, cluster_id=CLUSTER_ID)
-        with tarfile.open(COMPAT / "v0.1.0/data.tar.gz") as archive:
-            archive.extractall(node.directory)
-        return owner.launcher.start().nodes
-
-    def test_version_1_takes_what_it_can_store(self):
-        for word in ["one", "two"]:
-            status, body = self.upload_to_iron(zip_of({"run.sh": f"echo {word}"}), stack="ruby-2.1")
-            self.assertEqual(status, 200, body)
-        self.upload("--keep-settings", "--retries", "1")
-        self.bessemer("code", "rollback", "job")
-        self.assertEqual((self.info()["retries"], self.output_of("job")), (0, "two\n"))
-        for refused in [
-            self.bessemer("code", "rollback", "job", "--revision", "1", status=1),
-            self.upload("--keep-settings", "--stack", "ruby-2.1", status=1),
-        ]:
-            self.assertIn("bessemer cluster upgrade", refused.stderr)
-        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
-        self.bessemer("code", "rollback", "job", "--revision", "1")
-        self.assertEqual(self.output_of("job"), "one\n")
 
 
 @pytest.mark.slow

@@ -1,13 +1,9 @@
 """Push queues, alerts and attributes through the CLI and the APIs of a real node."""
 
 import json
-import pathlib
-import tarfile
 
-from testkit import ClusterTest, ProjectTest, wait_until
+from testkit import ProjectTest, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply
-
-VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 
 
 class PushApiTest(ProjectTest):
@@ -176,44 +172,3 @@ class PushApiTest(ProjectTest):
         self.fails(2, "no alert", "alert", "remove", "q", rising)
         _, row = self.queue("alert", "list", "q").splitlines()
         self.assertEqual(row.split()[:6], [falling, "fixed", "desc", "2", "alerts", "0"])
-
-
-class VersionOneTest(ProjectTest):
-    @classmethod
-    def setUpClass(cls):
-        cluster = ClusterTest()
-        cls.addClassCleanup(cluster.doCleanups)
-        [cls.node] = cls.nodes = cluster.create_nodes(1, cluster_id="dev-63b8df5d")
-        with tarfile.open(VERSION_1_DATA) as archive:
-            archive.extractall(cls.node.directory)
-        cls.node.start()
-        cluster.wait_ready()
-
-    def test_released_requests_pass_and_new_features_need_the_upgrade(self):
-        iron, native = f"{self.v3}/queues/q", f"{self.v1}/queues/q"
-        zeros = {"type": "pull", "push": {}, "alerts": [], "subscribers": []}
-        for method in ("PUT", "PATCH"):
-            for queue in (
-                {"retries": 3},
-                {"type": "pull", "retries": 3, "retries_delay": 60},
-                zeros,
-            ):
-                self.ok(self.call(method, iron, {"queue": queue}))
-        headers = {"messages": [{"body": "a", "push_headers": {"X-A": "1"}}]}
-        self.ok(self.call("POST", f"{iron}/messages", headers))
-        status, _ = self.send(
-            f"{iron}/webhook?oauth={self.token}", b"b", [("X-Subscribers-A", "1")]
-        )
-        self.assertEqual(status, 200)
-        stored = self.ok(self.call("GET", f"{native}/messages?count=2"))["messages"]
-        self.assertEqual([sorted(one) for one in stored], [["body", "id", "reserved_count"]] * 2)
-
-        push = {"subscribers": [{"name": "a", "url": "ironmq:///copy"}]}
-        for method, path, body in [
-            ("PUT", f"{iron}2", {"queue": push}),
-            ("PUT", f"{native}2", {"push": push}),
-            ("POST", f"{native}/messages", headers),
-            ("POST", f"{native}/alerts", {"alerts": [{"trigger": 1, "queue": "a"}]}),
-            ("POST", f"{native}/redrive", {}),
-        ]:
-            self.assertEqual(self.call(method, path, body).status, 409, path)

@@ -1,10 +1,8 @@
 """Options of subscribers, warnings about them, and the requests of IronMQ's Ruby client."""
 
-import json
 
-import data_sample
-from test_push_delivery import SECRET, Pushing
-from testkit import ClusterTest, ProjectTest, execute
+from test_push_delivery import Pushing
+from testkit import ProjectTest
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 
@@ -93,53 +91,3 @@ class Subscribers(Pushing, ProjectTest):
             self.assertEqual(response.status, 400, path)
             self.assertIn(expected, str(response))
             self.assertEqual("split" in str(response).lower(), expected == "Split", response)
-
-
-class WebhookIds(Pushing, ClusterTest):
-    v1, v3 = "/v1/projects/ids", "/3/projects/ids"
-
-    def setUp(self) -> None:
-        sample = data_sample.TESTS / "compat/format-2"
-        record = json.loads((sample / "api.json").read_text())
-        [self.node] = self.create_nodes(1, **data_sample.CONFIG)
-        data_sample.set_clock(self.node, record["log_time_ms"] + 60_000)
-        data_sample.set_keys(self.node, record["encryption_key"])
-        execute("tar", "-xzf", sample / "data.tar.gz", "-C", self.node.directory)
-        self.node.start()
-        self.wait_ready()
-        # The sample's subscribers have ports on loopback that this test does not own.
-        for project in self.ok(self.node.call("GET", "/v1/projects"))["projects"]:
-            self.ok(self.node.call("DELETE", f"/v1/projects/{project['id']}"))
-        self.node.stop()
-        self.node.config |= ALLOW_LOOPBACK
-        self.node.start()
-        self.wait_ready()
-        self.token = self.create_project("ids")
-        self.receiver = self.enterContext(Receiver())
-
-    def call(self, method: str, path: str, body: object = None):
-        return self.node.call(method, path, body, self.token)
-
-    def ids(self, path: str) -> list[str]:
-        return [one.headers["webhook-id"] for one in self.receiver.requests(path)]
-
-    def test_new_subscribers_get_unique_ids_and_existing_ones_opt_in(self) -> None:
-        self.ok(self.call("PUT", f"{self.v1}/secrets/HOOK", {"value": SECRET}))
-        old = {"url": self.receiver.url("/old"), "signing_secret": "HOOK"}
-        self.subscribe(old)
-        shown = self.ok(self.call("GET", self.queue_path("q")))["push"]["subscribers"]
-        self.assertEqual(shown[0]["webhook_id"], "message_id")
-        self.subscribe(*shown)
-        self.cli("cluster", "upgrade", status=0)
-
-        new = self.receiver.script("/new", 500, 200)
-        self.subscribe(old, new)
-        (first,) = self.post("m")
-        self.finished(first)
-        self.subscribe({**old, "webhook_id": "unique"}, new)
-        self.finished(*self.post("m"))
-        (kept, opted_in), (failed, retried, second) = self.ids("/old"), self.ids("/new")
-        self.assertEqual((kept, retried), (first, failed))
-        self.assertEqual(len({opted_in, failed, second}), 3)
-        for one in (opted_in, failed, second):
-            self.assertRegex(one, "^msg_[0-9a-f]{32}$")

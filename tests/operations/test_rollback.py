@@ -5,8 +5,7 @@ import os
 
 import pytest
 
-import data_sample
-from testkit import ClusterTest, ProjectTest, execute, wait_until
+from testkit import ClusterTest, ProjectTest, wait_until
 
 JOB = 'code.job.file = "job.sh"\n'
 
@@ -190,30 +189,3 @@ class Rollback(ProjectTest):
         fill(99)
         self.assertIn("--move-waiting", self.run_cli("deploy").stderr)
         self.assertEqual(self.deploy("echo fixed", JOB, "--move-waiting")["moved"], 200)
-
-
-@pytest.mark.slow
-class Upgrade(ProjectTest):
-    @classmethod
-    def launch(cls, owner: ClusterTest) -> list:
-        sample = data_sample.TESTS / "compat/format-3"
-        record = json.loads((sample / "api.json").read_text())
-        [node] = owner.create_nodes(1, **data_sample.CONFIG)
-        data_sample.set_clock(node, record["log_time_ms"] + 60_000)
-        data_sample.set_keys(node, record["encryption_key"])
-        execute("tar", "-xzf", sample / "data.tar.gz", "-C", node.directory)
-        node.start()
-        owner.wait_ready()
-        return [node]
-
-    def test_the_first_deploy_after_the_upgrade_can_be_undone(self) -> None:
-        manifest = self.work / "bessemer.app.toml"
-        text = 'name = "shop"\ncode.job = { image = "good", revision = "latest" }'
-        manifest.write_text(text)
-        self.assertIn("needs cluster version 4", self.bessemer("deploy").stderr)
-        self.assertIn("1 unchanged", self.output("deploy"))
-        self.assertIn("version 4", self.run_cli("app", "rollback").stderr)
-        self.cli("cluster", "upgrade", status=0)
-        manifest.write_text(text.replace("good", "bad"))
-        self.bessemer("deploy")
-        self.assertIn('image "bad" -> "good", revision "latest"', self.output("app", "rollback"))

@@ -1,13 +1,10 @@
 """A code package's default pool, timeout and memory, through every trigger."""
 
-import pathlib
-import tarfile
 
 import pytest
 
-from testkit import ClusterTest, ProjectTest, wait_until
+from testkit import ProjectTest, wait_until
 
-OLD_DATA = pathlib.Path(__file__).parent.parent / "compat" / "v0.1.0" / "data.tar.gz"
 APP = """
 import uuid
 INSTANCE = uuid.uuid4().hex
@@ -116,25 +113,10 @@ class Defaults(ProjectTest):
         self.do(f"task cancel {first}")
 
 
-class UpgradedWithLimit(ProjectTest):
-    @classmethod
-    def launch(cls, owner: ClusterTest) -> list:
-        (node,) = owner.create_nodes(1, cluster_id="dev-63b8df5d", task_memory_bytes_max=1 << 30)
-        with tarfile.open(OLD_DATA) as archive:
-            archive.extractall(node.directory)
-        node.start()
-        owner.wait_ready()
-        return [node]
+class ConfiguredLimit(ProjectTest):
+    config = {"task_memory_bytes_max": 1 << 30}
 
-    def test_keys_and_a_configured_limit_outlast_the_upgrade(self) -> None:
-        def submit() -> dict:
-            body = {"tasks": [{"code": "job"}]}
-            return self.ok(self.node.call("POST", f"{self.v1}/tasks", body, self.token, key="k"))
-
-        self.put_code("job", "true")
-        first, upload = submit(), "code upload job --command true --memory-mib 1025".split()
-        self.assertIn("cluster upgrade", self.run_cli(*upload).stderr)
-        self.cli("cluster", "upgrade", status=0)
-        self.assertEqual(submit(), first)
-        wait_until("the next join", 30, lambda: self.node.metric("bessemer_pool_memory_bytes"))
+    def test_a_size_above_it_names_the_setting(self) -> None:
+        upload = "code upload job --command true --memory-mib 1025".split()
+        wait_until("the runner's join", 30, lambda: self.node.metric("bessemer_pool_memory_bytes"))
         self.assertIn("raise task_memory_bytes_max", self.bessemer(*upload).stderr)

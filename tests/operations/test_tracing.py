@@ -5,10 +5,8 @@ variables on remote runners and in reused containers.
 """
 
 import json
-import pathlib
 import secrets
 import subprocess
-import tarfile
 
 import pytest
 
@@ -19,7 +17,6 @@ from testkit import ClusterTest, Node, ProjectTest, wait_until
 from testkit.http import fetch
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply, hang
 
-VERSION_1_DATA = pathlib.Path(__file__).resolve().parent.parent / "compat/v0.1.0/data.tar.gz"
 CALLER = "00f067aa0ba902b7"
 STATE = "vendor=a b,other=1"
 TRACES = "/v1/traces"
@@ -280,14 +277,12 @@ class Cluster(TracingTest):
 
 
 class OneNode(TracingTest):
-    """It starts at cluster version 1, and is restarted with other settings."""
+    """It starts without a collector, and is restarted with other settings."""
 
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
         cls.collector = cls.enterClassContext(Receiver())
-        [cls.node] = cls.nodes = owner.create_nodes(1, cluster_id="dev-63b8df5d")
-        with tarfile.open(VERSION_1_DATA) as archive:
-            archive.extractall(cls.node.directory)
+        [cls.node] = cls.nodes = owner.create_nodes(1)
         cls.node.environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = cls.collector.url()
         return owner.launcher.start().nodes
 
@@ -295,14 +290,8 @@ class OneNode(TracingTest):
         wait_until(f"{name} is {value}", 60, lambda: self.node.metric(name) == value)
 
     @pytest.mark.slow
-    def test_from_version_1_to_a_failing_collector(self) -> None:
-        two = {"messages": [{"body": "a"}, {"body": "b", "traceparent": self.trace}]}
-        self.post(f"{self.v1}/queues/q/messages", two)
-        self.assertEqual(self.contexts(), [(None, None)] * 2)
+    def test_from_no_collector_to_a_failing_collector(self) -> None:
         self.put_code("show", SHOW)
-        self.assertEqual(self.log_of(self.submit("show")), "|")
-
-        self.assertEqual(self.cli("cluster", "upgrade").returncode, 0)
         self.assertEqual(self.log_of(self.submit("show")), f"{self.trace}|{STATE}")
         self.node.stop()
         self.assertEqual(self.collector.connections, 0)

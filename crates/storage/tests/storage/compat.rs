@@ -139,7 +139,8 @@ fn released() -> PathBuf {
 fn compat_released_samples_are_unchanged() {
     let formats = (1..=ClusterVersion::RELEASED.0).map(|version| format!("format-{version}"));
     let mut files = BTreeSet::new();
-    let others = ["backup-1", "backup-2", "format-1-backup", "outbox-1", "v0.1.0"];
+    let others =
+        ["backup-1", "backup-2", "format-1-backup", "outbox-1", "v0.1.0", "version-2-settings"];
     for directory in formats.chain(others.map(String::from)) {
         let entries = fs::read_dir(Path::new(SAMPLES).join(&directory)).unwrap();
         files.extend(entries.map(|entry| Path::new(&directory).join(entry.unwrap().file_name())));
