@@ -1,7 +1,7 @@
 //! The implementation of the gRPC client, over the current types of `bessemer-wire-core`.
 //!
-//! The CLI and runners use it directly. Other programs use `bessemer-client`, whose API is stable.
-//! That crate re-exports several types from here, so those may gain methods but not otherwise change.
+//! The CLI and runners use it directly. Other programs use `bessemer-client`, which re-exports
+//! several types from here, so a change to those types can break users' programs.
 
 mod builder;
 mod client;

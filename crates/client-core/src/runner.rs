@@ -121,13 +121,8 @@ impl Runner {
         }
     }
 
-    /// Joins the cluster and returns the incarnation. Fails if the join is rejected, or if no node
-    /// responds within 5 seconds.
-    pub async fn join(&self, join: RunnerJoinRequest) -> Result<u64, Error> {
-        Ok(self.renew_lease(join).await?.incarnation)
-    }
-
-    /// Like `join`, but also returns the lease duration.
+    /// Joins the cluster, and returns the incarnation and the lease duration. Fails if the join is
+    /// rejected, or if no node responds within 5 seconds.
     pub async fn renew_lease(&self, join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(JOIN_PATIENCE) };
         let run = |mut calls: Calls, request| async move { calls.join(request).await };
@@ -157,18 +152,6 @@ impl Runner {
         let run = |mut calls: Calls, request| async move { calls.report(request).await };
         let _permit = self.task_calls.acquire().await;
         Ok(self.call(times, report, run).await?.accepted)
-    }
-
-    /// Passes each part of a package to `take`, until `take` reports the last one. Resumes at the
-    /// next node after a failure. Fails only on a rejection.
-    pub async fn package(
-        &self,
-        package: RunnerPackageRequest,
-        mut take: impl FnMut(RunnerPackagePart) -> bool,
-    ) -> Result<(), Error> {
-        let mut parts = self.parts(package);
-        while !take(parts.next().await?) {}
-        Ok(())
     }
 
     /// Returns the parts of a package, for the caller to read one at a time.

@@ -25,7 +25,7 @@ use crate::workload::Workload;
 
 /// The number by which the judge knows it. No node has it.
 pub const MACHINE: NodeId = NodeId(1_000);
-/// As `crates/client/src/runner.rs` has them.
+/// As `crates/client-core/src/runner.rs` has them.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(2);
 const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 const LIST_TIME_MAX: Duration = Duration::from_secs(3);
