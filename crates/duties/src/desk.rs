@@ -12,8 +12,7 @@ use std::task::Poll;
 use bessemer_engine::{Fault, read_egress, read_work};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Capabilities, Event, Grant, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan,
-    WarmVersion,
+    Capabilities, Grant, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan, WarmVersion,
 };
 use bessemer_model::{
     AttemptId, ClusterVersion, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId, WorkCommand,
@@ -32,6 +31,7 @@ use crate::job_secrets::{add_login, add_secrets};
 use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
 use crate::placer::of_no_project;
+use crate::served::require_version;
 use crate::spans::add_trace;
 use crate::task_tokens::TaskTokens;
 
@@ -76,82 +76,31 @@ impl Desk {
         Ok(&self.tokens)
     }
 
-    /// What a runner needs to run an attempt; `None` when the task is missing. With `tokens`, it
-    /// has a credential.
+    /// What a runner needs to run an attempt; `None` when the task is missing.
     pub fn read_job(
         &self,
         rows: &dyn KvRead,
         attempt: AttemptId,
-        tokens: Option<&TaskTokens>,
+        tokens: &TaskTokens,
     ) -> Result<Option<Job>, Fault> {
         let Some(mut job) = read_work::job(rows, attempt.task)? else { return Ok(None) };
         // A deleted project's tasks are about to be removed.
         let Some(project) = self.tokens.project_id(rows, job.project)? else { return Ok(None) };
         add_login(&self.keyring, rows, &project, &mut job)?;
-        // A runner that names no attempt is too old to return the response to an event.
-        if add_event(rows, &project, &mut job)? && attempt.number == 0 {
-            return Ok(None);
-        }
+        add_event(rows, &project, &mut job)?;
         add_trace(rows, attempt, self.exports_spans, &mut job)?;
         add_secrets(&self.keyring, rows, &project, &mut job)?;
-        let token = tokens.map(|tokens| tokens.issue(rows, attempt)).transpose()?.flatten();
+        let token = tokens.issue(rows, attempt)?;
         let for_iron = !job.settings.allow.is_empty();
         job.credential =
             token.map(|token| TaskCredential { project, token: Sensitive(token.into()), for_iron });
-        Ok(Some(job))
-    }
-
-    /// Adapts a job of `read_job` to the cluster version, which cannot be read during a `find`.
-    pub fn for_cluster_version(&self, mut job: Job) -> Job {
-        let version = self.group.cluster().version;
-        job.may_defer_start &= version >= ClusterVersion::V3;
-        if version >= ClusterVersion::V5
-            && job.settings.on_workers
+        if job.settings.on_workers
             && job.settings.on_abort.is_some()
             && let Some(warm) = &mut job.warm
         {
             warm.variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
         }
-        job
-    }
-
-    /// The `tokens` for `read_job`: none while some node may be too old to accept them.
-    /// Catches up before it says so: the job may be of an entry after the upgrade.
-    pub async fn tokens_to_issue(&self) -> Result<Option<&TaskTokens>, Failure> {
-        if self.group.cluster().version < ClusterVersion::V2 {
-            self.group.barrier(PATIENCE).await?;
-        }
-        self.tokens_as_applied().await
-    }
-
-    /// The same for an attempt whose assignment this node has applied.
-    async fn tokens_as_applied(&self) -> Result<Option<&TaskTokens>, Failure> {
-        match self.group.cluster().version >= ClusterVersion::V2 {
-            true => self.tokens().await.map(Some),
-            false => Ok(None),
-        }
-    }
-
-    /// Cluster version 1 cannot store a result, and would reject the task's end with it.
-    async fn drop_unsupported_results(&self, reports: &mut [Report]) -> Result<(), Failure> {
-        let is_supported = || self.group.cluster().version >= ClusterVersion::V2;
-        for report in reports {
-            // Without its cause, the report is still right. A node that lags only loses the cause.
-            if matches!(report.event, Event::LostBy(_))
-                && self.group.cluster().version < ClusterVersion::V5
-            {
-                report.event = Event::Lost;
-            }
-            if let Event::Ended(ran) = &mut report.event
-                && ran.result.is_some()
-                && !is_supported()
-            {
-                // A remote runner may report to a node that has not applied the upgrade yet.
-                self.group.barrier(PATIENCE).await?;
-                ran.result.take_if(|_| !is_supported());
-            }
-        }
-        Ok(())
+        Ok(Some(job))
     }
 
     /// `None` also where this node's state cannot be read: the node ends then.
@@ -187,33 +136,13 @@ async fn let_others_go() {
 
 impl Dispatcher for Desk {
     fn join(&self, offer: Offer) -> BoxFuture<'_, Result<Grant, Failure>> {
-        let Offer { runner, boot, slots, pools, capabilities } = offer.clone();
+        let Offer { runner, boot, slots, pools, capabilities } = offer;
         let has_egress = capabilities.as_ref().is_some_and(|known| known.egress.is_some());
-        let has_version_2 = || self.group.cluster().version >= ClusterVersion::V2;
         Box::pin(async move {
-            // A node that is catching up would erase the report, and renew a lease without a plan.
-            if has_egress && !has_version_2() {
-                self.group.barrier(PATIENCE).await?;
-            }
-            let is_recorded = has_version_2();
-            let capabilities = capabilities.filter(|_| is_recorded).map(Capabilities::bounded);
-            let version = self.group.cluster().version;
-            let has_version_3 = version >= ClusterVersion::V3;
-            let capabilities = capabilities.map(|known| Capabilities {
-                handlers: known.handlers && has_version_3,
-                memory: known.memory.filter(|_| has_version_3),
-                stopping: known.stopping && has_version_3,
-                transient: known.transient && has_version_3,
-                lambda_compat: known.lambda_compat && version >= ClusterVersion::V4,
-                architecture: known.architecture.filter(|_| version >= ClusterVersion::V4),
-                concurrent_instances: known.concurrent_instances && version >= ClusterVersion::V4,
-                graces: known.graces.filter(|_| version >= ClusterVersion::V5),
-                mixed_concurrency: known.mixed_concurrency && version >= ClusterVersion::V5,
+            let required = ClusterVersion::OLDEST_SERVED;
+            require_version(&*self.group, &self.runtime, required, PATIENCE).await?;
+            let capabilities = capabilities.map(Capabilities::bounded).map(|known| Capabilities {
                 threads: if known.worker.is_some() { known.threads } else { 0 },
-                worker: known.worker.map(|mut worker| {
-                    worker.version.take_if(|_| version < ClusterVersion::V5);
-                    worker
-                }),
                 ..known
             });
             let seen = self.read(|rows| read_work::boot_of(rows, &runner)).unwrap_or_default();
@@ -222,18 +151,6 @@ impl Dispatcher for Desk {
                 WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities };
             let lease_before = self.group.cluster().lease;
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
-            if has_egress && is_recorded != has_version_2() {
-                // The upgrade overtook the join, so there may be a plan, but no report to make it of.
-                return Err(Failure::Unknown);
-            }
-            if matches!(
-                answer,
-                Ok(Outcome::Work(WorkOutcome::RunnerJoined { incarnation: Some(_) }))
-            ) && self.group.cluster().version > version.max(ClusterVersion::V2)
-            {
-                // Otherwise its capabilities would be incomplete until its next join.
-                return self.join(offer).await;
-            }
             // The setting may change around the join; the placer waits at least for the shorter.
             let lease = lease_before.min(self.group.cluster().lease);
             // The plan is at least as new as the join, so the lease never renews an older one.
@@ -264,9 +181,8 @@ impl Dispatcher for Desk {
 
     fn job(&self, task: TaskId, number: u32) -> BoxFuture<'_, Option<Job>> {
         Box::pin(async move {
-            let tokens = self.tokens_as_applied().await.ok()?;
+            let tokens = self.tokens().await.ok()?;
             self.read(|rows| self.read_job(rows, AttemptId { task, number }, tokens))
-                .map(|job| self.for_cluster_version(job))
         })
     }
 
@@ -285,9 +201,8 @@ impl Dispatcher for Desk {
         Box::pin(async move { Ok(self.verified_package(package).await) })
     }
 
-    fn report(&self, mut reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
+    fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
         Box::pin(async move {
-            self.drop_unsupported_results(&mut reports).await?;
             let mut all = Vec::new();
             for reports in interpret(&*self.group, reports).await? {
                 let command = WorkCommand::ReportAttempts { reports };

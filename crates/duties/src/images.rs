@@ -1,5 +1,4 @@
-//! Which runners may take a task, by its code's image and architecture, and the settings that old
-//! runners ignore.
+//! Which runners may take a task, by its code's image and architecture.
 //!
 //! Not here: free slots. A busy container runner is waited for; only a pool without a live one
 //! falls back to the host, and only while the cluster setting `image_fallback` allows it.
@@ -8,14 +7,12 @@ use std::sync::Arc;
 
 use bessemer_engine::read_work::RunnerView;
 use bessemer_model::work::{Architecture, Capabilities, ImageFit, Requirements};
-use bessemer_model::{ClusterState, ClusterVersion, PoolName, RunnerId};
+use bessemer_model::{ClusterState, PoolName, RunnerId};
 
 /// The live runners of a group, and its fallback setting.
 pub struct ImagePolicy {
     runners: Vec<RunnerView>,
     fallback: bool,
-    /// Decides which capabilities a task can need.
-    version: ClusterVersion,
 }
 
 impl ImagePolicy {
@@ -25,19 +22,17 @@ impl ImagePolicy {
             .filter(|runner| !runner.lost && runner.worker().is_none())
             .cloned()
             .collect();
-        ImagePolicy { runners, fallback: cluster.image_fallback, version: cluster.version }
+        ImagePolicy { runners, fallback: cluster.image_fallback }
     }
 
     /// Whether requirements can keep a task from any runner. If not, only an architecture matters,
     /// which all of the runners have or none.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
-        let is_old = |known: &Capabilities| {
-            (self.version >= ClusterVersion::V3 && !known.handlers)
-                || (self.version >= ClusterVersion::V4 && !known.lambda_compat)
-        };
+        // The engine assigns no task that needs one of these to a runner without it.
+        let lacks = |known: &Capabilities| !known.handlers || !known.lambda_compat;
         let first = Architecture::of(all().next().flatten());
-        if all().any(|known| known.is_none_or(is_old) || Architecture::of(known) != first) {
+        if all().any(|known| known.is_none_or(lacks) || Architecture::of(known) != first) {
             return true;
         }
         if !self.fallback {

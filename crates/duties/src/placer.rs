@@ -15,8 +15,8 @@ use bessemer_engine::{read_pools, read_queues, read_smoke, read_waiting, read_wo
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::work::{Assignment, Capabilities, MessageSlot, MessageTask};
 use bessemer_model::{
-    ClusterVersion, CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId,
-    WorkCommand, WorkOutcome,
+    CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
@@ -185,9 +185,7 @@ impl Placer {
     /// Lets the engine assign by itself, and keeps its list of unavailable nodes current. Returns
     /// whether that changed anything. After a failure, the next round tries again.
     async fn enable_refill(&self, unavailable: &[NodeId]) -> Result<bool, Fault> {
-        if self.group.cluster().version < ClusterVersion::V4
-            || self.group.find(read_waiting::unavailable_nodes)?.as_deref() == Some(unavailable)
-        {
+        if self.group.find(read_waiting::unavailable_nodes)?.as_deref() == Some(unavailable) {
             return Ok(false);
         }
         let command = WorkCommand::EnableRefill { unavailable: unavailable.to_vec() };

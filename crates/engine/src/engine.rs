@@ -7,7 +7,9 @@
 
 use std::ops::ControlFlow;
 
-use bessemer_model::{BootCount, ClusterVersion, GroupId, LaneSeq, LogIndex, Millis, NodeId};
+use bessemer_model::{
+    BootCount, ClusterCommand, ClusterVersion, GroupId, LaneSeq, LogIndex, Millis, NodeId,
+};
 use bessemer_seam::kv::{Kv, KvRead, Table, WriteBatch};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -15,7 +17,7 @@ use crate::apply::apply_request;
 use crate::apply::settle::settle;
 use crate::apply::told::{Applied, PartResult, PartTold, Told};
 use crate::entry::{Part, decode_batch};
-use crate::fault::Fault;
+use crate::fault::{Fault, Refusal};
 use crate::group::detach::{self, Detach};
 use crate::queue::alerts;
 use crate::schedule::overlap;
@@ -154,6 +156,16 @@ impl<K: Kv> Engine<K> {
         batch.put(Table::Meta, detach::SALT_KEY, new.salt);
         self.kv.write(batch)?;
         self.find_next_due()
+    }
+
+    /// Applies and commits an operator's command outside the log, before `detach`. Every member of
+    /// the new cluster must do the same. Panics if the command is rejected.
+    pub fn apply_stopped(&mut self, command: ClusterCommand) -> Result<(), Fault> {
+        self.detach_step(|state| match crate::group::cluster::apply(state, command) {
+            Ok(_) => Ok(()),
+            Err(Refusal::Fault(fault)) => Err(fault),
+            Err(Refusal::Rejected(why)) => panic!("{command:?} was rejected: {why}"),
+        })
     }
 
     fn detach_step(

@@ -54,6 +54,5 @@ pub use entry::{
 };
 pub use fault::{DecodeError, Fault};
 pub use group::detach::{Detach, expiring_by, unshared_secret};
-pub use group::stopped::pause_stopped;
 pub use queries::*;
 pub use state::counts::RowCounts;

@@ -108,6 +108,20 @@ impl Pipeline {
         Err(ServiceError::Unauthorized)
     }
 
+    /// Refuses with `UpgradeRequired` unless the group of `project`, or without one every group, has
+    /// a version at which this node serves the operation.
+    pub async fn require_version(
+        &self,
+        spec: &Spec,
+        project: Option<&ProjectId>,
+    ) -> Result<(), ServiceError> {
+        if spec.any_version {
+            return Ok(());
+        }
+        let required = ClusterVersion(spec.cluster_version).max(ClusterVersion::OLDEST_SERVED);
+        self.service.require_version(project, required).await
+    }
+
     pub fn auth(&self) -> &AuthEvents {
         &self.metrics.auth
     }
@@ -244,10 +258,8 @@ impl Admitted<'_> {
     /// Refuses: `UpgradeRequired`. The log checks each command again, also for its newer fields.
     pub async fn check_version(self) -> Result<Context, Refusal> {
         let Authorized { pipeline, identity, spec, project } = self.0;
-        if spec.cluster_version > 0 {
-            let own = (spec.resource != operation::Resource::Cluster).then_some(&project);
-            pipeline.service.require_version(own, ClusterVersion(spec.cluster_version)).await?;
-        }
+        let own = (spec.resource != operation::Resource::Cluster).then_some(&project);
+        pipeline.require_version(spec, own).await?;
         Ok(Context {
             service: pipeline.service.clone(),
             bodies: pipeline.bodies.clone(),

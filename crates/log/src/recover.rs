@@ -14,7 +14,7 @@ use bessemer_seam::mutants::{self, Mutant};
 
 use crate::error::LogError;
 use crate::files::Numbered;
-use crate::frame::Place;
+use crate::frame::{Header, Place};
 use crate::group::Group;
 use crate::options::LogOptions;
 use crate::position::{DurableEnd, Position};
@@ -57,7 +57,7 @@ pub(crate) struct Found<F> {
 }
 
 /// A segment file, and what its first record says; `None` when that is not one.
-struct Segment<F> {
+pub(crate) struct Segment<F> {
     number: u32,
     file: Arc<F>,
     bytes: u64,
@@ -71,6 +71,11 @@ struct Head {
 }
 
 impl<F: LogFile> Segment<F> {
+    /// `None` if it has no first record.
+    pub fn salt(&self) -> Option<u64> {
+        self.head.map(|head| head.salt)
+    }
+
     fn window(&self) -> Window<'_, F> {
         Window::new(&self.file, self.bytes)
     }
@@ -158,7 +163,7 @@ fn check_size<F>(
 }
 
 /// Opens every segment, in ascending order of number.
-fn open_segments<D: LogDisk>(disk: &D) -> Result<Vec<Segment<D::File>>, LogError> {
+pub(crate) fn open_segments<D: LogDisk>(disk: &D) -> Result<Vec<Segment<D::File>>, LogError> {
     let names = disk.list().map_err(|error| LogError::io("list", "", &error))?;
     let mut segments: Vec<Segment<D::File>> = Vec::new();
     for number in names.iter().filter_map(|name| segment::number(name)) {
@@ -232,7 +237,7 @@ fn replay_all<F: LogFile>(
 ) -> Result<Position, LogError> {
     let mut end = Position::default();
     for (place, segment) in segments.iter().enumerate() {
-        end = replay_segment(replay, segment, salt)?;
+        end = read_records(segment, salt, |at, header, record| replay.apply(at, header, record))?;
         let stated = segments.get(place + 1).and_then(|next| next.head);
         if stated.is_some_and(|next| next.previous_end != end) {
             return Err(corrupt(end, "a record is unreadable, and a later segment exists"));
@@ -241,11 +246,11 @@ fn replay_all<F: LogFile>(
     Ok(end)
 }
 
-/// Replays whole records from the start of `segment`; returns where they end.
-fn replay_segment<F: LogFile>(
-    replay: &mut Replay,
+/// Visits the whole records from the start of `segment`; returns where they end.
+pub(crate) fn read_records<F: LogFile>(
     segment: &Segment<F>,
     salt: u64,
+    mut visit: impl FnMut(Position, &Header, &Record<'_>) -> Result<(), LogError>,
 ) -> Result<Position, LogError> {
     let read_error = segment.error("read");
     let mut window = segment.window();
@@ -262,7 +267,7 @@ fn replay_segment<F: LogFile>(
             header.kind,
             header.version,
         ))?;
-        replay.apply(at, &header, &record)?;
+        visit(at, &header, &record)?;
         at.offset += header.stride();
     }
 }

@@ -15,20 +15,6 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Below cluster version 3, `Bulk` events are filed under `Resources`.
-    pub fn new(
-        attempt: Option<AttemptId>,
-        mut audit: Vec<AuditEvent>,
-        version: ClusterVersion,
-    ) -> Origin {
-        for event in &mut audit {
-            if event.class == AuditClass::Bulk && version < ClusterVersion::V3 {
-                event.class = AuditClass::Resources;
-            }
-        }
-        Origin { attempt, audit }
-    }
-
     pub fn min_version(&self) -> ClusterVersion {
         let is_new = |it: &AuditEvent| matches!(it.class, AuditClass::Bulk | AuditClass::SignIns);
         if self.audit.iter().any(is_new) { ClusterVersion::V3 } else { ClusterVersion::V2 }

@@ -40,6 +40,13 @@ impl ClusterVersion {
     pub fn is_served(self) -> bool {
         self >= ClusterVersion::OLDEST_SERVED
     }
+
+    /// The newest version that the release with this number supports, such as 5 for `0.5.1`.
+    /// Release 0.N introduces version N. `None` for any other text.
+    pub fn of_release(release: &str) -> Option<ClusterVersion> {
+        let (minor, _patch) = release.strip_prefix("0.")?.split_once('.')?;
+        minor.parse().ok().map(ClusterVersion)
+    }
 }
 
 impl fmt::Display for ClusterVersion {

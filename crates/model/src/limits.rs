@@ -131,8 +131,7 @@ pub const MESSAGE_EXPIRATION_MAX: Millis = Millis::from_secs(2_592_000);
 ///
 /// One row per queue and second replaces one row per message.
 pub const EXPIRY_BUCKET: Millis = Millis::from_secs(1);
-/// Maximum delay of a post, a release or an automatic retry; and of a task on `/2` or before
-/// cluster version 4.
+/// Maximum delay of a post, a release or an automatic retry; and of a task on `/2`.
 ///
 /// Source: API.
 pub const DELAY_MAX: Millis = Millis::from_secs(604_800);
@@ -321,7 +320,7 @@ pub const RESOURCE_NAME_BYTES_MAX: usize = 511;
 
 /// Maximum size of a task's result.
 pub const RESULT_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a task's result before cluster version 4, or on a runner older than 0.4.0.
+/// For old logs: the maximum size of a task's result before cluster version 4.
 pub const RESULT_V3_BYTES_MAX: usize = 256 << 10;
 /// Maximum length of a result's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;

@@ -577,6 +577,11 @@ impl fmt::Display for Rejection {
                 f,
                 "This token belongs to an attempt of task {task} that has ended or was superseded"
             ),
+            Rejection::UpgradeRequired { required, current } if !current.is_served() => write!(
+                f,
+                "The cluster is at version {current}, and this release serves requests only from \
+                 version {required}. Run `bessemer cluster upgrade`"
+            ),
             Rejection::UpgradeRequired { required, current } => write!(
                 f,
                 "This request needs cluster version {required}; the cluster is at version \

@@ -8,8 +8,11 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bessemer_duties::egress_moves::move_addresses;
+use bessemer_duties::{advance_moves, once_served, place, plan};
 use bessemer_log::Log;
 use bessemer_replica::{Replica, ReplicaOptions, StartError, World};
+use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{Consensus, Member};
 use bessemer_service::{Options as ServiceOptions, Service};
 use futures_channel::oneshot;
@@ -53,16 +56,17 @@ impl<W: World> Node<W> {
         let replicas = Replica::start(world, options.replica, log, states, options.members).await?;
         let replicas: Vec<Arc<Replica<W>>> = replicas.into_iter().map(Arc::new).collect();
         let groups: Vec<_> = replicas.iter().map(|it| it.clone() as Arc<dyn Consensus>).collect();
-        let mover = bessemer_duties::egress_moves::move_addresses(groups.clone(), runtime.clone());
-        runtime.spawn(Box::pin(mover));
-        let (service, duty) = Service::new(groups, runtime.clone(), options.service);
-        for replica in &replicas {
-            // It ends with the replica's effects.
-            runtime.spawn(Box::pin(bessemer_duties::place(replica.clone(), runtime.clone())));
-            runtime.spawn(Box::pin(bessemer_duties::plan(replica.clone(), runtime.clone())));
-            runtime
-                .spawn(Box::pin(bessemer_duties::advance_moves(replica.clone(), runtime.clone())));
+        let spawn_duty = |group: &Arc<dyn Consensus>, duty: BoxFuture<'static, ()>| {
+            runtime.spawn(Box::pin(once_served(group.clone(), runtime.clone(), duty)));
+        };
+        // Each duty ends with the effects of its replica.
+        spawn_duty(&groups[0], Box::pin(move_addresses(groups.clone(), runtime.clone())));
+        for group in &groups {
+            spawn_duty(group, Box::pin(place(group.clone(), runtime.clone())));
+            spawn_duty(group, Box::pin(plan(group.clone(), runtime.clone())));
+            spawn_duty(group, Box::pin(advance_moves(group.clone(), runtime.clone())));
         }
+        let (service, duty) = Service::new(groups, runtime.clone(), options.service);
         let (ended, duty_ended) = oneshot::channel::<()>();
         let reporter = service.clone();
         runtime.spawn(Box::pin(async move {

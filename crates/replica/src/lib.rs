@@ -26,6 +26,7 @@ mod replica;
 pub mod reseed;
 mod shared;
 mod snapshots;
+mod stored_version;
 mod tasks;
 mod world;
 
@@ -38,4 +39,5 @@ pub use raft::types::{EntryData, PeerNode, Types};
 pub use raft::watch_channel::WatchChannel;
 pub use replica::{Replica, ReplicaMetrics, StartError, open_storage};
 pub use snapshots::snapshot::{SnapshotData, TransferCounts};
+pub use stored_version::unserved_version;
 pub use world::World;

@@ -24,7 +24,7 @@ pub struct ReplicaOptions {
     /// Its data directory: peers refuse the node on another one.
     pub data: DataId,
     /// Highest cluster version that this node supports and advertises. Tests lower it to stand in
-    /// for an older program; at version 1 the node sends no reports, like that program.
+    /// for an older program.
     pub cluster_version_max: ClusterVersion,
     /// What this node reports to its peers for comparison. If empty, it does not request theirs.
     pub policy: Vec<PolicySetting>,

@@ -4,14 +4,17 @@
 //! Not here: files, and keeping a node from starting on half-finished work (crate `storage`).
 //! Each state gets one more applied index that no log has, with a new membership and origin. At
 //! its next start the node drops its log up to there and takes a snapshot, so every node that joins
-//! later starts from a snapshot.
+//! later starts from a snapshot. A state below the oldest served version is upgraded to that version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use bessemer_engine::{Detach, Engine, decode_batch, expiring_by, pause_stopped};
+use bessemer_engine::{Detach, Engine, decode_batch, expiring_by};
 use bessemer_log::{GroupLog, Log};
-use bessemer_model::{BootCount, ClusterState, DataId, GroupId, LogIndex, Millis, NodeId};
+use bessemer_model::{
+    BootCount, ClusterCommand, ClusterState, ClusterVersion, DataId, GroupId, LogIndex, Millis,
+    NodeId,
+};
 use bessemer_seam::consensus::Member;
 use bessemer_seam::kv::{Kv, Table, WriteBatch};
 use bessemer_seam::log_disk::LogDisk;
@@ -270,11 +273,16 @@ fn reseed<K: Kv>(
     origin: &Origin,
     term: u64,
 ) -> io::Result<()> {
-    if !open(kv, group)?.initialized() {
+    let mut engine = open(kv, group)?;
+    if !engine.initialized() {
         return Err(io::Error::other(format!("group {group} has no state")));
     }
-    pause_stopped(kv, seed.pause_tasks, seed.pause_pushes).map_err(failed)?;
-    let mut engine = open(kv, group)?;
+    // No further, so that the previous release can still run the new cluster.
+    let upgrade = ClusterCommand::Upgrade { to: ClusterVersion::OLDEST_SERVED };
+    let (tasks, pushes) = (seed.pause_tasks.then_some(true), seed.pause_pushes.then_some(true));
+    for command in [upgrade, ClusterCommand::Pause { tasks, pushes }] {
+        engine.apply_stopped(command).map_err(failed)?;
+    }
     engine.detach(detach).map_err(failed)?;
 
     let node = |member: &Member| {

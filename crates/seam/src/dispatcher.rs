@@ -28,7 +28,7 @@ pub trait Dispatcher: Send + Sync + 'static {
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>>;
 
     /// The plan for a runner whose idle instances have served `versions`. `None` if there is no
-    /// answer now, as from a node of an older release. Does not retry.
+    /// answer now. Does not retry.
     fn warm_plan(
         &self,
         _runner: RunnerId,

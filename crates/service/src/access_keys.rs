@@ -10,8 +10,8 @@ use bessemer_duties::Owner;
 use bessemer_engine::read_activity::{TokenView, with_times};
 use bessemer_engine::read_security;
 use bessemer_model::{
-    AccessKeyRecord, ClusterVersion, Command, KeyId, Outcome, ProjectId, Rejection, Request, Role,
-    SecurityCommand, TokenId, TokenRecord,
+    AccessKeyRecord, Command, KeyId, Outcome, ProjectId, Rejection, Request, Role, SecurityCommand,
+    TokenId, TokenRecord,
 };
 
 use crate::caller::Caller;
@@ -40,7 +40,7 @@ impl fmt::Debug for MintedAccessKey {
 impl Service {
     /// Creates an access key. A retry with the same idempotency `key` by the same caller returns
     /// the same access key.
-    /// Refuses: `UpgradeRequired`, `KeyMissing`, `OverQuota`; for a retry, `RetryKeyMismatch`, or
+    /// Refuses: `KeyMissing`, `OverQuota`; for a retry, `RetryKeyMismatch`, or
     /// `TokenMissing` if the access key was revoked in between.
     pub async fn create_access_key(
         &self,
@@ -50,7 +50,6 @@ impl Service {
         key: Option<&str>,
     ) -> Result<MintedAccessKey, ServiceError> {
         self.check_role(caller, project, Role::Owner, "create_access_key").await?;
-        self.require_version(Some(project), ClusterVersion::V2).await?;
         let active = self.encryption_key(project).await?;
         let active = active.ok_or(ServiceError::KeyMissing(KeyMissing::NotConfigured))?;
         let id = TokenId::of_access_key(self.groups.number_in(project, self.runtime.random()));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bessemer_duties::TaskToken;
 use bessemer_engine::{Fault, read, read_security};
 use bessemer_model::ids::MESSAGE_SEQ_BITS;
-use bessemer_model::{AttemptId, ClusterVersion, Millis, ProjectId, TokenId, TokenRecord};
+use bessemer_model::{AttemptId, Millis, ProjectId, TokenId, TokenRecord};
 use data_encoding::HEXLOWER;
 
 use crate::audit::cluster;
@@ -186,7 +186,7 @@ impl Service {
     }
 
     /// The caller for a token that came in a report of `attempt`. The log checks that the attempt is
-    /// current, so this asks the leader only if this node does not know it, or lacks version 5.
+    /// current, so this asks the leader only if this node does not know it.
     pub async fn authenticate_reporter(
         &self,
         token: &str,
@@ -196,8 +196,8 @@ impl Service {
         let token = token.ok_or(ServiceError::Unauthorized)?;
         let group = self.group_of_genuine(&token).await?;
         match running_caller(group, attempt).await? {
-            Some(caller) if group.consensus.cluster().version >= ClusterVersion::V5 => Ok(caller),
-            _ => self.authenticate_task(token).await,
+            Some(caller) => Ok(caller),
+            None => self.authenticate_task(token).await,
         }
     }
 

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use bessemer_duties::require_version;
 use bessemer_model::{
     AuditClass, ClusterCommand, ClusterState, ClusterVersion, Command, Millis, NodeId, ProjectId,
-    Rejection, Request,
+    Request,
 };
 use bessemer_seam::health::MemberCheck;
 
@@ -18,7 +19,7 @@ use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::groups::Group;
 use crate::race::all;
-use crate::service::{Freshness, Service};
+use crate::service::Service;
 
 /// Log time is rewound only if it is further ahead than this: healthy clocks differ by up to 500 ms.
 const REWIND_MS_MIN: i64 = 1_000;
@@ -98,20 +99,15 @@ impl Service {
         project: Option<&ProjectId>,
         required: ClusterVersion,
     ) -> Result<(), ServiceError> {
-        let current = || project.map_or_else(|| self.cluster_version(), |own| self.version_of(own));
-        if current() < required {
-            // The upgrade may have been committed through another node a moment ago.
-            match project {
-                Some(own) => self.catch_up_for(own, Freshness::Current).await?,
-                None => self.catch_up_all().await?,
+        let own = project.map(|project| std::slice::from_ref(self.groups.of_project(project)));
+        for group in own.unwrap_or(self.groups.all()) {
+            if group.consensus.cluster().version < required {
+                // Boxed, because every request holds this future and few get here.
+                let (group, timeout) = (&*group.consensus, self.options.patience);
+                Box::pin(require_version(group, &self.runtime, required, timeout)).await?;
             }
         }
-        match current() {
-            current if current < required => {
-                Err(Rejection::UpgradeRequired { required, current }.into())
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// The lowest version of any group, as this node has applied it.
@@ -121,7 +117,7 @@ impl Service {
     }
 
     /// Changes the settings that are given, and returns the current ones. Linearizable.
-    /// Refuses: `UpgradeRequired`, `TimeOutOfRange`.
+    /// Refuses: `TimeOutOfRange`.
     pub async fn configure_cluster(
         &self,
         caller: &Caller,
@@ -144,7 +140,7 @@ impl Service {
     }
 
     /// Sets log time back to this node's wall clock, in each group where it is ahead. Returns the
-    /// largest step. Refuses: `ClockUnconfirmed`, `UpgradeRequired`.
+    /// largest step. Refuses: `ClockUnconfirmed`.
     pub async fn rewind_clock(&self, caller: &Caller) -> Result<Millis, ServiceError> {
         caller.may_operate()?;
         self.catch_up_all().await?;

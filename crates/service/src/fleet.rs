@@ -130,7 +130,7 @@ impl Service {
     }
 
     /// Drains a runner or ends its drain, and returns its state afterwards. For operators.
-    /// Refuses: `RunnerMissing`, `UpgradeRequired`.
+    /// Refuses: `RunnerMissing`.
     pub async fn drain_runner(
         &self,
         caller: &Caller,
@@ -150,7 +150,6 @@ impl Service {
     }
 
     /// Pauses or resumes what `which` selects, and returns what is paused afterwards. For operators.
-    /// Refuses: `UpgradeRequired`.
     pub async fn pause_cluster(
         &self,
         caller: &Caller,

@@ -14,8 +14,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bessemer_model::{
-    ClusterVersion, Command, Failure, Handle, MessageId, Millis, ProjectId, QueueName, Rejection,
-    ScopedAction,
+    Command, Failure, Handle, MessageId, Millis, ProjectId, QueueName, Rejection, ScopedAction,
 };
 use bessemer_seam::BoxFuture;
 
@@ -280,19 +279,12 @@ impl Shared {
                 state.touchable().filter(|(_, kept)| now.saturating_sub(kept.fresh_at) >= old);
             due.map(|(number, kept)| (*number, kept.handle)).collect()
         };
-        // A touch counts as a delivery, but is all that cluster version 1 has.
-        let cluster = self.service.groups.of_project(&self.project).consensus.cluster();
-        let can_extend = cluster.version >= ClusterVersion::V2;
         for some in due.chunks(TOGETHER_MAX) {
             let command = |(_, handle): &(u64, Handle)| {
                 let (queue, message, timeout) =
                     (self.queue.clone(), handle.message, Some(self.timeout));
                 let reservation = handle.reservation.expect("what is held is reserved");
-                if can_extend {
-                    Command::ExtendMessage { queue, message, reservation, timeout }
-                } else {
-                    Command::TouchMessage { queue, message, reservation, timeout }
-                }
+                Command::ExtendMessage { queue, message, reservation, timeout }
             };
             let results = self.service.propose_each(&self.project, some, command).await;
             let mut state = self.lock();

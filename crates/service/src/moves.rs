@@ -4,8 +4,8 @@
 
 use bessemer_engine::read_queue_admin;
 use bessemer_model::{
-    ClusterVersion, Command, MoveId, MoveMode, MoveTask, Outcome, ProjectId, QueueName,
-    RoutingCommand, ScopedAction,
+    Command, MoveId, MoveMode, MoveTask, Outcome, ProjectId, QueueName, RoutingCommand,
+    ScopedAction,
 };
 
 use crate::caller::Caller;
@@ -17,7 +17,6 @@ use crate::service::{Freshness, Service, mismatched};
 pub struct NewMove {
     pub target: Option<QueueName>,
     pub per_second: Option<u32>,
-    /// Below cluster version 3, `All` becomes `Strict`.
     pub mode: MoveMode,
 }
 
@@ -29,16 +28,9 @@ impl Service {
         caller: &Caller,
         project: &ProjectId,
         queue: QueueName,
-        NewMove { target, per_second, mut mode }: NewMove,
+        NewMove { target, per_second, mode }: NewMove,
         key: Option<&str>,
     ) -> Result<MoveTask, ServiceError> {
-        if mode == MoveMode::All && self.version_of(project) < ClusterVersion::V3 {
-            // The upgrade may have been committed through another node.
-            self.catch_up_for(project, Freshness::Current).await?;
-            if self.version_of(project) < ClusterVersion::V3 {
-                mode = MoveMode::Strict;
-            }
-        }
         let command = RoutingCommand::StartMove { queue, target, per_second, mode };
         self.propose_move(caller, project, command, key).await
     }

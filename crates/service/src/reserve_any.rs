@@ -11,8 +11,8 @@ use bessemer_engine::{Fault, read_messages};
 use bessemer_model::limits::RESERVE_QUEUES_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::{
-    ClusterVersion, Command, MessageId, Millis, NotDone, Outcome, ProjectId, QueueCommand,
-    QueueName, Rejection, Request, ReservedOne, ScopedAction,
+    Command, MessageId, Millis, NotDone, Outcome, ProjectId, QueueCommand, QueueName, Rejection,
+    Request, ReservedOne, ScopedAction,
 };
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -52,7 +52,7 @@ impl Service {
     /// interrupt a try, unless that has lasted for the service's patience: then `Unknown`. Elections
     /// and overload do not end the wait.
     /// Refuses: `Unauthorized` once the credential is revoked, `NotDone(ShuttingDown)`,
-    /// `TooManyWaiters`, `ProjectMissing`, `CountOutOfRange`, `UpgradeRequired`; and any `NotDone`
+    /// `TooManyWaiters`, `ProjectMissing`, `CountOutOfRange`; and any `NotDone`
     /// when the wait is over and nobody can confirm that the queues are empty.
     pub async fn reserve_any(
         &self,
@@ -106,7 +106,6 @@ impl Service {
         queues: &[QueueName],
         mut until: Until<'_>,
     ) -> Result<Option<Granted>, ServiceError> {
-        self.require_version(Some(project), ClusterVersion::V2).await?;
         let project_max = self.waiters_max(project).await?;
         let watched = if mutants::on(Mutant::WaitsOnFirstQueue) { &queues[..1] } else { queues };
         let mut tickets = self.waiters.join_several(project, watched, project_max)?;

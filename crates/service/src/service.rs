@@ -9,8 +9,7 @@ use std::time::Duration;
 use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::{encode_request, read};
 use bessemer_model::{
-    AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
-    Request, RetryKey,
+    AttemptId, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection, Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -192,21 +191,15 @@ impl Service {
         caller: &Caller,
         mut request: Request,
     ) -> Result<Outcome, ServiceError> {
-        self.adapt_triggers(&mut request);
         self.attach_traces(caller, &mut request);
         let (project, changes) = (request.project.clone(), audit::changes(&request.command));
         let result = async {
             self.check_still_valid(caller)?;
             self.authorize_command(caller, &project, &request.command).await?;
             let consensus = &self.groups.of_project(&project).consensus;
-            // An upgrade can commit before this is proposed. A command that needs it is audited.
-            let is_audited = !changes.is_empty()
-                && (Box::pin(self.is_at_v2(&project)).await?
-                    || request.command.min_version() >= ClusterVersion::V2);
-            if is_audited || caller.fence().is_some() {
+            if !changes.is_empty() || caller.fence().is_some() {
                 let audit = audit::events(caller, &changes, "ok");
-                let origin = Origin::new(caller.fence(), audit, self.version_of(&project));
-                request.origin = Some(Box::new(origin));
+                request.origin = Some(Box::new(Origin { attempt: caller.fence(), audit }));
             }
             Ok(consensus.propose(request, self.options.patience).await?)
         };
@@ -217,14 +210,6 @@ impl Service {
             Box::pin(self.audit_failure(caller, &project, &changes, error.code())).await;
         }
         result
-    }
-
-    /// Catches up before it says no: the upgrade may have been committed through another node.
-    pub(crate) async fn is_at_v2(&self, project: &ProjectId) -> Result<bool, ServiceError> {
-        if self.version_of(project) < ClusterVersion::V2 {
-            self.catch_up_for(project, Freshness::Current).await?;
-        }
-        Ok(self.version_of(project) >= ClusterVersion::V2)
     }
 
     /// The frozen state of `project`'s group: after a barrier unless `freshness` says otherwise.

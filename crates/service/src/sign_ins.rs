@@ -172,7 +172,7 @@ fn refused(why: String) -> ServiceError {
 
 impl Service {
     /// Stores a sign-in, and returns its token and its expiry.
-    /// Refuses: `Forbidden` for a person without any role; `UpgradeRequired`; `OverQuota`.
+    /// Refuses: `Forbidden` for a person without any role; `OverQuota`.
     pub async fn sign_in(
         &self,
         identity: VerifiedIdentity,

@@ -14,7 +14,7 @@ pub use bessemer_engine::read_stats::{DailyUsage, Point, QueueStats};
 use bessemer_engine::{read, read_queue_admin};
 use bessemer_model::limits::USAGE_DAYS_KEPT;
 use bessemer_model::stats::{StatsRange, TaskTotals, day_of};
-use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, QueueName, Rejection, TextMap};
+use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Rejection, TextMap};
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
@@ -80,20 +80,18 @@ pub struct CodeUsage {
 struct StatsView {
     rows: Arc<dyn KvRead>,
     now: Millis,
-    /// The cluster version has counters.
-    is_counted: bool,
 }
 
 impl Service {
-    /// The queue's settings and statistics, its blocked messages, its tags, and whether the cluster
-    /// version counts its activity. Subscribers' credentials need the right to manage it.
+    /// The queue's settings and statistics, its blocked messages and its tags. Subscribers'
+    /// credentials need the right to manage it.
     pub async fn queue_stats(
         &self,
         caller: &Caller,
         project: &ProjectId,
         queue: &QueueName,
         freshness: Freshness,
-    ) -> Result<(QueueStats, BoundedCount, TextMap, bool), ServiceError> {
+    ) -> Result<(QueueStats, BoundedCount, TextMap), ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
         let view = self.stats_view(project, freshness).await?;
         let found = read_stats::queue(view.rows.as_ref(), project, queue, view.now)?;
@@ -101,7 +99,7 @@ impl Service {
         redact_settings(caller, project, queue, &mut found.settings);
         let annotations = read_queue_admin::queue_annotations(view.rows.as_ref(), project, queue)??;
         let blocked = read_blocked::count(view.rows.as_ref(), project, queue, BLOCKED_COUNTED_MAX)?;
-        Ok((found, blocked, annotations.tags, view.is_counted))
+        Ok((found, blocked, annotations.tags))
     }
 
     /// `queue_stats` for names that this node has just listed. `None` for a queue that is missing.
@@ -110,7 +108,7 @@ impl Service {
         caller: &Caller,
         project: &ProjectId,
         names: &[QueueName],
-    ) -> Result<(Vec<Option<(QueueStats, BoundedCount)>>, bool), ServiceError> {
+    ) -> Result<Vec<Option<(QueueStats, BoundedCount)>>, ServiceError> {
         caller.may_read_some(project, Freshness::Stale)?;
         let view = self.stats_view(project, Freshness::Stale).await?;
         let mut queues = Vec::with_capacity(names.len());
@@ -124,10 +122,10 @@ impl Service {
                 read_blocked::count(view.rows.as_ref(), project, name, BLOCKED_COUNTED_MAX)?;
             queues.push(found.map(|found| (found, blocked)));
         }
-        Ok((queues, view.is_counted))
+        Ok(queues)
     }
 
-    /// The time of the read, and the queue's history. Needs cluster version 3.
+    /// The time of the read, and the queue's history.
     pub async fn queue_history(
         &self,
         caller: &Caller,
@@ -137,12 +135,12 @@ impl Service {
         freshness: Freshness,
     ) -> Result<(Millis, QueueHistory), ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let found = read_activity::queue_history(rows.as_ref(), project, queue, range, now)?;
         Ok((now, found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?))
     }
 
-    /// The time of the read, and who polled the queue. Needs cluster version 3. A scoped caller
+    /// The time of the read, and who polled the queue. A scoped caller
     /// without `read:*` gets no ids, names or addresses.
     pub async fn queue_consumers(
         &self,
@@ -152,7 +150,7 @@ impl Service {
         freshness: Freshness,
     ) -> Result<(Millis, Consumers), ServiceError> {
         caller.may_read_named(project, queue.as_str(), freshness)?;
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let found = read_activity::consumers(rows.as_ref(), project, queue)?;
         let mut found = found.ok_or_else(|| Rejection::QueueMissing { queue: queue.clone() })?;
         if caller.may_read(project, freshness).is_err() {
@@ -173,7 +171,7 @@ impl Service {
         freshness: Freshness,
     ) -> Result<ProjectHistory, ServiceError> {
         caller.may_read(project, freshness)?;
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let current = read_stats::project(rows.as_ref(), project)?;
         let current = current.ok_or_else(|| project_missing(project))?;
         let points = read_stats::points(rows.as_ref(), project, range, now)?;
@@ -192,7 +190,7 @@ impl Service {
             Some(code) => caller.may_read_named(project, code.as_str(), freshness)?,
             None => caller.may_read_some(project, freshness)?,
         }
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let today = day_of(now);
         let to = query.to.unwrap_or(today).min(today);
         let from = query.from.unwrap_or_else(|| first_of(USAGE_DAYS_DEFAULT, to));
@@ -240,7 +238,7 @@ impl Service {
     ) -> Result<CodeUsage, ServiceError> {
         let name = code.as_str();
         caller.may_read_named(project, name, freshness)?;
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let Some(stats) = read_stats::code(rows.as_ref(), project, code, now)? else {
             return Err(Rejection::CodeMissing { code: name.into() }.into());
         };
@@ -263,10 +261,7 @@ impl Service {
         freshness: Freshness,
     ) -> Result<CodeSums, ServiceError> {
         caller.may_read_some(project, freshness)?;
-        let StatsView { rows, now, .. } = self.stats_view(project, freshness).await?;
-        if days == 0 {
-            self.require_version(Some(project), ClusterVersion::V4).await?;
-        }
+        let StatsView { rows, now } = self.stats_view(project, freshness).await?;
         let id = project.clone();
         let read = move || read_outcomes::code_sums(rows.as_ref(), &id, days, now);
         let mut found = self.paced(project, read).await??;
@@ -284,7 +279,7 @@ impl Service {
         let group = read::group(rows.as_ref())?;
         let clock = Millis(self.runtime.wall_ms());
         let now = clock.clamp(group.log_time, group.log_time.after(CLOCK_LEAD_MAX));
-        Ok(StatsView { rows, now, is_counted: group.cluster_version >= ClusterVersion::V2.0 })
+        Ok(StatsView { rows, now })
     }
 }
 

@@ -9,10 +9,9 @@ use std::collections::BTreeSet;
 use bessemer_engine::read;
 use bessemer_model::limits::{DOWNSTREAM_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::message::shortened;
-use bessemer_model::push::{Destination, Subscriber, SubscribersPatch, WebhookId};
+use bessemer_model::push::{Destination, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    AuditClass, ClusterVersion, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection,
-    ScopedAction,
+    AuditClass, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection, ScopedAction,
 };
 
 use crate::audit::Change;
@@ -63,7 +62,6 @@ impl Service {
         patch: &mut QueuePatch,
     ) -> Result<(), ServiceError> {
         caller.may_do(ScopedAction::Manage, project, queue.as_str())?;
-        self.require_version(Some(project), ClusterVersion::V2).await?;
         if let Some(SubscribersPatch::Add(given) | SubscribersPatch::Replace(given)) =
             patch.push.as_mut().and_then(|push| push.subscribers.as_mut())
         {
@@ -74,13 +72,6 @@ impl Service {
             }
             for subscriber in given {
                 subscriber.local = self.resolve(project, subscriber).await?;
-                // Version 2 has no other form, and must accept the settings that it shows.
-                if subscriber.webhook_id == Some(WebhookId::MessageId) {
-                    match self.require_version(Some(project), ClusterVersion::V3).await {
-                        Err(ServiceError::Rejected(_)) => subscriber.webhook_id = None,
-                        result => result?,
-                    }
-                }
             }
         }
         let subscribers = patch.push.iter().flat_map(|push| push.given());

@@ -3,8 +3,8 @@
 use bessemer_engine::read_activity::{TokenView, with_times};
 use bessemer_engine::{read, read_security};
 use bessemer_model::{
-    ClusterVersion, Command, Millis, NotDone, Outcome, Permissions, ProjectId, Rejection, Request,
-    Role, TokenId, TokenRecord,
+    Command, Millis, NotDone, Outcome, Permissions, ProjectId, Rejection, Request, Role, TokenId,
+    TokenRecord,
 };
 
 use crate::authorize::Secret;
@@ -75,12 +75,7 @@ impl Service {
         command: fn(TokenRecord) -> Command,
     ) -> Result<Secret, ServiceError> {
         let secret = match key {
-            Some(key) => {
-                let stored = self.secret_of_key(project, key, id).await?;
-                // A node of version 1 may answer the retry, and knows only that derivation.
-                let version = self.groups.of_project(project).consensus.cluster().version;
-                if version >= ClusterVersion::V2 { self.bind(caller, &stored) } else { stored }
-            }
+            Some(key) => self.bind(caller, &self.secret_of_key(project, key, id).await?),
             None => self.mint_secret(id),
         };
         let id =
@@ -103,17 +98,17 @@ impl Service {
         key: &str,
         id: TokenId,
     ) -> Result<Secret, ServiceError> {
-        let unbound = self.secret_of_key(project, key, id.clone()).await?;
-        let bound = self.bind(caller, &unbound);
+        let bound = self.bind(caller, &self.secret_of_key(project, key, id.clone()).await?);
         let view = self.view(project, Freshness::Current).await?;
         let record = match read::find_token(view.as_ref(), &id)? {
             Some((_, record)) => Some(record),
             None => read_security::operator(view.as_ref(), &id)?,
         };
-        // It was revoked, so no secret works.
-        let Some(record) = record else { return Ok(bound) };
-        let found = [bound, unbound].into_iter().find(|secret| secret.hash() == record.secret_hash);
-        Ok(found.ok_or(Rejection::RetryKeyMismatch)?)
+        // Without a record it was revoked, so no secret works.
+        match record.is_none_or(|record| bound.hash() == record.secret_hash) {
+            true => Ok(bound),
+            false => Err(Rejection::RetryKeyMismatch.into()),
+        }
     }
 
     /// All inputs of `secret_of_key` are in the log. With the caller's token mixed in, a copy of the

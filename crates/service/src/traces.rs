@@ -11,8 +11,8 @@ use bessemer_duties::{SpanPhase, span_id};
 use bessemer_engine::read_traces::{self, TracedTask};
 use bessemer_model::work::{End, TaskState};
 use bessemer_model::{
-    AttemptId, ClusterVersion, CodeName, Command, Effect, MessageId, Millis, PoolName, ProjectId,
-    Request, RunnerId, TraceContext,
+    AttemptId, CodeName, Command, Effect, MessageId, Millis, PoolName, ProjectId, Request,
+    RunnerId, TraceContext,
 };
 use bessemer_seam::consensus::{Consensus, EffectStream, Effects};
 
@@ -109,21 +109,11 @@ impl Service {
         }
     }
 
-    /// Gives the caller's trace context to the messages and tasks that have none. Cluster version 1
-    /// cannot store any. This does not wait to catch up, which would reorder a producer's posts.
+    /// Gives the caller's trace context to the messages and tasks that have none.
     pub(crate) fn attach_traces(&self, caller: &Caller, request: &mut Request) {
-        let mut has_any = false;
         request.command.for_each_trace(&mut |slot| {
             *slot = slot.take().or_else(|| caller.trace.clone());
-            has_any |= slot.is_some();
         });
-        // A command that needs version 2 anyway is refused, or waits for this node to catch up.
-        if has_any
-            && self.version_of(&request.project) < ClusterVersion::V2
-            && without_traces(request, |plain| plain.command.min_version()) < ClusterVersion::V2
-        {
-            request.command.for_each_trace(&mut |slot| *slot = None);
-        }
     }
 }
 

@@ -18,7 +18,7 @@ pub struct OperationOptions {
     /// The HTTP status is 201 instead of 200.
     #[prost(bool, tag = "6")]
     pub creates: bool,
-    /// The lowest cluster version that supports it; 0 for any.
+    /// The lowest cluster version that supports it; 0 for the oldest one that a node serves.
     #[prost(uint32, tag = "7")]
     pub cluster_version: u32,
     /// The field that is the whole JSON body, instead of the request.
@@ -28,6 +28,10 @@ pub struct OperationOptions {
     /// in the path nor skipped are query parameters.
     #[prost(bool, tag = "9")]
     pub raw: bool,
+    /// A node also responds below the oldest version that it serves, because an operator may need this
+    /// operation to upgrade the cluster.
+    #[prost(bool, tag = "10")]
+    pub any_version: bool,
 }
 /// Nested message and enum types in `OperationOptions`.
 pub mod operation_options {
@@ -292,14 +296,15 @@ pub struct Token {
     /// The permissions of a scoped token.
     #[prost(string, repeated, tag = "6")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// When it was created. Only in lists, and absent if that was before cluster version 3.
+    /// When it was created. Only in lists, and absent if the release that created it did not record
+    /// that.
     #[prost(uint64, optional, tag = "7")]
     pub created_at_ms: ::core::option::Option<u64>,
     /// When a node last accepted it. It can lag by 30 seconds. Only in lists.
     #[prost(uint64, optional, tag = "8")]
     pub last_used_at_ms: ::core::option::Option<u64>,
-    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later upgrade to
-    /// cluster version 3. Before that upgrade both are absent, and its use is unknown.
+    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later time at
+    /// which the cluster began to record uses.
     #[prost(uint64, optional, tag = "9")]
     pub unused_since_ms: ::core::option::Option<u64>,
 }
@@ -321,7 +326,6 @@ pub struct CreateTokenRequest {
     pub idempotency_key: ::prost::alloc::string::String,
     /// Makes a scoped token, which has these permissions and no role: up to 64 of `ACTION:PATTERN`,
     /// such as `post:orders-*`. The actions are post, consume, invoke, read, deploy and manage.
-    /// Requires cluster version 2.
     #[prost(string, repeated, tag = "6")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -668,14 +672,15 @@ pub struct AccessKey {
     /// The project's 12-digit account number, as in queue URLs and ARNs.
     #[prost(string, tag = "7")]
     pub account: ::prost::alloc::string::String,
-    /// When it was created. Only in lists, and absent if that was before cluster version 3.
+    /// When it was created. Only in lists, and absent if the release that created it did not record
+    /// that.
     #[prost(uint64, optional, tag = "8")]
     pub created_at_ms: ::core::option::Option<u64>,
     /// When a node last accepted it. It can lag by 30 seconds. Only in lists.
     #[prost(uint64, optional, tag = "9")]
     pub last_used_at_ms: ::core::option::Option<u64>,
-    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later upgrade to
-    /// cluster version 3. Before that upgrade both are absent, and its use is unknown.
+    /// Set instead of `last_used_at_ms` if no use is recorded: its creation, or the later time at
+    /// which the cluster began to record uses.
     #[prost(uint64, optional, tag = "10")]
     pub unused_since_ms: ::core::option::Option<u64>,
 }
@@ -924,8 +929,7 @@ pub struct ListApplicationsRequest {
 pub struct ListApplicationsResponse {
     #[prost(message, repeated, tag = "1")]
     pub applications: ::prost::alloc::vec::Vec<Application>,
-    /// The cluster version that applies to this project, which decides what a deploy may use. Nodes
-    /// of 0.4.0 and older omit it.
+    /// The cluster version that applies to this project, which decides what a deploy may use.
     #[prost(uint32, tag = "130")]
     pub cluster_version: u32,
 }
@@ -963,10 +967,10 @@ pub struct UpdateApplicationRequest {
     #[prost(string, tag = "10")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// A digest of what a worker registered, up to 64 bytes. It becomes the last of the application's
-    /// `registrations`. Requires cluster version 4.
+    /// `registrations`.
     #[prost(string, tag = "11")]
     pub registration: ::prost::alloc::string::String,
-    /// Writes the history entry of this lock. Requires cluster version 4.
+    /// Writes the history entry of this lock.
     #[prost(message, optional, tag = "85")]
     pub deployment: ::core::option::Option<DeploymentReport>,
 }
@@ -1031,7 +1035,7 @@ pub struct DeploymentReport {
     /// It is a registration by `bessemer worker`.
     #[prost(bool, tag = "5")]
     pub worker: bool,
-    /// With `worker`: the name of its version. Recorded from cluster version 5.
+    /// With `worker`: the name of its version.
     #[prost(string, tag = "160")]
     pub version: ::prost::alloc::string::String,
 }
@@ -1082,7 +1086,7 @@ pub struct Deployment {
     /// Errors and timeouts, counted in the same way, including those that were retried.
     #[prost(uint64, tag = "14")]
     pub tasks_failed: u64,
-    /// The version of the workers that it introduced. Recorded from cluster version 5.
+    /// The version of the workers that it introduced.
     #[prost(string, tag = "160")]
     pub version: ::prost::alloc::string::String,
     /// Whether that version is paused.
@@ -1276,19 +1280,18 @@ pub enum AttentionKind {
     NoWorker = 15,
     /// `count` tasks of the code package `subject` failed or timed out in the last 24 hours, and have
     /// not been retried. ListTasks finds them with `not_retried`. `task`, `error` and `age_ms` are
-    /// those of the newest. Requires cluster version 4.
+    /// those of the newest.
     TasksFailed = 16,
     /// The schedule `subject` has skipped `count` runs because `task` has not ended. `age_ms` is the
-    /// time since the last of them. Requires cluster version 4.
+    /// time since the last of them.
     ScheduleSkipped = 17,
     /// The outbox `subject` holds `count` committed jobs that were refused. `error` is the reason for
-    /// one of them. Requires cluster version 5.
+    /// one of them.
     OutboxRefused = 18,
     /// The oldest of the `count` unsent jobs of the outbox `subject` has waited 5 minutes or more.
-    /// Requires cluster version 5.
     OutboxWaiting = 19,
     /// In the last hour, a history quota deleted tasks of the function `subject` before the retention
-    /// that it has chosen. `age_ms` is how old they were. Requires cluster version 5.
+    /// that it has chosen. `age_ms` is how old they were.
     RetentionCut = 20,
 }
 impl AttentionKind {
@@ -1538,7 +1541,7 @@ pub struct ClusterStatus {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeSettingsComparison {
-    /// Ids of the compared nodes. Lacks members that are unreachable, or run 0.2.0 or older.
+    /// Ids of the compared nodes. Lacks members that are unreachable.
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<u64>,
     /// In ascending order of key.
@@ -2122,7 +2125,7 @@ pub struct CodeSettings {
     /// Maximum number of tasks running at once, at least 1. Default: unlimited.
     #[prost(uint32, optional, tag = "6")]
     pub concurrency_max: ::core::option::Option<u32>,
-    /// How many times a failed task is retried, 0 to 100 (10 before cluster version 3). Default 0.
+    /// How many times a failed task is retried, 0 to 100. Default 0.
     #[prost(uint32, tag = "7")]
     pub retries: u32,
     /// Delay before each retry, 0 to 604,800,000 (7 days). Default 0.
@@ -2136,29 +2139,28 @@ pub struct CodeSettings {
     #[prost(bool, tag = "11")]
     pub reuse: bool,
     /// Name of the operator-defined stack that provides the root file system or image, such as
-    /// `ruby-2.1`. Requires cluster version 2.
+    /// `ruby-2.1`.
     #[prost(string, tag = "12")]
     pub stack: ::prost::alloc::string::String,
-    /// Lets tasks write to the root file system of their container. Requires cluster version 2.
+    /// Lets tasks write to the root file system of their container.
     #[prost(bool, tag = "13")]
     pub writable_root: bool,
-    /// Names of up to 32 secrets of the project, which tasks get as environment variables. Requires
-    /// cluster version 2.
+    /// Names of up to 32 secrets of the project, which tasks get as environment variables.
     #[prost(string, repeated, tag = "14")]
     pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Up to 64 permissions of its tasks' tokens, as `ACTION:PATTERN`. The uploader must have each of
-    /// them. Requires cluster version 2.
+    /// them.
     #[prost(string, repeated, tag = "15")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Gets the result of each task that completes. Requires cluster version 2.
+    /// Gets the result of each task that completes.
     #[prost(message, optional, tag = "16")]
     pub on_success: ::core::option::Option<TaskDestination>,
-    /// Gets the payload of each task that fails and is not retried. Requires cluster version 2.
+    /// Gets the payload of each task that fails and is not retried.
     #[prost(message, optional, tag = "17")]
     pub on_failure: ::core::option::Option<TaskDestination>,
     /// Keeps the process alive, and gives it tasks through the AWS Lambda Runtime API. Without
     /// `command`, `file_name` and `handler`, the package's `bootstrap` runs, or else the image's
-    /// default command. Requires cluster version 3.
+    /// default command.
     #[prost(bool, tag = "18")]
     pub warm: bool,
     /// The function to call for each task, as `module.function`, up to 256 bytes. Implies `warm`.
@@ -2170,54 +2172,51 @@ pub struct CodeSettings {
     #[prost(uint32, tag = "20")]
     pub warm_min: u32,
     /// Enables exponential backoff with jitter: the delay starts at `retry_delay_ms` (1 second if that
-    /// is 0) and doubles up to this, at most 7 days. Default 0: off. Requires cluster version 3.
+    /// is 0) and doubles up to this, at most 7 days. Default 0: off.
     #[prost(uint64, tag = "21")]
     pub retry_delay_max_ms: u64,
     /// Runner pool of tasks whose trigger names none, 1 to 64 bytes. A scoped token needs
-    /// `invoke:pool:NAME` to set it. Default `default`. Requires cluster version 3.
+    /// `invoke:pool:NAME` to set it. Default `default`.
     #[prost(string, tag = "22")]
     pub pool: ::prost::alloc::string::String,
     /// Timeout of tasks whose trigger has none, from 1,000 to the quota `run_time_ms_max`. Default 1
-    /// hour, or the quota if that is lower. Requires cluster version 3.
+    /// hour, or the quota if that is lower.
     #[prost(uint64, optional, tag = "23")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Memory limit of each task in MiB, 16 to 67,108,864. A task waits for a runner that has this
-    /// much left. Default: the limit of the pool or runner. Requires cluster version 3.
+    /// much left. Default: the limit of the pool or runner.
     #[prost(uint32, optional, tag = "24")]
     pub memory_mib: ::core::option::Option<u32>,
     /// Gives each instance or process a private `/tmp`, and makes the built-in loaders end Node
-    /// handlers and encode Python's named tuples as AWS Lambda does. Requires cluster version 4.
+    /// handlers and encode Python's named tuples as AWS Lambda does.
     #[prost(bool, tag = "25")]
     pub lambda_compat: bool,
     /// Its tasks run only on the project's workers (`bessemer worker`) that have a function of this
-    /// name. It implies `warm`, and excludes a zip, `image`, `stack` and `command`. Requires cluster
-    /// version 4.
+    /// name. It implies `warm`, and excludes a zip, `image`, `stack` and `command`.
     #[prost(bool, tag = "30")]
     pub on_workers: bool,
-    /// A task whose attempt is lost after it may have started fails instead of running again. Requires
-    /// cluster version 4.
+    /// A task whose attempt is lost after it may have started fails instead of running again.
     #[prost(bool, tag = "31")]
     pub at_most_once: bool,
     /// The code package that gets a task when one of these ends for good without an answer from its
-    /// handler: it timed out, crashed, was lost, was cancelled or expired. Requires cluster version 4.
+    /// handler: it timed out, crashed, was lost, was cancelled or expired.
     #[prost(string, tag = "32")]
     pub on_abort: ::prost::alloc::string::String,
-    /// Tasks that one instance runs at once, 1 to 1000. They use one slot, and are not isolated from each
-    /// other. Default: 1, or a worker's `--threads`. Requires `warm`, and cluster version 4.
+    /// Tasks that one instance runs at once, 1 to 1000. They use one slot, and are not isolated from
+    /// each other. Default: 1, or a worker's `--threads`. Requires `warm`.
     #[prost(uint32, optional, tag = "33")]
     pub instance_concurrency: ::core::option::Option<u32>,
     /// With `latest`, a task runs the revision that is the newest when it starts. Turning it on moves
-    /// existing tasks, as MoveWaitingTasks does, and requires cluster version 4. Default `pinned`,
-    /// which responses omit.
+    /// existing tasks, as MoveWaitingTasks does. Default `pinned`, which responses omit.
     #[prost(enumeration = "RevisionPolicy", tag = "80")]
     pub revision_policy: i32,
-    /// `x86_64` or `aarch64`: only runners with this CPU get its tasks. `bessemer deploy` sets it if it
-    /// installs native dependencies. Workers ignore it. Default: any. Requires cluster version 4.
+    /// `x86_64` or `aarch64`: only runners with this CPU get its tasks. `bessemer deploy` sets it if
+    /// it installs native dependencies. Workers ignore it. Default: any.
     #[prost(string, tag = "120")]
     pub architecture: ::prost::alloc::string::String,
     /// How long its tasks keep running after their worker or runner has lost its lease, up to 24
     /// hours. The cluster waits as long before it treats them as lost. Default: the worker's
-    /// `--disconnect-grace-secs`, or 0. Requires cluster version 5.
+    /// `--disconnect-grace-secs`, or 0.
     #[prost(uint64, optional, tag = "130")]
     pub disconnect_grace_ms: ::core::option::Option<u64>,
 }
@@ -2327,22 +2326,21 @@ pub struct PutCodeRequest {
     #[prost(string, repeated, tag = "7")]
     pub drop_settings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Uses the zip archive of this code package of the project, instead of `package`. The caller must
-    /// be allowed to read it. Its settings are not copied. Requires cluster version 3.
+    /// be allowed to read it. Its settings are not copied.
     #[prost(string, tag = "8")]
     pub package_from: ::prost::alloc::string::String,
     /// With `package_from`: the revision that has the archive. Default (0): the newest.
     #[prost(uint32, tag = "9")]
     pub package_from_revision: u32,
     /// The git commit that the revision was built from: up to 64 letters, digits, `.`, `_` and `-`.
-    /// `keep_settings` does not keep it. Requires cluster version 3.
+    /// `keep_settings` does not keep it.
     #[prost(string, tag = "10")]
     pub git_commit: ::prost::alloc::string::String,
-    /// Changes limits together with the upload. Omitted rate and key limits are always kept. Requires
-    /// cluster version 3.
+    /// Changes limits together with the upload. Omitted rate and key limits are always kept.
     #[prost(message, optional, tag = "40")]
     pub limits: ::core::option::Option<CodeLimits>,
     /// Also moves waiting tasks to the new revision, as MoveWaitingTasks does and with its
-    /// permissions. Requires cluster version 4.
+    /// permissions.
     #[prost(bool, tag = "81")]
     pub move_waiting: bool,
 }
@@ -2379,7 +2377,7 @@ pub struct RollbackCodeRequest {
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// Also moves waiting tasks to the new revision, as MoveWaitingTasks does and with its
-    /// permissions. Requires cluster version 4.
+    /// permissions.
     #[prost(bool, tag = "81")]
     pub move_waiting: bool,
 }
@@ -2617,8 +2615,7 @@ pub struct CodeLimits {
     #[prost(uint32, optional, tag = "6")]
     pub key_burst: ::core::option::Option<u32>,
     /// Name of a shared limit that applies beside these; `none` removes it. A scoped token needs
-    /// `deploy` for that name. This field and the following ones require cluster version 5, and
-    /// rollbacks keep them.
+    /// `deploy` for that name. Rollbacks keep this field and the following ones.
     #[prost(string, optional, tag = "150")]
     pub limit: ::core::option::Option<::prost::alloc::string::String>,
     /// Submits are refused while the code package has this many unfinished tasks; 0 removes the limit.
@@ -2679,8 +2676,8 @@ pub struct CodeKey {
     /// Number of tasks assigned to a runner.
     #[prost(uint64, tag = "3")]
     pub running: u64,
-    /// The limit that holds back its waiting tasks, if any: `key_concurrency` or `key_rate`. From
-    /// cluster version 5 also `paused`, or `backoff` for a pause that a task asked for.
+    /// The limit that holds back its waiting tasks, if any: `key_concurrency`, `key_rate`, `paused`,
+    /// or `backoff` for a pause that a task asked for.
     #[prost(string, tag = "4")]
     pub limited_by: ::prost::alloc::string::String,
     /// `limited_by` is about the key under the code package's shared limit.
@@ -3208,11 +3205,11 @@ pub struct Subscriber {
     /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
     #[prost(string, optional, tag = "6")]
     pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
-    /// A 202 response completes the delivery, without an acknowledgement. Needs cluster version 3.
+    /// A 202 response completes the delivery, without an acknowledgement.
     #[prost(bool, tag = "7")]
     pub delivered_on_202: bool,
     /// The form of the `webhook-id` header. If it is omitted, a subscriber with a known name keeps its
-    /// form, and a new one gets `unique` from cluster version 3. A response omits `unique`.
+    /// form, and a new one gets `unique`. A response omits `unique`.
     #[prost(enumeration = "WebhookId", tag = "8")]
     pub webhook_id: i32,
 }
@@ -3532,7 +3529,7 @@ pub mod list_queues_response {
         /// As in `Queue`. Only with `counts`.
         #[prost(uint64, optional, tag = "6")]
         pub oldest_age_ms: ::core::option::Option<u64>,
-        /// Only with `counts`, and from cluster version 2.
+        /// Only with `counts`.
         #[prost(message, optional, tag = "7")]
         pub activity: ::core::option::Option<super::QueueActivity>,
         /// Only with `counts`.
@@ -3580,8 +3577,7 @@ pub struct QueuePatch {
     /// Replaces all alerts.
     #[prost(message, optional, tag = "9")]
     pub replace_alerts: ::core::option::Option<AlertRules>,
-    /// Every message needs an ordering key. Cannot be changed later. This and the following settings
-    /// need cluster version 2.
+    /// Every message needs an ordering key. Cannot be changed later.
     #[prost(bool, optional, tag = "10")]
     pub fifo: ::core::option::Option<bool>,
     /// A message without a deduplication id gets the SHA-256 of its body. Only for a FIFO queue.
@@ -3612,7 +3608,7 @@ pub struct QueuePatch {
     pub remove_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// A message that was released or timed out goes behind the ready messages of its priority, not
     /// back to its position. The order within an ordering key holds. An SQS receive from a FIFO queue
-    /// always has this effect. No effect on a push queue. Needs cluster version 3.
+    /// always has this effect. No effect on a push queue.
     #[prost(bool, optional, tag = "18")]
     pub rotate_returned: ::core::option::Option<bool>,
     #[prost(oneof = "queue_patch::DeadLetterChange", tags = "3, 4")]
@@ -3698,8 +3694,7 @@ pub struct QueueWorker {
     /// or 1 hour.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event. Needs
-    /// cluster version 3.
+    /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event.
     #[prost(uint32, optional, tag = "4")]
     pub batch: ::core::option::Option<u32>,
 }
@@ -3789,10 +3784,10 @@ pub struct Queue {
     pub blocked_partial: bool,
     /// How long the oldest message that waits for a consumer or subscriber has been available.
     /// Messages that are reserved, delayed, buried, being pushed or in a push retry delay do not wait.
-    /// Absent if there is none, or if it was posted at cluster version 1. Returned only by GetQueue.
+    /// Absent if there is none, or if it has no `posted_at_ms`. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "15")]
     pub oldest_age_ms: ::core::option::Option<u64>,
-    /// Returned only by GetQueue, and from cluster version 2.
+    /// Returned only by GetQueue.
     #[prost(message, optional, tag = "16")]
     pub activity: ::core::option::Option<QueueActivity>,
 }
@@ -3869,7 +3864,7 @@ pub struct NewMessage {
     #[prost(string, optional, tag = "4")]
     pub ordering_key: ::core::option::Option<::prost::alloc::string::String>,
     /// Up to 32 attributes by name, with up to 65,536 bytes in total. A name has 1 to 256 letters,
-    /// digits, underscores, hyphens and dots. Letters outside ASCII need cluster version 3.
+    /// digits, underscores, hyphens and dots.
     #[prost(btree_map = "string, message", tag = "5")]
     pub attributes: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -3882,14 +3877,12 @@ pub struct NewMessage {
         ::prost::alloc::string::String,
     >,
     /// W3C trace context of this message. Default: the request's `traceparent` header or metadata.
-    /// Ignored at cluster version 1.
     #[prost(string, tag = "7")]
     pub traceparent: ::prost::alloc::string::String,
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
     #[prost(string, tag = "8")]
     pub tracestate: ::prost::alloc::string::String,
-    /// Lower numbers are delivered first. Default 1,024. This and the following fields need cluster
-    /// version 2.
+    /// Lower numbers are delivered first. Default 1,024.
     #[prost(uint32, optional, tag = "9")]
     pub priority: ::core::option::Option<u32>,
     /// For 5 minutes after the first message with this id, another one in this queue is not stored,
@@ -3927,7 +3920,7 @@ pub struct MessageMetadata {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// When the message was posted. Absent if that was at cluster version 1.
+    /// When the message was posted. Absent if the release that stored it did not record that.
     #[prost(uint64, optional, tag = "3")]
     pub posted_at_ms: ::core::option::Option<u64>,
     /// When it was first reserved or pushed, since its post or its last redrive.
@@ -4301,8 +4294,8 @@ pub struct RedriveRequest {
     /// `next` of the previous response. Not allowed with `ids`.
     #[prost(string, tag = "6")]
     pub cursor: ::prost::alloc::string::String,
-    /// Only the dead letters of this queue. A response may then have `next` but no messages. Not allowed
-    /// with `ids`. Over gRPC, a node of release 0.2.0 ignores it.
+    /// Only the dead letters of this queue. A response may then have `next` but no messages. Not
+    /// allowed with `ids`.
     #[prost(string, optional, tag = "7")]
     pub source: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -5279,7 +5272,7 @@ pub struct CountDeadLettersResponse {
     /// By name.
     #[prost(message, repeated, tag = "1")]
     pub sources: ::prost::alloc::vec::Vec<DeadLetterSource>,
-    /// Messages that were posted directly, or dead-lettered at cluster version 1.
+    /// Messages that were posted directly, or whose source was not recorded.
     #[prost(uint64, tag = "2")]
     pub without_source: u64,
     /// Messages that this response counts.
@@ -5327,8 +5320,8 @@ pub struct MoveTask {
     /// Messages that it could not move. They are still in the queue.
     #[prost(message, repeated, tag = "10")]
     pub skipped: ::prost::alloc::vec::Vec<MoveSkipped>,
-    /// It was started through SQS or at cluster version 2. It leaves reserved and buried messages without
-    /// counting them, and fails at any other that it cannot move.
+    /// A move task that SQS starts is strict. It leaves reserved and buried messages without counting
+    /// them, and fails at any other that it cannot move.
     #[prost(bool, tag = "11")]
     pub strict: bool,
     /// Why it failed.
@@ -5342,7 +5335,7 @@ pub struct StartMoveRequest {
     /// The dead letter or error queue.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
-    /// Only the dead letters of this queue. Needs cluster version 3.
+    /// Only the dead letters of this queue.
     #[prost(string, optional, tag = "3")]
     pub source: ::core::option::Option<::prost::alloc::string::String>,
     /// An existing queue that gets the messages. Default: the source queue of each.
@@ -6313,14 +6306,13 @@ pub struct RunnerInfo {
     /// Whether it is drained. A drain stays in force while the runner is stopped or lost.
     #[prost(bool, tag = "6")]
     pub drained: bool,
-    /// Version of its program. Absent for a runner that does not report it, and at cluster version 1.
+    /// Version of its program.
     #[prost(string, optional, tag = "7")]
     pub program_version: ::core::option::Option<::prost::alloc::string::String>,
-    /// Time since it last renewed its lease: up to a second with tasks, and five when idle. Absent at
-    /// cluster version 1.
+    /// Time since it last renewed its lease: up to a second with tasks, and five when idle.
     #[prost(uint64, optional, tag = "8")]
     pub last_contact_ms: ::core::option::Option<u64>,
-    /// Memory that it offers to tasks that declare theirs, in MiB. Recorded from cluster version 3.
+    /// Memory that it offers to tasks that declare theirs, in MiB.
     #[prost(uint64, tag = "9")]
     pub memory_mib: u64,
     /// Memory that its tasks declare, in MiB.
@@ -6329,15 +6321,13 @@ pub struct RunnerInfo {
     /// Tasks that it holds in addition to `used`, because they share slots.
     #[prost(uint32, tag = "11")]
     pub extra_tasks: u32,
-    /// Its CPU: `x86_64`, `aarch64` or `other`. Recorded from cluster version 4. A runner that reports
-    /// none counts as `x86_64`.
+    /// Its CPU: `x86_64`, `aarch64` or `other`. A runner that reports none counts as `x86_64`.
     #[prost(string, tag = "120")]
     pub architecture: ::prost::alloc::string::String,
     /// A worker's application. Absent if `version` is.
     #[prost(string, tag = "160")]
     pub application: ::prost::alloc::string::String,
-    /// The version of a worker's code. Absent for a worker of release 0.4.0, and below cluster version
-    /// 5. A worker is `drained` while its version is paused.
+    /// The version of a worker's code. A worker is `drained` while its version is paused.
     #[prost(string, tag = "161")]
     pub version: ::prost::alloc::string::String,
     /// Tasks that each process of a worker runs at once, unless a function sets its own number.
@@ -6454,7 +6444,7 @@ pub struct GetTaskHistoryRequest {
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
-/// It has only the tasks that ended at cluster version 5 or later.
+/// It omits the tasks that ended before the cluster had this index.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskHistory {
     /// The functions with finished tasks that the caller may read, deleted ones included. At most 2,000.
@@ -6879,7 +6869,7 @@ pub struct ListStepsResponse {
     /// Set if more may follow: send it as `previous`.
     #[prost(string, optional, tag = "3")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
-    /// True if SaveStep accepts `run_ms`, which it does from cluster version 5.
+    /// Always true. The SDKs of 0.5.0 send `run_ms` only if it is.
     #[prost(bool, tag = "4")]
     pub accepts_run_ms: bool,
 }
@@ -6898,8 +6888,7 @@ pub struct SaveStepRequest {
     /// Not needed, because `name` identifies the request.
     #[prost(string, tag = "5")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// How long the step's function ran, up to 366 days. Requires cluster version 5, so send it only
-    /// if ListSteps returned `accepts_run_ms`.
+    /// How long the step's function ran, up to 366 days.
     #[prost(uint64, optional, tag = "6")]
     pub run_ms: ::core::option::Option<u64>,
 }
@@ -7019,8 +7008,8 @@ pub struct NewTask {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 1 MiB. In a schedule, or before
-    /// cluster version 4, up to 64 KiB.
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 1 MiB. In a schedule, up to 64
+    /// KiB.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: ::prost::bytes::Bytes,
     /// Tasks with a higher priority start first. Default: the code package's priority.
@@ -7030,7 +7019,7 @@ pub struct NewTask {
     /// else 1 hour, or the quota if that is lower.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before the task may start, up to 366 days (7 before cluster version 4). Default 0.
+    /// Delay before the task may start, up to 366 days. Default 0.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
     /// Runner pool, 1 to 64 bytes. Default: the code package's, or `default`.
@@ -7039,8 +7028,8 @@ pub struct NewTask {
     /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, tag = "7")]
     pub label: ::prost::alloc::string::String,
-    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata.
-    /// Ignored at cluster version 1. Not allowed in a schedule.
+    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata. Not
+    /// allowed in a schedule.
     #[prost(string, tag = "8")]
     pub traceparent: ::prost::alloc::string::String,
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
@@ -7048,7 +7037,7 @@ pub struct NewTask {
     pub tracestate: ::prost::alloc::string::String,
     /// While a task of the same code package with this value is unfinished, including its retries,
     /// that task is returned instead of a new one. Up to 255 bytes. Not allowed in a schedule or a
-    /// group. Requires cluster version 3.
+    /// group.
     #[prost(string, tag = "10")]
     pub unique: ::prost::alloc::string::String,
     /// With `unique`: the existing task gets this payload, delay and other settings. If it has been
@@ -7061,30 +7050,28 @@ pub struct NewTask {
     pub delay_max_ms: ::core::option::Option<u64>,
     /// The task is cancelled unless it is assigned to a runner within this time of the submit or the
     /// scheduled run. Must exceed `delay_ms`, by at most 366 days. Retries do not expire. Default:
-    /// never. Requires cluster version 4.
+    /// never.
     #[prost(uint64, optional, tag = "13")]
     pub expires_ms: ::core::option::Option<u64>,
     /// A name by which ReferenceService finds this task and its retries, up to 255 bytes. Not allowed
-    /// in a schedule or a group. Requires cluster version 4.
+    /// in a schedule or a group.
     #[prost(string, tag = "14")]
     pub reference: ::prost::alloc::string::String,
     /// If a retained task of the same code package was submitted with this value, it is returned
     /// instead of a new one, even if it has ended. Up to 255 bytes. Not allowed in a schedule or a
-    /// group. Requires cluster version 4.
+    /// group.
     #[prost(string, tag = "15")]
     pub once: ::prost::alloc::string::String,
     /// Id of a running task of the same code package. The new task is its retry, and starts after it
     /// has ended. If it has a retry, that is returned. Any token but that task's own needs `manage`.
-    /// Requires cluster version 4.
     #[prost(string, tag = "16")]
     pub retry_of: ::prost::alloc::string::String,
     /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
-    /// take turns with other keys. Up to 255 bytes. Requires cluster version 3.
+    /// take turns with other keys. Up to 255 bytes.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
     /// If the code package does not exist, the task waits up to 7 days for it, and then takes its
-    /// settings. At most 100 unknown names may have tasks. Not allowed in a schedule. Requires
-    /// cluster version 5.
+    /// settings. At most 100 unknown names may have tasks. Not allowed in a schedule.
     #[prost(bool, tag = "130")]
     pub accept_unknown: bool,
 }
@@ -7237,7 +7224,7 @@ pub struct Task {
     /// It was cancelled because it had not started by `expires_at_ms`.
     #[prost(bool, tag = "81")]
     pub expired: bool,
-    /// The exception of a failed handler. Not returned in lists, or before cluster version 4.
+    /// The exception of a failed handler. Not returned in lists.
     #[prost(message, optional, tag = "82")]
     pub error: ::core::option::Option<TaskError>,
     /// The reference that it was submitted with, if any.
@@ -7246,7 +7233,7 @@ pub struct Task {
     /// If it was cancelled during its delay, when it would have been due.
     #[prost(uint64, optional, tag = "90")]
     pub due_at_ms: ::core::option::Option<u64>,
-    /// Id of the task whose token submitted this one, if any. Recorded from cluster version 4.
+    /// Id of the task whose token submitted this one, if any.
     #[prost(string, optional, tag = "105")]
     pub started_by: ::core::option::Option<::prost::alloc::string::String>,
     /// Names of up to 20 task groups that it started and that failed, or whose member or callback did.
@@ -7265,7 +7252,7 @@ pub struct Task {
     /// Its run has a journal, which ListSteps returns.
     #[prost(bool, tag = "111")]
     pub has_steps: bool,
-    /// The worker version of its latest attempt. Recorded from cluster version 5.
+    /// The worker version of its latest attempt.
     #[prost(string, tag = "160")]
     pub version: ::prost::alloc::string::String,
 }
@@ -7332,7 +7319,7 @@ pub struct GetTaskResultRequest {
 /// What a task wrote to `$RESULT_FILE` and `$RESPONSE_FILE`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskResult {
-    /// Up to 1 MiB; before cluster version 4, up to 256 KiB.
+    /// Up to 1 MiB.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
     /// The task's own, or else inferred from the body.
@@ -7371,14 +7358,13 @@ pub struct InvokeCodeRequest {
     #[prost(string, tag = "9")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// W3C trace context of this task. Default: the request's `traceparent` header or metadata.
-    /// Ignored at cluster version 1.
     #[prost(string, tag = "10")]
     pub traceparent: ::prost::alloc::string::String,
     /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
     #[prost(string, tag = "11")]
     pub tracestate: ::prost::alloc::string::String,
     /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
-    /// take turns with other keys. Up to 255 bytes. Requires cluster version 3.
+    /// take turns with other keys. Up to 255 bytes.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
 }
@@ -7440,7 +7426,7 @@ pub struct Attempt {
     /// True if the runner was lost or returned the task.
     #[prost(bool, tag = "7")]
     pub lost: bool,
-    /// Why the attempt was lost. Recorded from cluster version 2.
+    /// Why the attempt was lost.
     #[prost(string, optional, tag = "13")]
     pub lost_reason: ::core::option::Option<::prost::alloc::string::String>,
     /// Time spent downloading and unpacking the package.
@@ -7472,7 +7458,7 @@ pub struct Attempt {
     /// The application of its worker. Absent if `version` is.
     #[prost(string, tag = "160")]
     pub application: ::prost::alloc::string::String,
-    /// The version of its worker's code. Recorded from cluster version 5.
+    /// The version of its worker's code.
     #[prost(string, tag = "161")]
     pub version: ::prost::alloc::string::String,
 }
@@ -7560,8 +7546,7 @@ pub struct ListTasksResponse {
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
     /// Number of tasks that this request examined; for a scoped token, only those that it may read.
-    /// Present with `search`, `preview`, `ended_from_ms` or `ended_to_ms`. A node of release 0.2.0
-    /// ignores those four, and omits this.
+    /// Present with `search`, `preview`, `ended_from_ms` or `ended_to_ms`.
     #[prost(uint32, optional, tag = "3")]
     pub examined: ::core::option::Option<u32>,
 }
@@ -7787,19 +7772,19 @@ pub struct RetryTaskRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub task: ::prost::alloc::string::String,
-    /// Delay before the new task may start, up to 366 days (7 before cluster version 4). Default 0.
+    /// Delay before the new task may start, up to 366 days. Default 0.
     #[prost(uint64, tag = "3")]
     pub delay_ms: u64,
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// Runner pool of the new task. Default: the same pool, or the newest default if the task had
-    /// named none. Requires cluster version 3.
+    /// named none.
     #[prost(string, tag = "5")]
     pub pool: ::prost::alloc::string::String,
-    /// The new task starts no earlier than the task was due. Requires cluster version 4.
+    /// The new task starts no earlier than the task was due.
     #[prost(bool, tag = "90")]
     pub keep_due: bool,
-    /// Starts with an empty journal, so that saved steps run again. Requires cluster version 4.
+    /// Starts with an empty journal, so that saved steps run again.
     #[prost(bool, tag = "110")]
     pub fresh: bool,
 }
@@ -7822,17 +7807,16 @@ pub struct BulkRetryTasksRequest {
     /// 1 to 1,000 task ids.
     #[prost(string, repeated, tag = "2")]
     pub tasks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Runner pool of the new tasks. Default: as for RetryTask. Requires cluster version 3.
+    /// Runner pool of the new tasks. Default: as for RetryTask.
     #[prost(string, tag = "3")]
     pub pool: ::prost::alloc::string::String,
     /// Not needed. With or without it, a repeated request counts earlier retries as skipped.
     #[prost(string, tag = "4")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// Each new task starts no earlier than its task was due, which undoes a cancellation. Requires
-    /// cluster version 4.
+    /// Each new task starts no earlier than its task was due, which undoes a cancellation.
     #[prost(bool, tag = "90")]
     pub keep_due: bool,
-    /// Starts with an empty journal, so that saved steps run again. Requires cluster version 4.
+    /// Starts with an empty journal, so that saved steps run again.
     #[prost(bool, tag = "110")]
     pub fresh: bool,
 }
@@ -8837,7 +8821,7 @@ pub enum NotificationFormat {
     Json = 1,
     /// For an incoming webhook of Slack.
     Slack = 2,
-    /// For PagerDuty's Events API v2. This and the following formats need cluster version 5.
+    /// For PagerDuty's Events API v2.
     Pagerduty = 3,
     /// An Adaptive Card, for a workflow of Microsoft Teams.
     Teams = 4,
@@ -9049,7 +9033,7 @@ pub struct PutPoolRequest {
     #[prost(uint32, optional, tag = "5")]
     pub disk_mib: ::core::option::Option<u32>,
     /// Restricts the pool to the project with this id; empty lifts the restriction. Unlike the other
-    /// settings, it is kept if absent. Requires cluster version 3.
+    /// settings, it is kept if absent.
     #[prost(string, optional, tag = "6")]
     pub project_only: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -9298,35 +9282,30 @@ pub struct QuotaPatch {
     #[prost(uint64, optional, tag = "6")]
     pub waiters_max: ::core::option::Option<u64>,
     /// Rate limit in messages per second, across all nodes. Excess posts are delayed. Default 0, which
-    /// disables the limit. Requires cluster version 2.
+    /// disables the limit.
     #[prost(uint64, optional, tag = "7")]
     pub posts_per_s_max: ::core::option::Option<u64>,
-    /// Maximum task timeout, 1,000 to 604,800,000 (7 days). Default 1 day. Requires cluster version 2.
+    /// Maximum task timeout, 1,000 to 604,800,000 (7 days). Default 1 day.
     #[prost(uint64, optional, tag = "8")]
     pub run_time_ms_max: ::core::option::Option<u64>,
-    /// Maximum size of a webhook body after decompression, 1 byte to 3 MiB. Default 1 MiB. Requires
-    /// cluster version 2.
+    /// Maximum size of a webhook body after decompression, 1 byte to 3 MiB. Default 1 MiB.
     #[prost(uint64, optional, tag = "9")]
     pub webhook_bytes_max: ::core::option::Option<u64>,
-    /// Maximum size of one code package, 1 byte to 256 MiB. Default 64 MiB. Requires cluster version
-    /// 2.
+    /// Maximum size of one code package, 1 byte to 256 MiB. Default 64 MiB.
     #[prost(uint64, optional, tag = "10")]
     pub package_bytes_max: ::core::option::Option<u64>,
-    /// Maximum number of schedules that have not ended, 0 to 10,000. Default 100. Requires cluster
-    /// version 2.
+    /// Maximum number of schedules that have not ended, 0 to 10,000. Default 100.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
     /// Maximum number of finished tasks retained, 1 to 100,000,000. Default: one for every 256 bytes
-    /// of `history_bytes_max`, and at least 100,000; below cluster version 5, 100,000. Lowering it
-    /// deletes tasks. Requires cluster version 3.
+    /// of `history_bytes_max`, and at least 100,000. Lowering it deletes tasks.
     #[prost(uint64, optional, tag = "12")]
     pub history_tasks_max: ::core::option::Option<u64>,
-    /// Maximum total size of the payloads, logs and results of finished tasks, 1 byte to 1 TiB. Default
-    /// 1 GiB. Lowering it deletes tasks. Requires cluster version 3.
+    /// Maximum total size of the payloads, logs and results of finished tasks, 1 byte to 1 TiB.
+    /// Default 1 GiB. Lowering it deletes tasks.
     #[prost(uint64, optional, tag = "13")]
     pub history_bytes_max: ::core::option::Option<u64>,
-    /// Maximum number of unfinished tasks, 1 to 100,000,000. Default 10,000,000. This quota and the
-    /// following ones require cluster version 5.
+    /// Maximum number of unfinished tasks, 1 to 100,000,000. Default 10,000,000.
     #[prost(uint64, optional, tag = "150")]
     pub tasks_max: ::core::option::Option<u64>,
     /// Maximum total payload size of unfinished tasks, 1 byte to 1 TiB. Default 16 GiB.
@@ -9364,27 +9343,25 @@ pub struct Quota {
     /// limit.
     #[prost(uint64, tag = "7")]
     pub posts_per_s_max: u64,
-    /// Maximum task timeout. Absent at cluster version 1.
+    /// Maximum task timeout.
     #[prost(uint64, optional, tag = "8")]
     pub run_time_ms_max: ::core::option::Option<u64>,
-    /// Maximum size of a webhook body after decompression. Absent at cluster version 1.
+    /// Maximum size of a webhook body after decompression.
     #[prost(uint64, optional, tag = "9")]
     pub webhook_bytes_max: ::core::option::Option<u64>,
-    /// Maximum size of one code package. Absent at cluster version 1.
+    /// Maximum size of one code package.
     #[prost(uint64, optional, tag = "10")]
     pub package_bytes_max: ::core::option::Option<u64>,
-    /// Maximum number of schedules that have not ended. Absent at cluster version 1.
+    /// Maximum number of schedules that have not ended.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
-    /// Maximum number of finished tasks retained. Absent before cluster version 3.
+    /// Maximum number of finished tasks retained.
     #[prost(uint64, optional, tag = "12")]
     pub history_tasks_max: ::core::option::Option<u64>,
-    /// Maximum total size of the payloads, logs and results of finished tasks. Absent before cluster
-    /// version 3.
+    /// Maximum total size of the payloads, logs and results of finished tasks.
     #[prost(uint64, optional, tag = "13")]
     pub history_bytes_max: ::core::option::Option<u64>,
-    /// Maximum number of unfinished tasks. This quota and the following ones are absent before cluster
-    /// version 5.
+    /// Maximum number of unfinished tasks.
     #[prost(uint64, optional, tag = "150")]
     pub tasks_max: ::core::option::Option<u64>,
     /// Maximum total payload size of unfinished tasks.
@@ -9424,16 +9401,16 @@ pub struct Usage {
     /// Number of idempotency keys of outbox rows, which have their own limit. Absent if it is 0.
     #[prost(uint64, optional, tag = "140")]
     pub outbox_keys: ::core::option::Option<u64>,
-    /// Number of finished tasks retained. Absent before cluster version 3.
+    /// Number of finished tasks retained.
     #[prost(uint64, optional, tag = "8")]
     pub history_tasks: ::core::option::Option<u64>,
-    /// Total size of the payloads, logs and results of finished tasks. Absent before cluster version 3.
+    /// Total size of the payloads, logs and results of finished tasks.
     #[prost(uint64, optional, tag = "9")]
     pub history_bytes: ::core::option::Option<u64>,
     /// Slots that `running_tasks` use. Absent unless it is fewer, because they share instances.
     #[prost(uint64, optional, tag = "10")]
     pub slots_used: ::core::option::Option<u64>,
-    /// Number of unfinished tasks. This field and the following ones are absent before cluster version 5.
+    /// Number of unfinished tasks.
     #[prost(uint64, optional, tag = "150")]
     pub tasks: ::core::option::Option<u64>,
     /// Total payload size of unfinished tasks.
@@ -10098,8 +10075,8 @@ pub struct RouteSettings {
     /// GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, or ANY for all of them.
     #[prost(string, tag = "1")]
     pub method: ::prost::alloc::string::String,
-    /// Starts with `/`, and has up to 255 bytes. A final `/*` matches any rest. From cluster version 4,
-    /// the parameter `{name}` matches one segment, and a final `{name+}` a non-empty rest.
+    /// Starts with `/`, and has up to 255 bytes. A final `/*` matches any rest. The parameter `{name}`
+    /// matches one segment, and a final `{name+}` a non-empty rest.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
     /// The code package that handles a request. Exactly one of `code` and `queue` is required.
@@ -10131,15 +10108,15 @@ pub struct RouteSettings {
     /// `webhook-id` for `standard_webhooks`.
     #[prost(string, optional, tag = "11")]
     pub dedupe_header: ::core::option::Option<::prost::alloc::string::String>,
-    /// With `code`: a request whose task has not ended after `wait_ms` gets 200 with this body, instead
-    /// of 202. Up to 4,096 bytes, and may be empty. Needs cluster version 3.
+    /// With `code`: a request whose task has not ended after `wait_ms` gets 200 with this body,
+    /// instead of 202. Up to 4,096 bytes, and may be empty.
     #[prost(string, optional, tag = "12")]
     pub reply: ::core::option::Option<::prost::alloc::string::String>,
     /// The content type of `reply`. Default: JSON or plain text, according to the body.
     #[prost(string, tag = "13")]
     pub reply_content_type: ::prost::alloc::string::String,
     /// With `code`: a handler's event and response follow the rules of an API Gateway HTTP API or of a
-    /// Lambda function URL. Needs cluster version 4.
+    /// Lambda function URL.
     #[prost(enumeration = "EventFormat", tag = "14")]
     pub event_format: i32,
 }
@@ -10304,7 +10281,7 @@ pub struct RunnerJoinRequest {
     /// The pools that the runner serves, 1 to 16.
     #[prost(string, repeated, tag = "5")]
     pub pools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent from runners that predate this field.
+    /// Required, except from a runner that leaves.
     #[prost(message, optional, tag = "6")]
     pub capabilities: ::core::option::Option<RunnerCapabilities>,
     /// Required from a worker, and refused from other runners.
@@ -10323,8 +10300,7 @@ pub struct WorkerFunctions {
     /// The application that they belong to. It is ignored without `version`.
     #[prost(string, tag = "160")]
     pub application: ::prost::alloc::string::String,
-    /// The name of the code's version: up to 64 letters, digits, `.`, `_` and `-`. Recorded from
-    /// cluster version 5.
+    /// The name of the code's version: up to 64 letters, digits, `.`, `_` and `-`.
     #[prost(string, tag = "161")]
     pub version: ::prost::alloc::string::String,
     /// The git commit of that version, if it is known.
@@ -10345,40 +10321,37 @@ pub struct RunnerCapabilities {
     /// Version of the runner's program, up to 64 visible ASCII characters.
     #[prost(string, tag = "4")]
     pub program_version: ::prost::alloc::string::String,
-    /// Whether it can run warm code packages. Recorded from cluster version 3.
+    /// Whether it can run warm code packages.
     #[prost(bool, tag = "5")]
     pub handlers: bool,
-    /// Memory for all tasks that declare theirs, in MiB. Recorded from cluster version 3.
+    /// Memory for all tasks that declare theirs, in MiB.
     #[prost(uint32, optional, tag = "6")]
     pub memory_mib: ::core::option::Option<u32>,
     /// With `memory_mib`: its limit per task in MiB, if one is configured.
     #[prost(uint32, optional, tag = "7")]
     pub task_memory_mib_max: ::core::option::Option<u32>,
-    /// Whether it was asked to stop. Attempts that it loses are then planned stops. Recorded from
-    /// cluster version 3.
+    /// Whether it was asked to stop. Attempts that it loses are then planned stops.
     #[prost(bool, tag = "12")]
     pub stopping: bool,
-    /// Whether it is to be forgotten after a stop. Recorded from cluster version 3.
+    /// Whether it is to be forgotten after a stop.
     #[prost(bool, tag = "13")]
     pub transient: bool,
-    /// Whether it implements the setting `lambda_compat`. Recorded from cluster version 4.
+    /// Whether it implements the setting `lambda_compat`.
     #[prost(bool, tag = "14")]
     pub lambda_compat: bool,
-    /// Whether it runs the attempts of a shared slot in one instance. Recorded from cluster version 4.
+    /// Whether it runs the attempts of a shared slot in one instance.
     #[prost(bool, tag = "33")]
     pub concurrent_instances: bool,
     /// A worker's default for `instance_concurrency`; 0 counts as 1.
     #[prost(uint32, tag = "34")]
     pub threads: u32,
-    /// Its CPU: `x86_64`, `aarch64` or `other`. Empty counts as `x86_64`. Recorded from cluster version 4.
+    /// Its CPU: `x86_64`, `aarch64` or `other`. Empty counts as `x86_64`.
     #[prost(string, tag = "120")]
     pub architecture: ::prost::alloc::string::String,
-    /// Present if it follows `confirms_start` and `grace_ms` of its tasks. Recorded from cluster
-    /// version 5.
+    /// Present if it follows `confirms_start` and `grace_ms` of its tasks.
     #[prost(message, optional, tag = "130")]
     pub graces: ::core::option::Option<RunnerGraces>,
     /// A worker's functions may share a process even if their `instance_concurrency` differs.
-    /// Recorded from cluster version 5.
     #[prost(bool, tag = "140")]
     pub mixed_concurrency: bool,
 }
@@ -10625,7 +10598,6 @@ pub struct Job {
     /// Environment variables whose values the runner masks in the task's log.
     #[prost(message, repeated, tag = "13")]
     pub secrets: ::prost::alloc::vec::Vec<JobVariable>,
-    /// Absent below cluster version 2.
     #[prost(message, optional, tag = "14")]
     pub credential: ::core::option::Option<JobCredential>,
     /// If present, the task must not be started.
@@ -10906,8 +10878,8 @@ pub struct AttemptSteps {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptLost {
-    /// Whether the lease ended, as opposed to the attempt's instance. If it is absent, the cause is the
-    /// instance for an attempt in a shared slot, and otherwise the lease. Used from cluster version 5.
+    /// Whether the lease ended, as opposed to the attempt's instance. If it is absent, the cause is
+    /// the instance for an attempt in a shared slot, and otherwise the lease.
     #[prost(bool, optional, tag = "140")]
     pub by_lease: ::core::option::Option<bool>,
 }
@@ -10930,19 +10902,19 @@ pub struct AttemptEnded {
     pub message: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub took: ::core::option::Option<AttemptSteps>,
-    /// Absent if the worker wrote none. Dropped at cluster version 1.
+    /// Absent if the worker wrote none.
     #[prost(message, optional, tag = "4")]
     pub result: ::core::option::Option<AttemptResult>,
-    /// The worker reported a permanent failure. Requires cluster version 3.
+    /// The worker reported a permanent failure.
     #[prost(bool, tag = "5")]
     pub no_retry: bool,
-    /// The delay that the worker requested for its retry. Requires cluster version 3.
+    /// The delay that the worker requested for its retry.
     #[prost(uint64, optional, tag = "6")]
     pub retry_after_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptResult {
-    /// Up to 1 MiB. Before cluster version 4, more than 256 KiB fails the task.
+    /// Up to 1 MiB.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
     /// An HTTP status, or 0.
@@ -11261,8 +11233,7 @@ pub struct NewSchedule {
     /// A new schedule starts now if this is omitted or in the past.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
-    /// Mutually exclusive with `cron`.
+    /// Interval between runs, at least 10,000. Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes: minute, hour, day of the month, month and day of the week,
@@ -11288,8 +11259,7 @@ pub struct NewSchedule {
     #[prost(enumeration = "CatchUp", tag = "9")]
     pub catch_up: i32,
     /// A name to use in place of the id: 1 to 64 letters, digits, `.`, `_` and `-`. Unique among the
-    /// project's active and paused schedules. An update without it keeps the name. Requires cluster
-    /// version 3.
+    /// project's active and paused schedules. An update without it keeps the name.
     #[prost(string, tag = "10")]
     pub name: ::prost::alloc::string::String,
 }
@@ -11344,11 +11314,10 @@ pub struct Schedule {
     #[prost(string, tag = "11")]
     pub message: ::prost::alloc::string::String,
     /// With `cron`, `start_at_ms` is returned as the first run, and this is the start that was
-    /// requested, or 0 for none. An update without a start keeps it. Recorded from cluster version 2.
+    /// requested, or 0 for none. An update without a start keeps it.
     #[prost(uint64, optional, tag = "12")]
     pub requested_start_at_ms: ::core::option::Option<u64>,
-    /// When one of its tasks, or an automatic retry of one, last completed. Recorded from cluster
-    /// version 4.
+    /// When one of its tasks, or an automatic retry of one, last completed.
     #[prost(uint64, optional, tag = "100")]
     pub last_success_at_ms: ::core::option::Option<u64>,
     /// Id of that task.
@@ -11357,8 +11326,7 @@ pub struct Schedule {
     /// Id of the unfinished task that the next run must not overlap.
     #[prost(string, optional, tag = "102")]
     pub running_task: ::core::option::Option<::prost::alloc::string::String>,
-    /// Number of runs that were skipped behind `running_task` and its earlier tries. Counted from
-    /// cluster version 4.
+    /// Number of runs that were skipped behind `running_task` and its earlier tries.
     #[prost(uint64, tag = "103")]
     pub skipped_in_a_row: u64,
 }
@@ -11436,8 +11404,7 @@ pub struct PatchScheduleRequest {
     /// Time of the first run, or with `cron` the earliest time, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "4")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
-    /// Replaces `cron`.
+    /// Interval between runs, at least 10,000. Replaces `cron`.
     #[prost(uint64, optional, tag = "5")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes. Replaces `every_ms`. The time zone is kept.
@@ -11464,7 +11431,7 @@ pub struct PatchScheduleRequest {
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
     pub idempotency_key: ::prost::alloc::string::String,
-    /// A new name. Requires cluster version 3.
+    /// A new name.
     #[prost(string, tag = "14")]
     pub name: ::prost::alloc::string::String,
 }
@@ -11483,7 +11450,7 @@ pub struct TaskPatch {
     /// Maximum run time, from 1,000 to the quota `run_time_ms_max`.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before each task may start, up to 366 days (7 before cluster version 4).
+    /// Delay before each task may start, up to 366 days.
     #[prost(uint64, optional, tag = "5")]
     pub delay_ms: ::core::option::Option<u64>,
     /// Runner pool, 1 to 64 bytes.
@@ -11492,10 +11459,10 @@ pub struct TaskPatch {
     /// Label for filtering task lists, up to 255 bytes.
     #[prost(string, optional, tag = "7")]
     pub label: ::core::option::Option<::prost::alloc::string::String>,
-    /// Time after which a task that has not started is cancelled. Requires cluster version 4.
+    /// Time after which a task that has not started is cancelled.
     #[prost(uint64, optional, tag = "8")]
     pub expires_ms: ::core::option::Option<u64>,
-    /// Key for per-key limits, up to 255 bytes; empty for none. Requires cluster version 3.
+    /// Key for per-key limits, up to 255 bytes; empty for none.
     #[prost(string, optional, tag = "50")]
     pub key: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -11562,8 +11529,7 @@ pub struct PreviewTimetableRequest {
     /// If omitted or in the past: now.
     #[prost(uint64, optional, tag = "2")]
     pub start_at_ms: ::core::option::Option<u64>,
-    /// Interval between runs, at least 10,000 (60,000 before cluster version 4).
-    /// Mutually exclusive with `cron`.
+    /// Interval between runs, at least 10,000. Mutually exclusive with `cron`.
     #[prost(uint64, optional, tag = "3")]
     pub every_ms: ::core::option::Option<u64>,
     /// Cron expression of 1 to 255 bytes, as in `30 3 * * mon-fri`. Mutually exclusive with
@@ -12257,8 +12223,7 @@ pub struct StatsPoint {
     /// Tasks that waited for a runner at the end of the step.
     #[prost(uint64, tag = "11")]
     pub tasks_waiting: u64,
-    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
-    /// all of them.
+    /// Errors and timeouts that no automatic retry or redelivery followed.
     #[prost(uint64, tag = "100")]
     pub tasks_final_failures: u64,
 }
@@ -12347,8 +12312,7 @@ pub struct UsageDay {
     /// Total time from the end of their delay to their first start.
     #[prost(uint64, tag = "8")]
     pub wait_ms: u64,
-    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
-    /// all of them.
+    /// Errors and timeouts that no automatic retry or redelivery followed.
     #[prost(uint64, tag = "100")]
     pub final_failures: u64,
 }
@@ -12406,8 +12370,7 @@ pub struct CodeStats {
     /// One for each requested day, oldest first, including days without tasks.
     #[prost(message, repeated, tag = "13")]
     pub days: ::prost::alloc::vec::Vec<UsageDay>,
-    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
-    /// all of them.
+    /// Errors and timeouts that no automatic retry or redelivery followed.
     #[prost(uint64, tag = "100")]
     pub final_failures: u64,
     /// Failures of the last 24 hours that have not been retried, whatever the requested period.
@@ -12418,8 +12381,7 @@ pub struct CodeStats {
 pub struct ListCodeStatsRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// Number of UTC days up to and including today, 1 to 31. Default (0): the last 60 to 70 minutes,
-    /// which requires cluster version 4.
+    /// Number of UTC days up to and including today, 1 to 31. Default (0): the last 60 to 70 minutes.
     #[prost(uint32, tag = "2")]
     pub days: u32,
     /// Default `name`.
@@ -12467,8 +12429,7 @@ pub struct CodeSummary {
     /// Errors and timeouts, including those that were retried.
     #[prost(uint64, tag = "8")]
     pub failed: u64,
-    /// Errors and timeouts that no automatic retry or redelivery followed. Before cluster version 4,
-    /// all of them.
+    /// Errors and timeouts that no automatic retry or redelivery followed.
     #[prost(uint64, tag = "9")]
     pub final_failures: u64,
     /// Failures of the last 24 hours that have not been retried, whatever the requested period.
@@ -12505,7 +12466,7 @@ pub struct QueueHistory {
     /// One for each step, oldest first. The last step has not ended yet.
     #[prost(message, repeated, tag = "3")]
     pub points: ::prost::alloc::vec::Vec<QueueStatsPoint>,
-    /// Set if the cluster was upgraded to version 3 within the range. Earlier steps are omitted.
+    /// Set if the cluster began to record the history within the range. Earlier steps are omitted.
     #[prost(uint64, optional, tag = "4")]
     pub recorded_since_ms: ::core::option::Option<u64>,
 }
@@ -12558,7 +12519,8 @@ pub struct ListConsumersResponse {
     /// The time of the read.
     #[prost(uint64, tag = "2")]
     pub now_ms: u64,
-    /// The queue's creation, or the later upgrade to cluster version 3. Earlier polls are unknown.
+    /// The queue's creation, or the later time at which the cluster began to record polls. Earlier
+    /// polls are unknown.
     #[prost(uint64, tag = "3")]
     pub recorded_since_ms: u64,
     /// The list is full, so there may be more consumers.
@@ -13020,7 +12982,7 @@ pub struct TaskGroup {
     /// pending, and is not listed.
     #[prost(bool, tag = "93")]
     pub preparing: bool,
-    /// Id of the task whose token created the group, if any. Recorded from cluster version 4.
+    /// Id of the task whose token created the group, if any.
     #[prost(string, optional, tag = "105")]
     pub started_by: ::core::option::Option<::prost::alloc::string::String>,
     /// Name of the durable wait for this group, if there is one and the caller may read its task.
@@ -13051,8 +13013,7 @@ pub struct CreateTaskGroupRequest {
     /// `results_dropped` and `payload`. Default: no callback.
     #[prost(message, optional, tag = "3")]
     pub then: ::core::option::Option<TaskDestination>,
-    /// The text for `payload` in the callback, up to 1 MiB. For a queue, or before cluster version 4,
-    /// up to 64 KiB.
+    /// The text for `payload` in the callback, up to 1 MiB. For a queue, up to 64 KiB.
     #[prost(string, tag = "4")]
     pub then_payload: ::prost::alloc::string::String,
     /// 0 to 1,000 members.
@@ -13067,7 +13028,7 @@ pub struct CreateTaskGroupRequest {
     #[prost(string, tag = "8")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// Creates the callback only if every member succeeded. Otherwise the group fails once all members
-    /// have ended. Requires `then`, and cluster version 4.
+    /// have ended. Requires `then`.
     #[prost(bool, tag = "9")]
     pub callback_on_success: bool,
 }
@@ -13377,7 +13338,7 @@ pub struct ListWorkersResponse {
     /// Up to 100 pools with workers or with work for them, by name.
     #[prost(message, repeated, tag = "2")]
     pub pools: ::prost::alloc::vec::Vec<WorkerPool>,
-    /// Up to 200 versions that workers run or have run, newest first. Recorded from cluster version 5.
+    /// Up to 200 versions that workers run or have run, newest first.
     #[prost(message, repeated, tag = "160")]
     pub versions: ::prost::alloc::vec::Vec<WorkerVersion>,
 }

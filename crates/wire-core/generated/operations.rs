@@ -23,7 +23,7 @@ macro_rules! object {
 
 impl Operation for CreateTokenRequest {
     type Response = Token;
-    const SPEC: Spec = Spec { name: "create_token", rpc: "/bessemer.v1.TokenService/CreateToken", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tokens", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_token", rpc: "/bessemer.v1.TokenService/CreateToken", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tokens", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -32,7 +32,7 @@ impl Routed for CreateTokenRequest {}
 
 impl Operation for ListTokensRequest {
     type Response = ListTokensResponse;
-    const SPEC: Spec = Spec { name: "list_tokens", rpc: "/bessemer.v1.TokenService/ListTokens", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tokens", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_tokens", rpc: "/bessemer.v1.TokenService/ListTokens", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tokens", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -41,7 +41,7 @@ impl Routed for ListTokensRequest {}
 
 impl Operation for RevokeTokenRequest {
     type Response = RevokeTokenResponse;
-    const SPEC: Spec = Spec { name: "revoke_token", rpc: "/bessemer.v1.TokenService/RevokeToken", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tokens/{token}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "revoke_token", rpc: "/bessemer.v1.TokenService/RevokeToken", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tokens/{token}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -50,7 +50,7 @@ impl Routed for RevokeTokenRequest {}
 
 impl Operation for CreateOperatorTokenRequest {
     type Response = Token;
-    const SPEC: Spec = Spec { name: "create_operator_token", rpc: "/bessemer.v1.TokenService/CreateOperatorToken", route: Some(Route { method: "POST", path: "/v1/cluster/tokens", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_operator_token", rpc: "/bessemer.v1.TokenService/CreateOperatorToken", route: Some(Route { method: "POST", path: "/v1/cluster/tokens", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for CreateOperatorTokenRequest {}
@@ -58,14 +58,14 @@ impl Routed for CreateOperatorTokenRequest {}
 
 impl Operation for ListOperatorTokensRequest {
     type Response = ListTokensResponse;
-    const SPEC: Spec = Spec { name: "list_operator_tokens", rpc: "/bessemer.v1.TokenService/ListOperatorTokens", route: Some(Route { method: "GET", path: "/v1/cluster/tokens", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_operator_tokens", rpc: "/bessemer.v1.TokenService/ListOperatorTokens", route: Some(Route { method: "GET", path: "/v1/cluster/tokens", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ListOperatorTokensRequest {}
 impl Routed for ListOperatorTokensRequest {}
 
 impl Operation for RevokeOperatorTokenRequest {
     type Response = RevokeTokenResponse;
-    const SPEC: Spec = Spec { name: "revoke_operator_token", rpc: "/bessemer.v1.TokenService/RevokeOperatorToken", route: Some(Route { method: "DELETE", path: "/v1/cluster/tokens/{token}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "revoke_operator_token", rpc: "/bessemer.v1.TokenService/RevokeOperatorToken", route: Some(Route { method: "DELETE", path: "/v1/cluster/tokens/{token}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for RevokeOperatorTokenRequest {}
@@ -73,7 +73,7 @@ impl Routed for RevokeOperatorTokenRequest {}
 
 impl Operation for CreateAccessKeyRequest {
     type Response = AccessKey;
-    const SPEC: Spec = Spec { name: "create_access_key", rpc: "/bessemer.v1.AccessKeyService/CreateAccessKey", route: Some(Route { method: "POST", path: "/v1/projects/{project}/access-keys", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_access_key", rpc: "/bessemer.v1.AccessKeyService/CreateAccessKey", route: Some(Route { method: "POST", path: "/v1/projects/{project}/access-keys", status: 201 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -82,7 +82,7 @@ impl Routed for CreateAccessKeyRequest {}
 
 impl Operation for ListAccessKeysRequest {
     type Response = ListAccessKeysResponse;
-    const SPEC: Spec = Spec { name: "list_access_keys", rpc: "/bessemer.v1.AccessKeyService/ListAccessKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/access-keys", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_access_keys", rpc: "/bessemer.v1.AccessKeyService/ListAccessKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/access-keys", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -91,7 +91,7 @@ impl Routed for ListAccessKeysRequest {}
 
 impl Operation for RevokeAccessKeyRequest {
     type Response = RevokeAccessKeyResponse;
-    const SPEC: Spec = Spec { name: "revoke_access_key", rpc: "/bessemer.v1.AccessKeyService/RevokeAccessKey", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/access-keys/{access_key}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "revoke_access_key", rpc: "/bessemer.v1.AccessKeyService/RevokeAccessKey", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/access-keys/{access_key}", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -100,7 +100,7 @@ impl Routed for RevokeAccessKeyRequest {}
 
 impl Operation for ListAlertsRequest {
     type Response = Alerts;
-    const SPEC: Spec = Spec { name: "list_alerts", rpc: "/bessemer.v1.AlertService/ListAlerts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_alerts", rpc: "/bessemer.v1.AlertService/ListAlerts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -109,7 +109,7 @@ impl Routed for ListAlertsRequest {}
 
 impl Operation for AddAlertsRequest {
     type Response = Alerts;
-    const SPEC: Spec = Spec { name: "add_alerts", rpc: "/bessemer.v1.AlertService/AddAlerts", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "add_alerts", rpc: "/bessemer.v1.AlertService/AddAlerts", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -118,7 +118,7 @@ impl Routed for AddAlertsRequest {}
 
 impl Operation for ReplaceAlertsRequest {
     type Response = Alerts;
-    const SPEC: Spec = Spec { name: "replace_alerts", rpc: "/bessemer.v1.AlertService/ReplaceAlerts", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "replace_alerts", rpc: "/bessemer.v1.AlertService/ReplaceAlerts", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/alerts", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -127,7 +127,7 @@ impl Routed for ReplaceAlertsRequest {}
 
 impl Operation for RemoveAlertRequest {
     type Response = Alerts;
-    const SPEC: Spec = Spec { name: "remove_alert", rpc: "/bessemer.v1.AlertService/RemoveAlert", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/alerts/{alert}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "remove_alert", rpc: "/bessemer.v1.AlertService/RemoveAlert", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/alerts/{alert}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -136,7 +136,7 @@ impl Routed for RemoveAlertRequest {}
 
 impl Operation for ListApplicationsRequest {
     type Response = ListApplicationsResponse;
-    const SPEC: Spec = Spec { name: "list_applications", rpc: "/bessemer.v1.ApplicationService/ListApplications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_applications", rpc: "/bessemer.v1.ApplicationService/ListApplications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -145,7 +145,7 @@ impl Routed for ListApplicationsRequest {}
 
 impl Operation for UpdateApplicationRequest {
     type Response = UpdateApplicationResponse;
-    const SPEC: Spec = Spec { name: "update_application", rpc: "/bessemer.v1.ApplicationService/UpdateApplication", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "update_application", rpc: "/bessemer.v1.ApplicationService/UpdateApplication", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -154,7 +154,7 @@ impl Routed for UpdateApplicationRequest {}
 
 impl Operation for ListDeploymentsRequest {
     type Response = ListDeploymentsResponse;
-    const SPEC: Spec = Spec { name: "list_deployments", rpc: "/bessemer.v1.ApplicationService/ListDeployments", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications/{application}/history", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_deployments", rpc: "/bessemer.v1.ApplicationService/ListDeployments", route: Some(Route { method: "GET", path: "/v1/projects/{project}/applications/{application}/history", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -163,7 +163,7 @@ impl Routed for ListDeploymentsRequest {}
 
 impl Operation for RollbackApplicationRequest {
     type Response = RollbackApplicationResponse;
-    const SPEC: Spec = Spec { name: "rollback_application", rpc: "/bessemer.v1.ApplicationService/RollbackApplication", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/rollback", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "rollback_application", rpc: "/bessemer.v1.ApplicationService/RollbackApplication", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/rollback", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for RollbackApplicationRequest {}
@@ -171,7 +171,7 @@ impl Routed for RollbackApplicationRequest {}
 
 impl Operation for DeleteApplicationRequest {
     type Response = DeleteApplicationResponse;
-    const SPEC: Spec = Spec { name: "delete_application", rpc: "/bessemer.v1.ApplicationService/DeleteApplication", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_application", rpc: "/bessemer.v1.ApplicationService/DeleteApplication", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/applications/{application}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -180,7 +180,7 @@ impl Routed for DeleteApplicationRequest {}
 
 impl Operation for ListAttentionRequest {
     type Response = ListAttentionResponse;
-    const SPEC: Spec = Spec { name: "list_attention", rpc: "/bessemer.v1.AttentionService/ListAttention", route: Some(Route { method: "GET", path: "/v1/projects/{project}/attention", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_attention", rpc: "/bessemer.v1.AttentionService/ListAttention", route: Some(Route { method: "GET", path: "/v1/projects/{project}/attention", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ListAttentionRequest {}
@@ -188,14 +188,14 @@ impl Routed for ListAttentionRequest {}
 
 impl Operation for ListAuditRequest {
     type Response = ListAuditResponse;
-    const SPEC: Spec = Spec { name: "list_audit", rpc: "/bessemer.v1.AuditService/ListAudit", route: Some(Route { method: "GET", path: "/v1/audit", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_audit", rpc: "/bessemer.v1.AuditService/ListAudit", route: Some(Route { method: "GET", path: "/v1/audit", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ListAuditRequest {}
 impl Routed for ListAuditRequest {}
 
 impl Operation for ListProjectAuditRequest {
     type Response = ListAuditResponse;
-    const SPEC: Spec = Spec { name: "list_project_audit", rpc: "/bessemer.v1.AuditService/ListProjectAudit", route: Some(Route { method: "GET", path: "/v1/projects/{project}/audit", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_project_audit", rpc: "/bessemer.v1.AuditService/ListProjectAudit", route: Some(Route { method: "GET", path: "/v1/projects/{project}/audit", status: 200 }), action: Action::Administer, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ListProjectAuditRequest {}
@@ -203,91 +203,91 @@ impl Routed for ListProjectAuditRequest {}
 
 impl Operation for CreateBackupRequest {
     type Response = BackupPart;
-    const SPEC: Spec = Spec { name: "create_backup", rpc: "/bessemer.v1.BackupService/CreateBackup", route: Some(Route { method: "POST", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 0, streams_requests: false, streams_responses: true };
+    const SPEC: Spec = Spec { name: "create_backup", rpc: "/bessemer.v1.BackupService/CreateBackup", route: Some(Route { method: "POST", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: true };
 }
 impl ServerStreaming for CreateBackupRequest {}
 impl Routed for CreateBackupRequest {}
 
 impl Operation for GetBackupStatusRequest {
     type Response = BackupStatus;
-    const SPEC: Spec = Spec { name: "backup_status", rpc: "/bessemer.v1.BackupService/GetBackupStatus", route: Some(Route { method: "GET", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "backup_status", rpc: "/bessemer.v1.BackupService/GetBackupStatus", route: Some(Route { method: "GET", path: "/v1/backups", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetBackupStatusRequest {}
 impl Routed for GetBackupStatusRequest {}
 
 impl Operation for GetStatusRequest {
     type Response = ClusterStatus;
-    const SPEC: Spec = Spec { name: "cluster_status", rpc: "/bessemer.v1.ClusterService/GetStatus", route: Some(Route { method: "GET", path: "/v1/cluster", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cluster_status", rpc: "/bessemer.v1.ClusterService/GetStatus", route: Some(Route { method: "GET", path: "/v1/cluster", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetStatusRequest {}
 impl Routed for GetStatusRequest {}
 
 impl Operation for JoinRequest {
     type Response = ChangeResponse;
-    const SPEC: Spec = Spec { name: "join", rpc: "/bessemer.v1.ClusterService/Join", route: Some(Route { method: "POST", path: "/v1/cluster/join", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "join", rpc: "/bessemer.v1.ClusterService/Join", route: Some(Route { method: "POST", path: "/v1/cluster/join", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for JoinRequest {}
 impl Routed for JoinRequest {}
 
 impl Operation for LeaveRequest {
     type Response = ChangeResponse;
-    const SPEC: Spec = Spec { name: "leave", rpc: "/bessemer.v1.ClusterService/Leave", route: Some(Route { method: "POST", path: "/v1/cluster/leave", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "leave", rpc: "/bessemer.v1.ClusterService/Leave", route: Some(Route { method: "POST", path: "/v1/cluster/leave", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for LeaveRequest {}
 impl Routed for LeaveRequest {}
 
 impl Operation for ReplaceRequest {
     type Response = ChangeResponse;
-    const SPEC: Spec = Spec { name: "replace", rpc: "/bessemer.v1.ClusterService/Replace", route: Some(Route { method: "POST", path: "/v1/cluster/replace", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "replace", rpc: "/bessemer.v1.ClusterService/Replace", route: Some(Route { method: "POST", path: "/v1/cluster/replace", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for ReplaceRequest {}
 impl Routed for ReplaceRequest {}
 
 impl Operation for SetAddressRequest {
     type Response = ChangeResponse;
-    const SPEC: Spec = Spec { name: "set_address", rpc: "/bessemer.v1.ClusterService/SetAddress", route: Some(Route { method: "POST", path: "/v1/cluster/set-address", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_address", rpc: "/bessemer.v1.ClusterService/SetAddress", route: Some(Route { method: "POST", path: "/v1/cluster/set-address", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for SetAddressRequest {}
 impl Routed for SetAddressRequest {}
 
 impl Operation for TransferRequest {
     type Response = ChangeResponse;
-    const SPEC: Spec = Spec { name: "transfer", rpc: "/bessemer.v1.ClusterService/Transfer", route: Some(Route { method: "POST", path: "/v1/cluster/transfer", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "transfer", rpc: "/bessemer.v1.ClusterService/Transfer", route: Some(Route { method: "POST", path: "/v1/cluster/transfer", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for TransferRequest {}
 impl Routed for TransferRequest {}
 
 impl Operation for UpgradeRequest {
     type Response = UpgradeResponse;
-    const SPEC: Spec = Spec { name: "cluster_upgrade", rpc: "/bessemer.v1.ClusterService/Upgrade", route: Some(Route { method: "POST", path: "/v1/cluster/upgrade", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cluster_upgrade", rpc: "/bessemer.v1.ClusterService/Upgrade", route: Some(Route { method: "POST", path: "/v1/cluster/upgrade", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: true, streams_requests: false, streams_responses: false };
 }
 impl Unary for UpgradeRequest {}
 impl Routed for UpgradeRequest {}
 
 impl Operation for GetSettingsRequest {
     type Response = ClusterSettings;
-    const SPEC: Spec = Spec { name: "get_settings", rpc: "/bessemer.v1.ClusterService/GetSettings", route: Some(Route { method: "GET", path: "/v1/cluster/settings", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_settings", rpc: "/bessemer.v1.ClusterService/GetSettings", route: Some(Route { method: "GET", path: "/v1/cluster/settings", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetSettingsRequest {}
 impl Routed for GetSettingsRequest {}
 
 impl Operation for UpdateSettingsRequest {
     type Response = ClusterSettings;
-    const SPEC: Spec = Spec { name: "update_settings", rpc: "/bessemer.v1.ClusterService/UpdateSettings", route: Some(Route { method: "PATCH", path: "/v1/cluster/settings", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "update_settings", rpc: "/bessemer.v1.ClusterService/UpdateSettings", route: Some(Route { method: "PATCH", path: "/v1/cluster/settings", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for UpdateSettingsRequest {}
 impl Routed for UpdateSettingsRequest {}
 
 impl Operation for RewindClockRequest {
     type Response = RewindClockResponse;
-    const SPEC: Spec = Spec { name: "rewind_clock", rpc: "/bessemer.v1.ClusterService/RewindClock", route: Some(Route { method: "POST", path: "/v1/cluster/rewind-clock", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "rewind_clock", rpc: "/bessemer.v1.ClusterService/RewindClock", route: Some(Route { method: "POST", path: "/v1/cluster/rewind-clock", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for RewindClockRequest {}
 impl Routed for RewindClockRequest {}
 
 impl Operation for ListCodesRequest {
     type Response = ListCodesResponse;
-    const SPEC: Spec = Spec { name: "list_codes", rpc: "/bessemer.v1.CodeService/ListCodes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_codes", rpc: "/bessemer.v1.CodeService/ListCodes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -296,7 +296,7 @@ impl Routed for ListCodesRequest {}
 
 impl Operation for PutCodeRequest {
     type Response = PutCodeResponse;
-    const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.CodeService/PutCode", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.CodeService/PutCode", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -305,7 +305,7 @@ impl Routed for PutCodeRequest {}
 
 impl Operation for GetCodeRequest {
     type Response = Code;
-    const SPEC: Spec = Spec { name: "get_code", rpc: "/bessemer.v1.CodeService/GetCode", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_code", rpc: "/bessemer.v1.CodeService/GetCode", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -314,7 +314,7 @@ impl Routed for GetCodeRequest {}
 
 impl Operation for DeleteCodeRequest {
     type Response = DeleteCodeResponse;
-    const SPEC: Spec = Spec { name: "delete_code", rpc: "/bessemer.v1.CodeService/DeleteCode", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_code", rpc: "/bessemer.v1.CodeService/DeleteCode", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/codes/{code}", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -323,7 +323,7 @@ impl Routed for DeleteCodeRequest {}
 
 impl Operation for ListCodeDependentsRequest {
     type Response = ListCodeDependentsResponse;
-    const SPEC: Spec = Spec { name: "list_code_dependents", rpc: "/bessemer.v1.CodeService/ListCodeDependents", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/dependents", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_code_dependents", rpc: "/bessemer.v1.CodeService/ListCodeDependents", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/dependents", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -332,7 +332,7 @@ impl Routed for ListCodeDependentsRequest {}
 
 impl Operation for ListRevisionsRequest {
     type Response = ListRevisionsResponse;
-    const SPEC: Spec = Spec { name: "list_revisions", rpc: "/bessemer.v1.CodeService/ListRevisions", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/revisions", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_revisions", rpc: "/bessemer.v1.CodeService/ListRevisions", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/revisions", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -341,7 +341,7 @@ impl Routed for ListRevisionsRequest {}
 
 impl Operation for RollbackCodeRequest {
     type Response = RollbackCodeResponse;
-    const SPEC: Spec = Spec { name: "rollback_code", rpc: "/bessemer.v1.CodeService/RollbackCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/rollback", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "rollback_code", rpc: "/bessemer.v1.CodeService/RollbackCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/rollback", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -350,7 +350,7 @@ impl Routed for RollbackCodeRequest {}
 
 impl Operation for MoveWaitingTasksRequest {
     type Response = MoveWaitingTasksResponse;
-    const SPEC: Spec = Spec { name: "move_waiting_tasks", rpc: "/bessemer.v1.CodeService/MoveWaitingTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/move-waiting", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "move_waiting_tasks", rpc: "/bessemer.v1.CodeService/MoveWaitingTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/move-waiting", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -359,7 +359,7 @@ impl Routed for MoveWaitingTasksRequest {}
 
 impl Operation for GetPackageRequest {
     type Response = PackagePart;
-    const SPEC: Spec = Spec { name: "download_code", rpc: "/bessemer.v1.CodeService/GetPackage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/package", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+    const SPEC: Spec = Spec { name: "download_code", rpc: "/bessemer.v1.CodeService/GetPackage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/package", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: true };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
 }
 impl ServerStreaming for GetPackageRequest {}
@@ -367,7 +367,7 @@ impl Routed for GetPackageRequest {}
 
 impl Operation for PauseCodeRequest {
     type Response = PauseCodeResponse;
-    const SPEC: Spec = Spec { name: "pause_code", rpc: "/bessemer.v1.CodeService/PauseCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/pause", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pause_code", rpc: "/bessemer.v1.CodeService/PauseCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/pause", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -376,7 +376,7 @@ impl Routed for PauseCodeRequest {}
 
 impl Operation for ResumeCodeRequest {
     type Response = ResumeCodeResponse;
-    const SPEC: Spec = Spec { name: "resume_code", rpc: "/bessemer.v1.CodeService/ResumeCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/resume", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "resume_code", rpc: "/bessemer.v1.CodeService/ResumeCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/resume", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -385,7 +385,7 @@ impl Routed for ResumeCodeRequest {}
 
 impl Operation for SetCodeLimitsRequest {
     type Response = CodeLimits;
-    const SPEC: Spec = Spec { name: "set_code_limits", rpc: "/bessemer.v1.CodeService/SetCodeLimits", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/codes/{code}/limits", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_code_limits", rpc: "/bessemer.v1.CodeService/SetCodeLimits", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/codes/{code}/limits", status: 200 }), action: Action::Deploy, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -394,7 +394,7 @@ impl Routed for SetCodeLimitsRequest {}
 
 impl Operation for ListCodeKeysRequest {
     type Response = ListCodeKeysResponse;
-    const SPEC: Spec = Spec { name: "list_code_keys", rpc: "/bessemer.v1.CodeService/ListCodeKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/keys", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_code_keys", rpc: "/bessemer.v1.CodeService/ListCodeKeys", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/keys", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -403,7 +403,7 @@ impl Routed for ListCodeKeysRequest {}
 
 impl Operation for CancelTasksRequest {
     type Response = CancelTasksResponse;
-    const SPEC: Spec = Spec { name: "cancel_all", rpc: "/bessemer.v1.CodeService/CancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_all", rpc: "/bessemer.v1.CodeService/CancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
 }
 impl Unary for CancelTasksRequest {}
@@ -411,7 +411,7 @@ impl Routed for CancelTasksRequest {}
 
 impl Operation for ListSubscribersRequest {
     type Response = ListSubscribersResponse;
-    const SPEC: Spec = Spec { name: "list_subscribers", rpc: "/bessemer.v1.PushService/ListSubscribers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_subscribers", rpc: "/bessemer.v1.PushService/ListSubscribers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -420,7 +420,7 @@ impl Routed for ListSubscribersRequest {}
 
 impl Operation for AddSubscribersRequest {
     type Response = Subscribers;
-    const SPEC: Spec = Spec { name: "add_subscribers", rpc: "/bessemer.v1.PushService/AddSubscribers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "add_subscribers", rpc: "/bessemer.v1.PushService/AddSubscribers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -429,7 +429,7 @@ impl Routed for AddSubscribersRequest {}
 
 impl Operation for ReplaceSubscribersRequest {
     type Response = Subscribers;
-    const SPEC: Spec = Spec { name: "replace_subscribers", rpc: "/bessemer.v1.PushService/ReplaceSubscribers", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "replace_subscribers", rpc: "/bessemer.v1.PushService/ReplaceSubscribers", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}/subscribers", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -438,7 +438,7 @@ impl Routed for ReplaceSubscribersRequest {}
 
 impl Operation for RemoveSubscriberRequest {
     type Response = Subscribers;
-    const SPEC: Spec = Spec { name: "remove_subscriber", rpc: "/bessemer.v1.PushService/RemoveSubscriber", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/subscribers/{subscriber}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "remove_subscriber", rpc: "/bessemer.v1.PushService/RemoveSubscriber", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}/subscribers/{subscriber}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -447,7 +447,7 @@ impl Routed for RemoveSubscriberRequest {}
 
 impl Operation for GetPushStatusRequest {
     type Response = GetPushStatusResponse;
-    const SPEC: Spec = Spec { name: "push_status", rpc: "/bessemer.v1.PushService/GetPushStatus", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "push_status", rpc: "/bessemer.v1.PushService/GetPushStatus", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/subscribers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -456,7 +456,7 @@ impl Routed for GetPushStatusRequest {}
 
 impl Operation for ListQueuesRequest {
     type Response = ListQueuesResponse;
-    const SPEC: Spec = Spec { name: "list_queues", rpc: "/bessemer.v1.QueueService/ListQueues", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_queues", rpc: "/bessemer.v1.QueueService/ListQueues", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -465,7 +465,7 @@ impl Routed for ListQueuesRequest {}
 
 impl Operation for PutQueueRequest {
     type Response = Queue;
-    const SPEC: Spec = Spec { name: "put_queue", rpc: "/bessemer.v1.QueueService/PutQueue", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_queue", rpc: "/bessemer.v1.QueueService/PutQueue", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -474,7 +474,7 @@ impl Routed for PutQueueRequest { fn body(&mut self) -> &mut dyn Object { self.s
 
 impl Operation for GetQueueRequest {
     type Response = Queue;
-    const SPEC: Spec = Spec { name: "get_queue", rpc: "/bessemer.v1.QueueService/GetQueue", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_queue", rpc: "/bessemer.v1.QueueService/GetQueue", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -483,7 +483,7 @@ impl Routed for GetQueueRequest {}
 
 impl Operation for DeleteQueueRequest {
     type Response = DeleteQueueResponse;
-    const SPEC: Spec = Spec { name: "delete_queue", rpc: "/bessemer.v1.QueueService/DeleteQueue", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Administer, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_queue", rpc: "/bessemer.v1.QueueService/DeleteQueue", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/queues/{queue}", status: 200 }), action: Action::Administer, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -492,7 +492,7 @@ impl Routed for DeleteQueueRequest {}
 
 impl Operation for DeleteEmptyQueueRequest {
     type Response = DeleteQueueResponse;
-    const SPEC: Spec = Spec { name: "delete_empty_queue", rpc: "/bessemer.v1.QueueService/DeleteEmptyQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/delete-if-empty", status: 200 }), action: Action::Administer, resource: Resource::Queue, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_empty_queue", rpc: "/bessemer.v1.QueueService/DeleteEmptyQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/delete-if-empty", status: 200 }), action: Action::Administer, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -501,7 +501,7 @@ impl Routed for DeleteEmptyQueueRequest {}
 
 impl Operation for PostMessagesRequest {
     type Response = PostMessagesResponse;
-    const SPEC: Spec = Spec { name: "post", rpc: "/bessemer.v1.QueueService/PostMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages", status: 201 }), action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "post", rpc: "/bessemer.v1.QueueService/PostMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages", status: 201 }), action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -510,7 +510,7 @@ impl Routed for PostMessagesRequest {}
 
 impl Operation for PeekMessagesRequest {
     type Response = Messages;
-    const SPEC: Spec = Spec { name: "peek", rpc: "/bessemer.v1.QueueService/PeekMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "peek", rpc: "/bessemer.v1.QueueService/PeekMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -519,7 +519,7 @@ impl Routed for PeekMessagesRequest {}
 
 impl Operation for GetMessageRequest {
     type Response = Message;
-    const SPEC: Spec = Spec { name: "get_message", rpc: "/bessemer.v1.QueueService/GetMessage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_message", rpc: "/bessemer.v1.QueueService/GetMessage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -528,7 +528,7 @@ impl Routed for GetMessageRequest {}
 
 impl Operation for ReserveMessagesRequest {
     type Response = Messages;
-    const SPEC: Spec = Spec { name: "reserve", rpc: "/bessemer.v1.QueueService/ReserveMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/reservations", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::LongPoll, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "reserve", rpc: "/bessemer.v1.QueueService/ReserveMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/reservations", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -537,7 +537,7 @@ impl Routed for ReserveMessagesRequest {}
 
 impl Operation for AckMessagesRequest {
     type Response = AckMessagesResponse;
-    const SPEC: Spec = Spec { name: "ack", rpc: "/bessemer.v1.QueueService/AckMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/acks", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "ack", rpc: "/bessemer.v1.QueueService/AckMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/acks", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -546,7 +546,7 @@ impl Routed for AckMessagesRequest {}
 
 impl Operation for TouchMessageRequest {
     type Response = TouchMessageResponse;
-    const SPEC: Spec = Spec { name: "touch", rpc: "/bessemer.v1.QueueService/TouchMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/touch", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "touch", rpc: "/bessemer.v1.QueueService/TouchMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/touch", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -555,7 +555,7 @@ impl Routed for TouchMessageRequest {}
 
 impl Operation for ExtendMessageRequest {
     type Response = ExtendMessageResponse;
-    const SPEC: Spec = Spec { name: "extend", rpc: "/bessemer.v1.QueueService/ExtendMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/extend", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "extend", rpc: "/bessemer.v1.QueueService/ExtendMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/extend", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -564,7 +564,7 @@ impl Routed for ExtendMessageRequest {}
 
 impl Operation for ReleaseMessageRequest {
     type Response = ReleaseMessageResponse;
-    const SPEC: Spec = Spec { name: "release", rpc: "/bessemer.v1.QueueService/ReleaseMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/release", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "release", rpc: "/bessemer.v1.QueueService/ReleaseMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/release", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -573,7 +573,7 @@ impl Routed for ReleaseMessageRequest {}
 
 impl Operation for BuryMessageRequest {
     type Response = BuryMessageResponse;
-    const SPEC: Spec = Spec { name: "bury", rpc: "/bessemer.v1.QueueService/BuryMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/bury", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "bury", rpc: "/bessemer.v1.QueueService/BuryMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/bury", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -582,7 +582,7 @@ impl Routed for BuryMessageRequest {}
 
 impl Operation for ListBuriedRequest {
     type Response = ListBuriedResponse;
-    const SPEC: Spec = Spec { name: "list_buried", rpc: "/bessemer.v1.QueueService/ListBuried", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/buried", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_buried", rpc: "/bessemer.v1.QueueService/ListBuried", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/buried", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -591,7 +591,7 @@ impl Routed for ListBuriedRequest {}
 
 impl Operation for KickMessageRequest {
     type Response = KickMessageResponse;
-    const SPEC: Spec = Spec { name: "kick_message", rpc: "/bessemer.v1.QueueService/KickMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "kick_message", rpc: "/bessemer.v1.QueueService/KickMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -600,7 +600,7 @@ impl Routed for KickMessageRequest {}
 
 impl Operation for KickMessagesRequest {
     type Response = KickMessagesResponse;
-    const SPEC: Spec = Spec { name: "kick", rpc: "/bessemer.v1.QueueService/KickMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "kick", rpc: "/bessemer.v1.QueueService/KickMessages", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/kick", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -609,7 +609,7 @@ impl Routed for KickMessagesRequest {}
 
 impl Operation for PauseQueueRequest {
     type Response = PauseQueueResponse;
-    const SPEC: Spec = Spec { name: "pause_queue", rpc: "/bessemer.v1.QueueService/PauseQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/pause", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pause_queue", rpc: "/bessemer.v1.QueueService/PauseQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/pause", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -618,7 +618,7 @@ impl Routed for PauseQueueRequest {}
 
 impl Operation for ResumeQueueRequest {
     type Response = ResumeQueueResponse;
-    const SPEC: Spec = Spec { name: "resume_queue", rpc: "/bessemer.v1.QueueService/ResumeQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/resume", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "resume_queue", rpc: "/bessemer.v1.QueueService/ResumeQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/resume", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -627,7 +627,7 @@ impl Routed for ResumeQueueRequest {}
 
 impl Operation for ClearQueueRequest {
     type Response = ClearQueueResponse;
-    const SPEC: Spec = Spec { name: "clear", rpc: "/bessemer.v1.QueueService/ClearQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/clear", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "clear", rpc: "/bessemer.v1.QueueService/ClearQueue", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/clear", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -636,7 +636,7 @@ impl Routed for ClearQueueRequest {}
 
 impl Operation for RedriveRequest {
     type Response = RedriveResponse;
-    const SPEC: Spec = Spec { name: "redrive", rpc: "/bessemer.v1.QueueService/Redrive", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/redrive", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "redrive", rpc: "/bessemer.v1.QueueService/Redrive", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/redrive", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
 }
 impl Unary for RedriveRequest {}
@@ -644,7 +644,7 @@ impl Routed for RedriveRequest {}
 
 impl Operation for TransactRequest {
     type Response = TransactResponse;
-    const SPEC: Spec = Spec { name: "transact", rpc: "/bessemer.v1.QueueService/Transact", route: Some(Route { method: "POST", path: "/v1/projects/{project}/transactions", status: 200 }), action: Action::Transact, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "transact", rpc: "/bessemer.v1.QueueService/Transact", route: Some(Route { method: "POST", path: "/v1/projects/{project}/transactions", status: 200 }), action: Action::Transact, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -653,7 +653,7 @@ impl Routed for TransactRequest {}
 
 impl Operation for CountDeadLettersRequest {
     type Response = CountDeadLettersResponse;
-    const SPEC: Spec = Spec { name: "count_dead_letters", rpc: "/bessemer.v1.DeadLetterService/CountDeadLetters", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/dead-letters", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "count_dead_letters", rpc: "/bessemer.v1.DeadLetterService/CountDeadLetters", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/dead-letters", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -662,7 +662,7 @@ impl Routed for CountDeadLettersRequest {}
 
 impl Operation for StartMoveRequest {
     type Response = MoveTask;
-    const SPEC: Spec = Spec { name: "start_move", rpc: "/bessemer.v1.DeadLetterService/StartMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves", status: 201 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "start_move", rpc: "/bessemer.v1.DeadLetterService/StartMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves", status: 201 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -671,7 +671,7 @@ impl Routed for StartMoveRequest {}
 
 impl Operation for ListMovesRequest {
     type Response = ListMovesResponse;
-    const SPEC: Spec = Spec { name: "list_moves", rpc: "/bessemer.v1.DeadLetterService/ListMoves", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/moves", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_moves", rpc: "/bessemer.v1.DeadLetterService/ListMoves", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/moves", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -680,7 +680,7 @@ impl Routed for ListMovesRequest {}
 
 impl Operation for CancelMoveRequest {
     type Response = MoveTask;
-    const SPEC: Spec = Spec { name: "cancel_move", rpc: "/bessemer.v1.DeadLetterService/CancelMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves/{move_task}/cancel", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_move", rpc: "/bessemer.v1.DeadLetterService/CancelMove", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/moves/{move_task}/cancel", status: 200 }), action: Action::Consume, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -689,35 +689,35 @@ impl Routed for CancelMoveRequest {}
 
 impl Operation for CheckNodeRequest {
     type Response = NodeChecks;
-    const SPEC: Spec = Spec { name: "check_node", rpc: "/bessemer.v1.DoctorService/CheckNode", route: Some(Route { method: "GET", path: "/v1/doctor", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "check_node", rpc: "/bessemer.v1.DoctorService/CheckNode", route: Some(Route { method: "GET", path: "/v1/doctor", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for CheckNodeRequest {}
 impl Routed for CheckNodeRequest {}
 
 impl Operation for AssignEgressRequest {
     type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "assign_egress", rpc: "/bessemer.v1.EgressService/AssignEgress", route: Some(Route { method: "POST", path: "/v1/egress/assign", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for AssignEgressRequest {}
 impl Routed for AssignEgressRequest {}
 
 impl Operation for ReleaseEgressRequest {
     type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "release_egress", rpc: "/bessemer.v1.EgressService/ReleaseEgress", route: Some(Route { method: "POST", path: "/v1/egress/release", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "release_egress", rpc: "/bessemer.v1.EgressService/ReleaseEgress", route: Some(Route { method: "POST", path: "/v1/egress/release", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ReleaseEgressRequest {}
 impl Routed for ReleaseEgressRequest {}
 
 impl Operation for MoveEgressRequest {
     type Response = MoveEgressResponse;
-    const SPEC: Spec = Spec { name: "move_egress", rpc: "/bessemer.v1.EgressService/MoveEgress", route: Some(Route { method: "POST", path: "/v1/egress/move", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "move_egress", rpc: "/bessemer.v1.EgressService/MoveEgress", route: Some(Route { method: "POST", path: "/v1/egress/move", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for MoveEgressRequest {}
 impl Routed for MoveEgressRequest {}
 
 impl Operation for ListEgressRequest {
     type Response = ListEgressResponse;
-    const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_egress", rpc: "/bessemer.v1.EgressService/ListEgress", route: Some(Route { method: "GET", path: "/v1/egress", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for ListEgressRequest {}
@@ -725,7 +725,7 @@ impl Routed for ListEgressRequest {}
 
 impl Operation for GetProjectEgressRequest {
     type Response = ProjectEgress;
-    const SPEC: Spec = Spec { name: "get_project_egress", rpc: "/bessemer.v1.EgressService/GetProjectEgress", route: Some(Route { method: "GET", path: "/v1/projects/{project}/egress", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_project_egress", rpc: "/bessemer.v1.EgressService/GetProjectEgress", route: Some(Route { method: "GET", path: "/v1/projects/{project}/egress", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -734,7 +734,7 @@ impl Routed for GetProjectEgressRequest {}
 
 impl Operation for SetEgressRulesRequest {
     type Response = EgressChange;
-    const SPEC: Spec = Spec { name: "set_egress_rules", rpc: "/bessemer.v1.EgressService/SetEgressRules", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/egress/rules", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_egress_rules", rpc: "/bessemer.v1.EgressService/SetEgressRules", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/egress/rules", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for SetEgressRulesRequest {}
@@ -742,14 +742,14 @@ impl Routed for SetEgressRulesRequest {}
 
 impl Operation for VerifyEgressRequest {
     type Response = VerifyEgressResponse;
-    const SPEC: Spec = Spec { name: "verify_egress", rpc: "/bessemer.v1.EgressService/VerifyEgress", route: Some(Route { method: "POST", path: "/v1/egress/verify", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "verify_egress", rpc: "/bessemer.v1.EgressService/VerifyEgress", route: Some(Route { method: "POST", path: "/v1/egress/verify", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for VerifyEgressRequest {}
 impl Routed for VerifyEgressRequest {}
 
 impl Operation for ExplainQueueRequest {
     type Response = QueueExplanation;
-    const SPEC: Spec = Spec { name: "explain_queue", rpc: "/bessemer.v1.ExplainService/ExplainQueue", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/explanation", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "explain_queue", rpc: "/bessemer.v1.ExplainService/ExplainQueue", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/explanation", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -758,7 +758,7 @@ impl Routed for ExplainQueueRequest {}
 
 impl Operation for ListQueueRoutesRequest {
     type Response = ListQueueRoutesResponse;
-    const SPEC: Spec = Spec { name: "list_queue_routes", rpc: "/bessemer.v1.ExplainService/ListQueueRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/routes", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_queue_routes", rpc: "/bessemer.v1.ExplainService/ListQueueRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/routes", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
 }
 impl Unary for ListQueueRoutesRequest {}
@@ -766,7 +766,7 @@ impl Routed for ListQueueRoutesRequest {}
 
 impl Operation for UnblockMessageRequest {
     type Response = UnblockMessageResponse;
-    const SPEC: Spec = Spec { name: "unblock", rpc: "/bessemer.v1.ExplainService/UnblockMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/unblock", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "unblock", rpc: "/bessemer.v1.ExplainService/UnblockMessage", route: Some(Route { method: "POST", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/unblock", status: 200 }), action: Action::Manage, resource: Resource::Queue, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -775,7 +775,7 @@ impl Routed for UnblockMessageRequest {}
 
 impl Operation for ListRunnersRequest {
     type Response = ListRunnersResponse;
-    const SPEC: Spec = Spec { name: "list_runners", rpc: "/bessemer.v1.FleetService/ListRunners", route: Some(Route { method: "GET", path: "/v1/runners", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_runners", rpc: "/bessemer.v1.FleetService/ListRunners", route: Some(Route { method: "GET", path: "/v1/runners", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for ListRunnersRequest {}
@@ -783,7 +783,7 @@ impl Routed for ListRunnersRequest {}
 
 impl Operation for GetRunnerRequest {
     type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for GetRunnerRequest {}
@@ -791,35 +791,35 @@ impl Routed for GetRunnerRequest {}
 
 impl Operation for DrainRunnerRequest {
     type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "drain_runner", rpc: "/bessemer.v1.FleetService/DrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/drain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "drain_runner", rpc: "/bessemer.v1.FleetService/DrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/drain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for DrainRunnerRequest {}
 impl Routed for DrainRunnerRequest {}
 
 impl Operation for UndrainRunnerRequest {
     type Response = RunnerInfo;
-    const SPEC: Spec = Spec { name: "undrain_runner", rpc: "/bessemer.v1.FleetService/UndrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/undrain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "undrain_runner", rpc: "/bessemer.v1.FleetService/UndrainRunner", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/undrain", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for UndrainRunnerRequest {}
 impl Routed for UndrainRunnerRequest {}
 
 impl Operation for PauseClusterRequest {
     type Response = ClusterPause;
-    const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for PauseClusterRequest {}
 impl Routed for PauseClusterRequest {}
 
 impl Operation for ResumeClusterRequest {
     type Response = ClusterPause;
-    const SPEC: Spec = Spec { name: "resume_cluster", rpc: "/bessemer.v1.FleetService/ResumeCluster", route: Some(Route { method: "POST", path: "/v1/cluster/resume", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "resume_cluster", rpc: "/bessemer.v1.FleetService/ResumeCluster", route: Some(Route { method: "POST", path: "/v1/cluster/resume", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ResumeClusterRequest {}
 impl Routed for ResumeClusterRequest {}
 
 impl Operation for GetTaskHistoryRequest {
     type Response = TaskHistory;
-    const SPEC: Spec = Spec { name: "get_task_history", rpc: "/bessemer.v1.HistoryService/GetTaskHistory", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-history", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_task_history", rpc: "/bessemer.v1.HistoryService/GetTaskHistory", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-history", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -828,7 +828,7 @@ impl Routed for GetTaskHistoryRequest {}
 
 impl Operation for DeleteTaskRequest {
     type Response = DeleteTaskResponse;
-    const SPEC: Spec = Spec { name: "delete_task", rpc: "/bessemer.v1.HistoryService/DeleteTask", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tasks/{task}", status: 200 }), action: Action::Erase, resource: Resource::Task, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_task", rpc: "/bessemer.v1.HistoryService/DeleteTask", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/tasks/{task}", status: 200 }), action: Action::Erase, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -837,7 +837,7 @@ impl Routed for DeleteTaskRequest {}
 
 impl Operation for BulkDeleteTasksRequest {
     type Response = BulkDeleteTasksResponse;
-    const SPEC: Spec = Spec { name: "delete_tasks", rpc: "/bessemer.v1.HistoryService/BulkDeleteTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-deletions", status: 200 }), action: Action::Erase, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_tasks", rpc: "/bessemer.v1.HistoryService/BulkDeleteTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-deletions", status: 200 }), action: Action::Erase, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -846,7 +846,7 @@ impl Routed for BulkDeleteTasksRequest {}
 
 impl Operation for SetLimitRequest {
     type Response = Limit;
-    const SPEC: Spec = Spec { name: "set_limit", rpc: "/bessemer.v1.LimitService/SetLimit", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_limit", rpc: "/bessemer.v1.LimitService/SetLimit", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -855,7 +855,7 @@ impl Routed for SetLimitRequest {}
 
 impl Operation for GetLimitRequest {
     type Response = Limit;
-    const SPEC: Spec = Spec { name: "get_limit", rpc: "/bessemer.v1.LimitService/GetLimit", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_limit", rpc: "/bessemer.v1.LimitService/GetLimit", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -864,7 +864,7 @@ impl Routed for GetLimitRequest {}
 
 impl Operation for ListLimitsRequest {
     type Response = ListLimitsResponse;
-    const SPEC: Spec = Spec { name: "list_limits", rpc: "/bessemer.v1.LimitService/ListLimits", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_limits", rpc: "/bessemer.v1.LimitService/ListLimits", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -873,7 +873,7 @@ impl Routed for ListLimitsRequest {}
 
 impl Operation for DeleteLimitRequest {
     type Response = DeleteLimitResponse;
-    const SPEC: Spec = Spec { name: "delete_limit", rpc: "/bessemer.v1.LimitService/DeleteLimit", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_limit", rpc: "/bessemer.v1.LimitService/DeleteLimit", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/limits/{limit}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -882,7 +882,7 @@ impl Routed for DeleteLimitRequest {}
 
 impl Operation for SetLimitKeyRequest {
     type Response = KeySettings;
-    const SPEC: Spec = Spec { name: "set_limit_key", rpc: "/bessemer.v1.LimitService/SetLimitKey", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/limits/{limit}/key-settings", status: 200 }), action: Action::Limit, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_limit_key", rpc: "/bessemer.v1.LimitService/SetLimitKey", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/limits/{limit}/key-settings", status: 200 }), action: Action::Limit, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -891,7 +891,7 @@ impl Routed for SetLimitKeyRequest {}
 
 impl Operation for ListLimitKeySettingsRequest {
     type Response = ListKeySettingsResponse;
-    const SPEC: Spec = Spec { name: "list_limit_key_settings", rpc: "/bessemer.v1.LimitService/ListLimitKeySettings", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits/{limit}/key-settings", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_limit_key_settings", rpc: "/bessemer.v1.LimitService/ListLimitKeySettings", route: Some(Route { method: "GET", path: "/v1/projects/{project}/limits/{limit}/key-settings", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -900,7 +900,7 @@ impl Routed for ListLimitKeySettingsRequest {}
 
 impl Operation for SetCodeKeyRequest {
     type Response = KeySettings;
-    const SPEC: Spec = Spec { name: "set_code_key", rpc: "/bessemer.v1.LimitService/SetCodeKey", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/codes/{code}/key-settings", status: 200 }), action: Action::Limit, resource: Resource::Code, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_code_key", rpc: "/bessemer.v1.LimitService/SetCodeKey", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/codes/{code}/key-settings", status: 200 }), action: Action::Limit, resource: Resource::Code, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -909,7 +909,7 @@ impl Routed for SetCodeKeyRequest {}
 
 impl Operation for ListCodeKeySettingsRequest {
     type Response = ListKeySettingsResponse;
-    const SPEC: Spec = Spec { name: "list_code_key_settings", rpc: "/bessemer.v1.LimitService/ListCodeKeySettings", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/key-settings", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_code_key_settings", rpc: "/bessemer.v1.LimitService/ListCodeKeySettings", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/key-settings", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -918,7 +918,7 @@ impl Routed for ListCodeKeySettingsRequest {}
 
 impl Operation for BackOffRequest {
     type Response = BackOffResponse;
-    const SPEC: Spec = Spec { name: "back_off", rpc: "/bessemer.v1.LimitService/BackOff", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/backoff", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "back_off", rpc: "/bessemer.v1.LimitService/BackOff", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/backoff", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -927,7 +927,7 @@ impl Routed for BackOffRequest {}
 
 impl Operation for SearchMessagesRequest {
     type Response = SearchMessagesResponse;
-    const SPEC: Spec = Spec { name: "search_messages", rpc: "/bessemer.v1.SearchService/SearchMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/search", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "search_messages", rpc: "/bessemer.v1.SearchService/SearchMessages", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/search", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -936,7 +936,7 @@ impl Routed for SearchMessagesRequest {}
 
 impl Operation for ListStepsRequest {
     type Response = ListStepsResponse;
-    const SPEC: Spec = Spec { name: "list_steps", rpc: "/bessemer.v1.StepService/ListSteps", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Identify, resource: Resource::Task, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_steps", rpc: "/bessemer.v1.StepService/ListSteps", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Identify, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -945,7 +945,7 @@ impl Routed for ListStepsRequest {}
 
 impl Operation for SaveStepRequest {
     type Response = Step;
-    const SPEC: Spec = Spec { name: "save_step", rpc: "/bessemer.v1.StepService/SaveStep", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "save_step", rpc: "/bessemer.v1.StepService/SaveStep", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/steps", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -954,7 +954,7 @@ impl Routed for SaveStepRequest {}
 
 impl Operation for BeginWaitRequest {
     type Response = Step;
-    const SPEC: Spec = Spec { name: "begin_wait", rpc: "/bessemer.v1.StepService/BeginWait", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/waits", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "begin_wait", rpc: "/bessemer.v1.StepService/BeginWait", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/waits", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -963,7 +963,7 @@ impl Routed for BeginWaitRequest {}
 
 impl Operation for SignalTaskRequest {
     type Response = Step;
-    const SPEC: Spec = Spec { name: "signal_task", rpc: "/bessemer.v1.StepService/SignalTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/signals", status: 200 }), action: Action::Signal, resource: Resource::Task, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "signal_task", rpc: "/bessemer.v1.StepService/SignalTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/signals", status: 200 }), action: Action::Signal, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -972,7 +972,7 @@ impl Routed for SignalTaskRequest {}
 
 impl Operation for SubmitTasksRequest {
     type Response = SubmitTasksResponse;
-    const SPEC: Spec = Spec { name: "submit", rpc: "/bessemer.v1.TaskService/SubmitTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "submit", rpc: "/bessemer.v1.TaskService/SubmitTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -981,7 +981,7 @@ impl Routed for SubmitTasksRequest {}
 
 impl Operation for ListTasksRequest {
     type Response = ListTasksResponse;
-    const SPEC: Spec = Spec { name: "list_tasks", rpc: "/bessemer.v1.TaskService/ListTasks", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_tasks", rpc: "/bessemer.v1.TaskService/ListTasks", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -990,7 +990,7 @@ impl Routed for ListTasksRequest {}
 
 impl Operation for ListTaskFailuresRequest {
     type Response = ListTaskFailuresResponse;
-    const SPEC: Spec = Spec { name: "list_task_failures", rpc: "/bessemer.v1.TaskService/ListTaskFailures", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-failures", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_task_failures", rpc: "/bessemer.v1.TaskService/ListTaskFailures", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-failures", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -999,7 +999,7 @@ impl Routed for ListTaskFailuresRequest {}
 
 impl Operation for GetTaskRequest {
     type Response = Task;
-    const SPEC: Spec = Spec { name: "get_task", rpc: "/bessemer.v1.TaskService/GetTask", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_task", rpc: "/bessemer.v1.TaskService/GetTask", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1008,7 +1008,7 @@ impl Routed for GetTaskRequest {}
 
 impl Operation for ExplainTaskRequest {
     type Response = Explanation;
-    const SPEC: Spec = Spec { name: "explain_task", rpc: "/bessemer.v1.TaskService/ExplainTask", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/explain", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "explain_task", rpc: "/bessemer.v1.TaskService/ExplainTask", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/explain", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1017,7 +1017,7 @@ impl Routed for ExplainTaskRequest {}
 
 impl Operation for FollowLogRequest {
     type Response = LogPiece;
-    const SPEC: Spec = Spec { name: "task_log", rpc: "/bessemer.v1.TaskService/FollowLog", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/log", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+    const SPEC: Spec = Spec { name: "task_log", rpc: "/bessemer.v1.TaskService/FollowLog", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/log", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: true };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
 }
 impl ServerStreaming for FollowLogRequest {}
@@ -1025,7 +1025,7 @@ impl Routed for FollowLogRequest {}
 
 impl Operation for GetTaskResultRequest {
     type Response = TaskResult;
-    const SPEC: Spec = Spec { name: "task_result", rpc: "/bessemer.v1.TaskService/GetTaskResult", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/result", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "task_result", rpc: "/bessemer.v1.TaskService/GetTaskResult", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/result", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1034,7 +1034,7 @@ impl Routed for GetTaskResultRequest {}
 
 impl Operation for InvokeCodeRequest {
     type Response = Invocation;
-    const SPEC: Spec = Spec { name: "invoke_code", rpc: "/bessemer.v1.TaskService/InvokeCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/invoke", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::LongPoll, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "invoke_code", rpc: "/bessemer.v1.TaskService/InvokeCode", route: Some(Route { method: "POST", path: "/v1/projects/{project}/codes/{code}/invoke", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1043,7 +1043,7 @@ impl Routed for InvokeCodeRequest {}
 
 impl Operation for GetInvocationRequest {
     type Response = Invocation;
-    const SPEC: Spec = Spec { name: "get_invocation", rpc: "/bessemer.v1.TaskService/GetInvocation", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/invocations/{invocation}", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_invocation", rpc: "/bessemer.v1.TaskService/GetInvocation", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/invocations/{invocation}", status: 200 }), action: Action::Invoke, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
 }
 impl Unary for GetInvocationRequest {}
@@ -1051,7 +1051,7 @@ impl Routed for GetInvocationRequest {}
 
 impl Operation for CancelTaskRequest {
     type Response = CancelTaskResponse;
-    const SPEC: Spec = Spec { name: "cancel_task", rpc: "/bessemer.v1.TaskService/CancelTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_task", rpc: "/bessemer.v1.TaskService/CancelTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1060,7 +1060,7 @@ impl Routed for CancelTaskRequest {}
 
 impl Operation for RetryTaskRequest {
     type Response = RetryTaskResponse;
-    const SPEC: Spec = Spec { name: "retry_task", rpc: "/bessemer.v1.TaskService/RetryTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/retry", status: 201 }), action: Action::Invoke, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "retry_task", rpc: "/bessemer.v1.TaskService/RetryTask", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/retry", status: 201 }), action: Action::Invoke, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1069,7 +1069,7 @@ impl Routed for RetryTaskRequest {}
 
 impl Operation for BulkRetryTasksRequest {
     type Response = BulkTasksResponse;
-    const SPEC: Spec = Spec { name: "retry_tasks", rpc: "/bessemer.v1.TaskService/BulkRetryTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-retries", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "retry_tasks", rpc: "/bessemer.v1.TaskService/BulkRetryTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-retries", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1078,7 +1078,7 @@ impl Routed for BulkRetryTasksRequest {}
 
 impl Operation for BulkCancelTasksRequest {
     type Response = BulkTasksResponse;
-    const SPEC: Spec = Spec { name: "cancel_tasks", rpc: "/bessemer.v1.TaskService/BulkCancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-cancellations", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_tasks", rpc: "/bessemer.v1.TaskService/BulkCancelTasks", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-cancellations", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1087,7 +1087,7 @@ impl Routed for BulkCancelTasksRequest {}
 
 impl Operation for SetProgressRequest {
     type Response = SetProgressResponse;
-    const SPEC: Spec = Spec { name: "set_progress", rpc: "/bessemer.v1.TaskService/SetProgress", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/progress", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_progress", rpc: "/bessemer.v1.TaskService/SetProgress", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/progress", status: 200 }), action: Action::Manage, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1096,7 +1096,7 @@ impl Routed for SetProgressRequest {}
 
 impl Operation for GetTaskLineageRequest {
     type Response = Lineage;
-    const SPEC: Spec = Spec { name: "get_task_lineage", rpc: "/bessemer.v1.LineageService/GetTaskLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/lineage", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_task_lineage", rpc: "/bessemer.v1.LineageService/GetTaskLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/lineage", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1105,7 +1105,7 @@ impl Routed for GetTaskLineageRequest {}
 
 impl Operation for GetMessageLineageRequest {
     type Response = Lineage;
-    const SPEC: Spec = Spec { name: "get_message_lineage", rpc: "/bessemer.v1.LineageService/GetMessageLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/lineage", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_message_lineage", rpc: "/bessemer.v1.LineageService/GetMessageLineage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/messages/{message}/lineage", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1114,7 +1114,7 @@ impl Routed for GetMessageLineageRequest {}
 
 impl Operation for ListNotificationsRequest {
     type Response = ListNotificationsResponse;
-    const SPEC: Spec = Spec { name: "list_notifications", rpc: "/bessemer.v1.NotificationService/ListNotifications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/notifications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_notifications", rpc: "/bessemer.v1.NotificationService/ListNotifications", route: Some(Route { method: "GET", path: "/v1/projects/{project}/notifications", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ListNotificationsRequest {}
@@ -1122,7 +1122,7 @@ impl Routed for ListNotificationsRequest {}
 
 impl Operation for PutNotificationRequest {
     type Response = PutNotificationResponse;
-    const SPEC: Spec = Spec { name: "put_notification", rpc: "/bessemer.v1.NotificationService/PutNotification", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_notification", rpc: "/bessemer.v1.NotificationService/PutNotification", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1131,7 +1131,7 @@ impl Routed for PutNotificationRequest {}
 
 impl Operation for DeleteNotificationRequest {
     type Response = DeleteNotificationResponse;
-    const SPEC: Spec = Spec { name: "delete_notification", rpc: "/bessemer.v1.NotificationService/DeleteNotification", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_notification", rpc: "/bessemer.v1.NotificationService/DeleteNotification", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/notifications/{notification}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1140,7 +1140,7 @@ impl Routed for DeleteNotificationRequest {}
 
 impl Operation for MuteNotificationRequest {
     type Response = Notification;
-    const SPEC: Spec = Spec { name: "mute_notification", rpc: "/bessemer.v1.NotificationService/MuteNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/mute", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "mute_notification", rpc: "/bessemer.v1.NotificationService/MuteNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/mute", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1149,7 +1149,7 @@ impl Routed for MuteNotificationRequest {}
 
 impl Operation for TestNotificationRequest {
     type Response = TestNotificationResponse;
-    const SPEC: Spec = Spec { name: "test_notification", rpc: "/bessemer.v1.NotificationService/TestNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/test", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::LongPoll, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "test_notification", rpc: "/bessemer.v1.NotificationService/TestNotification", route: Some(Route { method: "POST", path: "/v1/projects/{project}/notifications/{notification}/test", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for TestNotificationRequest {}
@@ -1157,14 +1157,14 @@ impl Routed for TestNotificationRequest {}
 
 impl Operation for ListClusterNotificationsRequest {
     type Response = ListNotificationsResponse;
-    const SPEC: Spec = Spec { name: "list_cluster_notifications", rpc: "/bessemer.v1.NotificationService/ListClusterNotifications", route: Some(Route { method: "GET", path: "/v1/cluster/notifications", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_cluster_notifications", rpc: "/bessemer.v1.NotificationService/ListClusterNotifications", route: Some(Route { method: "GET", path: "/v1/cluster/notifications", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ListClusterNotificationsRequest {}
 impl Routed for ListClusterNotificationsRequest {}
 
 impl Operation for PutClusterNotificationRequest {
     type Response = PutNotificationResponse;
-    const SPEC: Spec = Spec { name: "put_cluster_notification", rpc: "/bessemer.v1.NotificationService/PutClusterNotification", route: Some(Route { method: "PUT", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_cluster_notification", rpc: "/bessemer.v1.NotificationService/PutClusterNotification", route: Some(Route { method: "PUT", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for PutClusterNotificationRequest {}
@@ -1172,7 +1172,7 @@ impl Routed for PutClusterNotificationRequest {}
 
 impl Operation for DeleteClusterNotificationRequest {
     type Response = DeleteNotificationResponse;
-    const SPEC: Spec = Spec { name: "delete_cluster_notification", rpc: "/bessemer.v1.NotificationService/DeleteClusterNotification", route: Some(Route { method: "DELETE", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_cluster_notification", rpc: "/bessemer.v1.NotificationService/DeleteClusterNotification", route: Some(Route { method: "DELETE", path: "/v1/cluster/notifications/{notification}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for DeleteClusterNotificationRequest {}
@@ -1180,7 +1180,7 @@ impl Routed for DeleteClusterNotificationRequest {}
 
 impl Operation for MuteClusterNotificationRequest {
     type Response = Notification;
-    const SPEC: Spec = Spec { name: "mute_cluster_notification", rpc: "/bessemer.v1.NotificationService/MuteClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/mute", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "mute_cluster_notification", rpc: "/bessemer.v1.NotificationService/MuteClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/mute", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for MuteClusterNotificationRequest {}
@@ -1188,14 +1188,14 @@ impl Routed for MuteClusterNotificationRequest {}
 
 impl Operation for TestClusterNotificationRequest {
     type Response = TestNotificationResponse;
-    const SPEC: Spec = Spec { name: "test_cluster_notification", rpc: "/bessemer.v1.NotificationService/TestClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/test", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "test_cluster_notification", rpc: "/bessemer.v1.NotificationService/TestClusterNotification", route: Some(Route { method: "POST", path: "/v1/cluster/notifications/{notification}/test", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for TestClusterNotificationRequest {}
 impl Routed for TestClusterNotificationRequest {}
 
 impl Operation for ReportOutboxRequest {
     type Response = ReportOutboxResponse;
-    const SPEC: Spec = Spec { name: "report_outbox", rpc: "/bessemer.v1.OutboxService/ReportOutbox", route: Some(Route { method: "POST", path: "/v1/projects/{project}/outbox/reports", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "report_outbox", rpc: "/bessemer.v1.OutboxService/ReportOutbox", route: Some(Route { method: "POST", path: "/v1/projects/{project}/outbox/reports", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ReportOutboxRequest {}
@@ -1203,7 +1203,7 @@ impl Routed for ReportOutboxRequest {}
 
 impl Operation for SendOutboxRowsRequest {
     type Response = SendOutboxRowsResponse;
-    const SPEC: Spec = Spec { name: "send_outbox_rows", rpc: "/bessemer.v1.OutboxService/SendOutboxRows", route: Some(Route { method: "POST", path: "/v1/projects/{project}/outbox/submits", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "send_outbox_rows", rpc: "/bessemer.v1.OutboxService/SendOutboxRows", route: Some(Route { method: "POST", path: "/v1/projects/{project}/outbox/submits", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for SendOutboxRowsRequest {}
@@ -1211,7 +1211,7 @@ impl Routed for SendOutboxRowsRequest {}
 
 impl Operation for ListPoolsRequest {
     type Response = ListPoolsResponse;
-    const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_pools", rpc: "/bessemer.v1.PoolService/ListPools", route: Some(Route { method: "GET", path: "/v1/pools", status: 200 }), action: Action::Read, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for ListPoolsRequest {}
@@ -1219,7 +1219,7 @@ impl Routed for ListPoolsRequest {}
 
 impl Operation for GetPoolDemandRequest {
     type Response = PoolDemand;
-    const SPEC: Spec = Spec { name: "pool_demand", rpc: "/bessemer.v1.PoolService/GetPoolDemand", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/demand", status: 200 }), action: Action::Scale, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pool_demand", rpc: "/bessemer.v1.PoolService/GetPoolDemand", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/demand", status: 200 }), action: Action::Scale, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for GetPoolDemandRequest {}
@@ -1227,28 +1227,28 @@ impl Routed for GetPoolDemandRequest {}
 
 impl Operation for PutPoolRequest {
     type Response = PutPoolResponse;
-    const SPEC: Spec = Spec { name: "put_pool", rpc: "/bessemer.v1.PoolService/PutPool", route: Some(Route { method: "PUT", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_pool", rpc: "/bessemer.v1.PoolService/PutPool", route: Some(Route { method: "PUT", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for PutPoolRequest {}
 impl Routed for PutPoolRequest {}
 
 impl Operation for DeletePoolRequest {
     type Response = DeletePoolResponse;
-    const SPEC: Spec = Spec { name: "delete_pool", rpc: "/bessemer.v1.PoolService/DeletePool", route: Some(Route { method: "DELETE", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_pool", rpc: "/bessemer.v1.PoolService/DeletePool", route: Some(Route { method: "DELETE", path: "/v1/pools/{pool}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for DeletePoolRequest {}
 impl Routed for DeletePoolRequest {}
 
 impl Operation for GetPoolTokenRequest {
     type Response = PoolToken;
-    const SPEC: Spec = Spec { name: "pool_token", rpc: "/bessemer.v1.PoolService/GetPoolToken", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/token", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pool_token", rpc: "/bessemer.v1.PoolService/GetPoolToken", route: Some(Route { method: "GET", path: "/v1/pools/{pool}/token", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetPoolTokenRequest {}
 impl Routed for GetPoolTokenRequest {}
 
 impl Operation for CreateProjectRequest {
     type Response = Project;
-    const SPEC: Spec = Spec { name: "create_project", rpc: "/bessemer.v1.ProjectService/CreateProject", route: Some(Route { method: "POST", path: "/v1/projects", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_project", rpc: "/bessemer.v1.ProjectService/CreateProject", route: Some(Route { method: "POST", path: "/v1/projects", status: 201 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 impl Unary for CreateProjectRequest {}
@@ -1256,7 +1256,7 @@ impl Routed for CreateProjectRequest {}
 
 impl Operation for ListProjectsRequest {
     type Response = ListProjectsResponse;
-    const SPEC: Spec = Spec { name: "list_projects", rpc: "/bessemer.v1.ProjectService/ListProjects", route: Some(Route { method: "GET", path: "/v1/projects", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_projects", rpc: "/bessemer.v1.ProjectService/ListProjects", route: Some(Route { method: "GET", path: "/v1/projects", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn is_stale(&self) -> bool { self.stale }
 }
 impl Unary for ListProjectsRequest {}
@@ -1264,7 +1264,7 @@ impl Routed for ListProjectsRequest {}
 
 impl Operation for GetProjectRequest {
     type Response = Project;
-    const SPEC: Spec = Spec { name: "get_project", rpc: "/bessemer.v1.ProjectService/GetProject", route: Some(Route { method: "GET", path: "/v1/projects/{project}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_project", rpc: "/bessemer.v1.ProjectService/GetProject", route: Some(Route { method: "GET", path: "/v1/projects/{project}", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1273,7 +1273,7 @@ impl Routed for GetProjectRequest {}
 
 impl Operation for UpdateProjectRequest {
     type Response = Project;
-    const SPEC: Spec = Spec { name: "update_quota", rpc: "/bessemer.v1.ProjectService/UpdateProject", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "update_quota", rpc: "/bessemer.v1.ProjectService/UpdateProject", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1282,7 +1282,7 @@ impl Routed for UpdateProjectRequest {}
 
 impl Operation for SetShareRequest {
     type Response = SetShareResponse;
-    const SPEC: Spec = Spec { name: "set_share", rpc: "/bessemer.v1.ProjectService/SetShare", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/share", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "set_share", rpc: "/bessemer.v1.ProjectService/SetShare", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/share", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1291,7 +1291,7 @@ impl Routed for SetShareRequest {}
 
 impl Operation for PutLoginRequest {
     type Response = PutLoginResponse;
-    const SPEC: Spec = Spec { name: "put_login", rpc: "/bessemer.v1.ProjectService/PutLogin", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_login", rpc: "/bessemer.v1.ProjectService/PutLogin", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1300,7 +1300,7 @@ impl Routed for PutLoginRequest {}
 
 impl Operation for ListLoginsRequest {
     type Response = ListLoginsResponse;
-    const SPEC: Spec = Spec { name: "list_logins", rpc: "/bessemer.v1.ProjectService/ListLogins", route: Some(Route { method: "GET", path: "/v1/projects/{project}/registries", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_logins", rpc: "/bessemer.v1.ProjectService/ListLogins", route: Some(Route { method: "GET", path: "/v1/projects/{project}/registries", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1309,7 +1309,7 @@ impl Routed for ListLoginsRequest {}
 
 impl Operation for DeleteLoginRequest {
     type Response = DeleteLoginResponse;
-    const SPEC: Spec = Spec { name: "delete_login", rpc: "/bessemer.v1.ProjectService/DeleteLogin", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_login", rpc: "/bessemer.v1.ProjectService/DeleteLogin", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/registries/{registry}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1318,7 +1318,7 @@ impl Routed for DeleteLoginRequest {}
 
 impl Operation for DeleteProjectRequest {
     type Response = DeleteProjectResponse;
-    const SPEC: Spec = Spec { name: "delete_project", rpc: "/bessemer.v1.ProjectService/DeleteProject", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_project", rpc: "/bessemer.v1.ProjectService/DeleteProject", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}", status: 200 }), action: Action::Operate, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1327,7 +1327,7 @@ impl Routed for DeleteProjectRequest {}
 
 impl Operation for GetReferenceRequest {
     type Response = Reference;
-    const SPEC: Spec = Spec { name: "get_reference", rpc: "/bessemer.v1.ReferenceService/GetReference", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_reference", rpc: "/bessemer.v1.ReferenceService/GetReference", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1336,7 +1336,7 @@ impl Routed for GetReferenceRequest {}
 
 impl Operation for ReadReferencesRequest {
     type Response = ReadReferencesResponse;
-    const SPEC: Spec = Spec { name: "read_references", rpc: "/bessemer.v1.ReferenceService/ReadReferences", route: Some(Route { method: "POST", path: "/v1/projects/{project}/reference-reads", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "read_references", rpc: "/bessemer.v1.ReferenceService/ReadReferences", route: Some(Route { method: "POST", path: "/v1/projects/{project}/reference-reads", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ReadReferencesRequest {}
@@ -1344,7 +1344,7 @@ impl Routed for ReadReferencesRequest {}
 
 impl Operation for PutReferenceRequest {
     type Response = PutReferenceResponse;
-    const SPEC: Spec = Spec { name: "put_reference", rpc: "/bessemer.v1.ReferenceService/PutReference", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_reference", rpc: "/bessemer.v1.ReferenceService/PutReference", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1353,7 +1353,7 @@ impl Routed for PutReferenceRequest {}
 
 impl Operation for AddReferencePartRequest {
     type Response = AddReferencePartResponse;
-    const SPEC: Spec = Spec { name: "add_reference_part", rpc: "/bessemer.v1.ReferenceService/AddReferencePart", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "add_reference_part", rpc: "/bessemer.v1.ReferenceService/AddReferencePart", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1362,7 +1362,7 @@ impl Routed for AddReferencePartRequest {}
 
 impl Operation for ListReferencePartsRequest {
     type Response = ListReferencePartsResponse;
-    const SPEC: Spec = Spec { name: "list_reference_parts", rpc: "/bessemer.v1.ReferenceService/ListReferenceParts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_reference_parts", rpc: "/bessemer.v1.ReferenceService/ListReferenceParts", route: Some(Route { method: "GET", path: "/v1/projects/{project}/references/{reference}/parts", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1371,7 +1371,7 @@ impl Routed for ListReferencePartsRequest {}
 
 impl Operation for CancelReferenceRequest {
     type Response = CancelReferenceResponse;
-    const SPEC: Spec = Spec { name: "cancel_reference", rpc: "/bessemer.v1.ReferenceService/CancelReference", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/cancel", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_reference", rpc: "/bessemer.v1.ReferenceService/CancelReference", route: Some(Route { method: "POST", path: "/v1/projects/{project}/references/{reference}/cancel", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1380,7 +1380,7 @@ impl Routed for CancelReferenceRequest {}
 
 impl Operation for DeleteReferenceRequest {
     type Response = DeleteReferenceResponse;
-    const SPEC: Spec = Spec { name: "delete_reference", rpc: "/bessemer.v1.ReferenceService/DeleteReference", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_reference", rpc: "/bessemer.v1.ReferenceService/DeleteReference", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/references/{reference}", status: 200 }), action: Action::Reference, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1389,7 +1389,7 @@ impl Routed for DeleteReferenceRequest {}
 
 impl Operation for PutRouteRequest {
     type Response = HttpRoute;
-    const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_route", rpc: "/bessemer.v1.RouteService/PutRoute", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1398,7 +1398,7 @@ impl Routed for PutRouteRequest {}
 
 impl Operation for ListRoutesRequest {
     type Response = ListRoutesResponse;
-    const SPEC: Spec = Spec { name: "list_routes", rpc: "/bessemer.v1.RouteService/ListRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_routes", rpc: "/bessemer.v1.RouteService/ListRoutes", route: Some(Route { method: "GET", path: "/v1/projects/{project}/routes", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1407,7 +1407,7 @@ impl Routed for ListRoutesRequest {}
 
 impl Operation for DeleteRouteRequest {
     type Response = DeleteRouteResponse;
-    const SPEC: Spec = Spec { name: "delete_route", rpc: "/bessemer.v1.RouteService/DeleteRoute", route: Some(Route { method: "POST", path: "/v1/projects/{project}/routes/delete", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_route", rpc: "/bessemer.v1.RouteService/DeleteRoute", route: Some(Route { method: "POST", path: "/v1/projects/{project}/routes/delete", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1416,49 +1416,49 @@ impl Routed for DeleteRouteRequest {}
 
 impl Operation for GetGroupsRequest {
     type Response = GetGroupsResponse;
-    const SPEC: Spec = Spec { name: "runner_groups", rpc: "/bessemer.v1.RunnerService/GetGroups", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "runner_groups", rpc: "/bessemer.v1.RunnerService/GetGroups", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetGroupsRequest {}
 
 impl Operation for RunnerJoinRequest {
     type Response = RunnerJoinResponse;
-    const SPEC: Spec = Spec { name: "runner_join", rpc: "/bessemer.v1.RunnerService/Join", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "runner_join", rpc: "/bessemer.v1.RunnerService/Join", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for RunnerJoinRequest {}
 
 impl Operation for RunnerHeldRequest {
     type Response = RunnerHeldResponse;
-    const SPEC: Spec = Spec { name: "runner_held", rpc: "/bessemer.v1.RunnerService/Held", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+    const SPEC: Spec = Spec { name: "runner_held", rpc: "/bessemer.v1.RunnerService/Held", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: true };
 }
 impl ServerStreaming for RunnerHeldRequest {}
 
 impl Operation for GetJobRequest {
     type Response = GetJobResponse;
-    const SPEC: Spec = Spec { name: "runner_job", rpc: "/bessemer.v1.RunnerService/GetJob", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "runner_job", rpc: "/bessemer.v1.RunnerService/GetJob", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetJobRequest {}
 
 impl Operation for GetWarmPlanRequest {
     type Response = GetWarmPlanResponse;
-    const SPEC: Spec = Spec { name: "runner_warm_plan", rpc: "/bessemer.v1.RunnerService/GetWarmPlan", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "runner_warm_plan", rpc: "/bessemer.v1.RunnerService/GetWarmPlan", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for GetWarmPlanRequest {}
 
 impl Operation for RunnerPackageRequest {
     type Response = RunnerPackagePart;
-    const SPEC: Spec = Spec { name: "runner_package", rpc: "/bessemer.v1.RunnerService/GetPackage", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: true };
+    const SPEC: Spec = Spec { name: "runner_package", rpc: "/bessemer.v1.RunnerService/GetPackage", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: true };
 }
 impl ServerStreaming for RunnerPackageRequest {}
 
 impl Operation for RunnerReportRequest {
     type Response = RunnerReportResponse;
-    const SPEC: Spec = Spec { name: "runner_report", rpc: "/bessemer.v1.RunnerService/Report", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "runner_report", rpc: "/bessemer.v1.RunnerService/Report", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for RunnerReportRequest {}
 
 impl Operation for CreateSchedulesRequest {
     type Response = CreateSchedulesResponse;
-    const SPEC: Spec = Spec { name: "create_schedules", rpc: "/bessemer.v1.ScheduleService/CreateSchedules", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules", status: 201 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_schedules", rpc: "/bessemer.v1.ScheduleService/CreateSchedules", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules", status: 201 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1467,7 +1467,7 @@ impl Routed for CreateSchedulesRequest {}
 
 impl Operation for ListSchedulesRequest {
     type Response = ListSchedulesResponse;
-    const SPEC: Spec = Spec { name: "list_schedules", rpc: "/bessemer.v1.ScheduleService/ListSchedules", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_schedules", rpc: "/bessemer.v1.ScheduleService/ListSchedules", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1476,7 +1476,7 @@ impl Routed for ListSchedulesRequest {}
 
 impl Operation for GetScheduleRequest {
     type Response = Schedule;
-    const SPEC: Spec = Spec { name: "get_schedule", rpc: "/bessemer.v1.ScheduleService/GetSchedule", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Read, resource: Resource::Schedule, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_schedule", rpc: "/bessemer.v1.ScheduleService/GetSchedule", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Read, resource: Resource::Schedule, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1485,7 +1485,7 @@ impl Routed for GetScheduleRequest {}
 
 impl Operation for UpdateScheduleRequest {
     type Response = UpdateScheduleResponse;
-    const SPEC: Spec = Spec { name: "update_schedule", rpc: "/bessemer.v1.ScheduleService/UpdateSchedule", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "update_schedule", rpc: "/bessemer.v1.ScheduleService/UpdateSchedule", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1494,7 +1494,7 @@ impl Routed for UpdateScheduleRequest {}
 
 impl Operation for CancelScheduleRequest {
     type Response = CancelScheduleResponse;
-    const SPEC: Spec = Spec { name: "cancel_schedule", rpc: "/bessemer.v1.ScheduleService/CancelSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_schedule", rpc: "/bessemer.v1.ScheduleService/CancelSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1503,7 +1503,7 @@ impl Routed for CancelScheduleRequest {}
 
 impl Operation for PatchScheduleRequest {
     type Response = UpdateScheduleResponse;
-    const SPEC: Spec = Spec { name: "patch_schedule", rpc: "/bessemer.v1.ScheduleService/PatchSchedule", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "patch_schedule", rpc: "/bessemer.v1.ScheduleService/PatchSchedule", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1512,7 +1512,7 @@ impl Routed for PatchScheduleRequest {}
 
 impl Operation for PauseScheduleRequest {
     type Response = PauseScheduleResponse;
-    const SPEC: Spec = Spec { name: "pause_schedule", rpc: "/bessemer.v1.ScheduleService/PauseSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/pause", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pause_schedule", rpc: "/bessemer.v1.ScheduleService/PauseSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/pause", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1521,7 +1521,7 @@ impl Routed for PauseScheduleRequest {}
 
 impl Operation for ResumeScheduleRequest {
     type Response = ResumeScheduleResponse;
-    const SPEC: Spec = Spec { name: "resume_schedule", rpc: "/bessemer.v1.ScheduleService/ResumeSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/resume", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "resume_schedule", rpc: "/bessemer.v1.ScheduleService/ResumeSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/resume", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1530,7 +1530,7 @@ impl Routed for ResumeScheduleRequest {}
 
 impl Operation for RunScheduleRequest {
     type Response = RunScheduleResponse;
-    const SPEC: Spec = Spec { name: "run_schedule", rpc: "/bessemer.v1.ScheduleService/RunSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/run", status: 201 }), action: Action::Invoke, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "run_schedule", rpc: "/bessemer.v1.ScheduleService/RunSchedule", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/{schedule}/run", status: 201 }), action: Action::Invoke, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1539,7 +1539,7 @@ impl Routed for RunScheduleRequest {}
 
 impl Operation for PreviewScheduleRequest {
     type Response = SchedulePreview;
-    const SPEC: Spec = Spec { name: "preview_schedule", rpc: "/bessemer.v1.ScheduleService/PreviewSchedule", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules/{schedule}/preview", status: 200 }), action: Action::Read, resource: Resource::Schedule, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "preview_schedule", rpc: "/bessemer.v1.ScheduleService/PreviewSchedule", route: Some(Route { method: "GET", path: "/v1/projects/{project}/schedules/{schedule}/preview", status: 200 }), action: Action::Read, resource: Resource::Schedule, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1548,7 +1548,7 @@ impl Routed for PreviewScheduleRequest {}
 
 impl Operation for PreviewTimetableRequest {
     type Response = SchedulePreview;
-    const SPEC: Spec = Spec { name: "preview_timetable", rpc: "/bessemer.v1.ScheduleService/PreviewTimetable", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/preview", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "preview_timetable", rpc: "/bessemer.v1.ScheduleService/PreviewTimetable", route: Some(Route { method: "POST", path: "/v1/projects/{project}/schedules/preview", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for PreviewTimetableRequest {}
@@ -1556,7 +1556,7 @@ impl Routed for PreviewTimetableRequest {}
 
 impl Operation for PutSecretRequest {
     type Response = PutSecretResponse;
-    const SPEC: Spec = Spec { name: "put_secret", rpc: "/bessemer.v1.SecretService/PutSecret", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_secret", rpc: "/bessemer.v1.SecretService/PutSecret", route: Some(Route { method: "PUT", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1565,7 +1565,7 @@ impl Routed for PutSecretRequest {}
 
 impl Operation for ListSecretsRequest {
     type Response = ListSecretsResponse;
-    const SPEC: Spec = Spec { name: "list_secrets", rpc: "/bessemer.v1.SecretService/ListSecrets", route: Some(Route { method: "GET", path: "/v1/projects/{project}/secrets", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_secrets", rpc: "/bessemer.v1.SecretService/ListSecrets", route: Some(Route { method: "GET", path: "/v1/projects/{project}/secrets", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1574,7 +1574,7 @@ impl Routed for ListSecretsRequest {}
 
 impl Operation for DeleteSecretRequest {
     type Response = DeleteSecretResponse;
-    const SPEC: Spec = Spec { name: "delete_secret", rpc: "/bessemer.v1.SecretService/DeleteSecret", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_secret", rpc: "/bessemer.v1.SecretService/DeleteSecret", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/secrets/{secret}", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1583,28 +1583,28 @@ impl Routed for DeleteSecretRequest {}
 
 impl Operation for RotateEncryptionKeyRequest {
     type Response = RotateEncryptionKeyResponse;
-    const SPEC: Spec = Spec { name: "rotate_encryption_key", rpc: "/bessemer.v1.SecretService/RotateEncryptionKey", route: Some(Route { method: "POST", path: "/v1/cluster/rotate-encryption-key", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "rotate_encryption_key", rpc: "/bessemer.v1.SecretService/RotateEncryptionKey", route: Some(Route { method: "POST", path: "/v1/cluster/rotate-encryption-key", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for RotateEncryptionKeyRequest {}
 impl Routed for RotateEncryptionKeyRequest {}
 
 impl Operation for ListSignInsRequest {
     type Response = ListSignInsResponse;
-    const SPEC: Spec = Spec { name: "list_sign_ins", rpc: "/bessemer.v1.SignInService/ListSignIns", route: Some(Route { method: "GET", path: "/v1/cluster/sign-ins", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_sign_ins", rpc: "/bessemer.v1.SignInService/ListSignIns", route: Some(Route { method: "GET", path: "/v1/cluster/sign-ins", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for ListSignInsRequest {}
 impl Routed for ListSignInsRequest {}
 
 impl Operation for EndSignInsRequest {
     type Response = EndSignInsResponse;
-    const SPEC: Spec = Spec { name: "end_sign_ins", rpc: "/bessemer.v1.SignInService/EndSignIns", route: Some(Route { method: "POST", path: "/v1/cluster/sign-ins/end", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "end_sign_ins", rpc: "/bessemer.v1.SignInService/EndSignIns", route: Some(Route { method: "POST", path: "/v1/cluster/sign-ins/end", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
 }
 impl Unary for EndSignInsRequest {}
 impl Routed for EndSignInsRequest {}
 
 impl Operation for GetStatsRequest {
     type Response = ProjectStats;
-    const SPEC: Spec = Spec { name: "get_stats", rpc: "/bessemer.v1.StatsService/GetStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_stats", rpc: "/bessemer.v1.StatsService/GetStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1613,7 +1613,7 @@ impl Routed for GetStatsRequest {}
 
 impl Operation for ListUsageRequest {
     type Response = ListUsageResponse;
-    const SPEC: Spec = Spec { name: "list_usage", rpc: "/bessemer.v1.StatsService/ListUsage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/usage", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_usage", rpc: "/bessemer.v1.StatsService/ListUsage", route: Some(Route { method: "GET", path: "/v1/projects/{project}/usage", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1622,7 +1622,7 @@ impl Routed for ListUsageRequest {}
 
 impl Operation for GetCodeStatsRequest {
     type Response = CodeStats;
-    const SPEC: Spec = Spec { name: "get_code_stats", rpc: "/bessemer.v1.StatsService/GetCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/stats", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_code_stats", rpc: "/bessemer.v1.StatsService/GetCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/codes/{code}/stats", status: 200 }), action: Action::Read, resource: Resource::Code, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.code } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1631,7 +1631,7 @@ impl Routed for GetCodeStatsRequest {}
 
 impl Operation for ListCodeStatsRequest {
     type Response = ListCodeStatsResponse;
-    const SPEC: Spec = Spec { name: "list_code_stats", rpc: "/bessemer.v1.StatsService/ListCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/code-stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 2, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_code_stats", rpc: "/bessemer.v1.StatsService/ListCodeStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/code-stats", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1640,7 +1640,7 @@ impl Routed for ListCodeStatsRequest {}
 
 impl Operation for GetQueueStatsRequest {
     type Response = QueueHistory;
-    const SPEC: Spec = Spec { name: "get_queue_stats", rpc: "/bessemer.v1.StatsService/GetQueueStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/stats", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_queue_stats", rpc: "/bessemer.v1.StatsService/GetQueueStats", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/stats", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1649,7 +1649,7 @@ impl Routed for GetQueueStatsRequest {}
 
 impl Operation for ListConsumersRequest {
     type Response = ListConsumersResponse;
-    const SPEC: Spec = Spec { name: "list_consumers", rpc: "/bessemer.v1.StatsService/ListConsumers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/consumers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_consumers", rpc: "/bessemer.v1.StatsService/ListConsumers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/queues/{queue}/consumers", status: 200 }), action: Action::Read, resource: Resource::Queue, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1658,25 +1658,25 @@ impl Routed for ListConsumersRequest {}
 
 impl Operation for ProduceRequest {
     type Response = ProduceResponse;
-    const SPEC: Spec = Spec { name: "produce", rpc: "/bessemer.v1.StreamService/Produce", route: None, action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, streams_requests: true, streams_responses: true };
+    const SPEC: Spec = Spec { name: "produce", rpc: "/bessemer.v1.StreamService/Produce", route: None, action: Action::Post, resource: Resource::Queue, admission: Admission::Produce, cluster_version: 0, any_version: false, streams_requests: true, streams_responses: true };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
 
 impl Operation for ConsumeRequest {
     type Response = ConsumeResponse;
-    const SPEC: Spec = Spec { name: "consume", rpc: "/bessemer.v1.StreamService/Consume", route: None, action: Action::Consume, resource: Resource::Queue, admission: Admission::LongPoll, cluster_version: 0, streams_requests: true, streams_responses: true };
+    const SPEC: Spec = Spec { name: "consume", rpc: "/bessemer.v1.StreamService/Consume", route: None, action: Action::Consume, resource: Resource::Queue, admission: Admission::LongPoll, cluster_version: 0, any_version: false, streams_requests: true, streams_responses: true };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.queue } }
 }
 
 impl Operation for UploadCodeRequest {
     type Response = PutCodeResponse;
-    const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.StreamService/UploadCode", route: None, action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, streams_requests: true, streams_responses: false };
+    const SPEC: Spec = Spec { name: "put_code", rpc: "/bessemer.v1.StreamService/UploadCode", route: None, action: Action::Deploy, resource: Resource::Code, admission: Admission::Upload, cluster_version: 0, any_version: false, streams_requests: true, streams_responses: false };
 }
 
 impl Operation for CreateTaskGroupRequest {
     type Response = CreateTaskGroupResponse;
-    const SPEC: Spec = Spec { name: "create_task_group", rpc: "/bessemer.v1.TaskGroupService/CreateTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_task_group", rpc: "/bessemer.v1.TaskGroupService/CreateTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1685,7 +1685,7 @@ impl Routed for CreateTaskGroupRequest {}
 
 impl Operation for ListTaskGroupsRequest {
     type Response = ListTaskGroupsResponse;
-    const SPEC: Spec = Spec { name: "list_task_groups", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroups", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_task_groups", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroups", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1694,7 +1694,7 @@ impl Routed for ListTaskGroupsRequest {}
 
 impl Operation for GetTaskGroupRequest {
     type Response = TaskGroup;
-    const SPEC: Spec = Spec { name: "get_task_group", rpc: "/bessemer.v1.TaskGroupService/GetTaskGroup", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "get_task_group", rpc: "/bessemer.v1.TaskGroupService/GetTaskGroup", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1703,7 +1703,7 @@ impl Routed for GetTaskGroupRequest {}
 
 impl Operation for AddTaskGroupMembersRequest {
     type Response = AddTaskGroupMembersResponse;
-    const SPEC: Spec = Spec { name: "add_task_group_members", rpc: "/bessemer.v1.TaskGroupService/AddTaskGroupMembers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/members", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "add_task_group_members", rpc: "/bessemer.v1.TaskGroupService/AddTaskGroupMembers", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/members", status: 201 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1712,7 +1712,7 @@ impl Routed for AddTaskGroupMembersRequest {}
 
 impl Operation for ListTaskGroupMembersRequest {
     type Response = ListTaskGroupMembersResponse;
-    const SPEC: Spec = Spec { name: "list_task_group_members", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroupMembers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}/members", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_task_group_members", rpc: "/bessemer.v1.TaskGroupService/ListTaskGroupMembers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/task-groups/{group}/members", status: 200 }), action: Action::Identify, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1721,7 +1721,7 @@ impl Routed for ListTaskGroupMembersRequest {}
 
 impl Operation for SealTaskGroupRequest {
     type Response = TaskGroup;
-    const SPEC: Spec = Spec { name: "seal_task_group", rpc: "/bessemer.v1.TaskGroupService/SealTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/seal", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "seal_task_group", rpc: "/bessemer.v1.TaskGroupService/SealTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/seal", status: 200 }), action: Action::Invoke, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1730,7 +1730,7 @@ impl Routed for SealTaskGroupRequest {}
 
 impl Operation for CancelTaskGroupRequest {
     type Response = TaskGroup;
-    const SPEC: Spec = Spec { name: "cancel_task_group", rpc: "/bessemer.v1.TaskGroupService/CancelTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "cancel_task_group", rpc: "/bessemer.v1.TaskGroupService/CancelTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/cancel", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1739,7 +1739,7 @@ impl Routed for CancelTaskGroupRequest {}
 
 impl Operation for RetryTaskGroupRequest {
     type Response = RetryTaskGroupResponse;
-    const SPEC: Spec = Spec { name: "retry_task_group", rpc: "/bessemer.v1.TaskGroupService/RetryTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/retry", status: 201 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 4, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "retry_task_group", rpc: "/bessemer.v1.TaskGroupService/RetryTaskGroup", route: Some(Route { method: "POST", path: "/v1/projects/{project}/task-groups/{group}/retry", status: 201 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1748,7 +1748,7 @@ impl Routed for RetryTaskGroupRequest {}
 
 impl Operation for DeleteTaskGroupRequest {
     type Response = DeleteTaskGroupResponse;
-    const SPEC: Spec = Spec { name: "delete_task_group", rpc: "/bessemer.v1.TaskGroupService/DeleteTaskGroup", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 3, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "delete_task_group", rpc: "/bessemer.v1.TaskGroupService/DeleteTaskGroup", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/task-groups/{group}", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1757,7 +1757,7 @@ impl Routed for DeleteTaskGroupRequest {}
 
 impl Operation for ListWorkersRequest {
     type Response = ListWorkersResponse;
-    const SPEC: Spec = Spec { name: "list_workers", rpc: "/bessemer.v1.WorkerService/ListWorkers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/workers", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "list_workers", rpc: "/bessemer.v1.WorkerService/ListWorkers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/workers", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1766,7 +1766,7 @@ impl Routed for ListWorkersRequest {}
 
 impl Operation for GetWorkerDemandRequest {
     type Response = PoolDemand;
-    const SPEC: Spec = Spec { name: "worker_demand", rpc: "/bessemer.v1.WorkerService/GetWorkerDemand", route: Some(Route { method: "GET", path: "/v1/projects/{project}/worker-pools/{pool}/demand", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "worker_demand", rpc: "/bessemer.v1.WorkerService/GetWorkerDemand", route: Some(Route { method: "GET", path: "/v1/projects/{project}/worker-pools/{pool}/demand", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
     fn is_stale(&self) -> bool { self.stale }
 }
@@ -1775,7 +1775,7 @@ impl Routed for GetWorkerDemandRequest {}
 
 impl Operation for PauseWorkerVersionRequest {
     type Response = WorkerVersion;
-    const SPEC: Spec = Spec { name: "pause_worker_version", rpc: "/bessemer.v1.WorkerService/PauseWorkerVersion", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/versions/{version}/pause", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "pause_worker_version", rpc: "/bessemer.v1.WorkerService/PauseWorkerVersion", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/versions/{version}/pause", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for PauseWorkerVersionRequest {}
@@ -1783,7 +1783,7 @@ impl Routed for PauseWorkerVersionRequest {}
 
 impl Operation for ResumeWorkerVersionRequest {
     type Response = WorkerVersion;
-    const SPEC: Spec = Spec { name: "resume_worker_version", rpc: "/bessemer.v1.WorkerService/ResumeWorkerVersion", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/versions/{version}/resume", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 5, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "resume_worker_version", rpc: "/bessemer.v1.WorkerService/ResumeWorkerVersion", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/versions/{version}/resume", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
 }
 impl Unary for ResumeWorkerVersionRequest {}

@@ -21,6 +21,7 @@ pub struct Spec {
     pub resource: Resource,
     pub admission: Admission,
     pub cluster_version: u32,
+    pub any_version: bool,
     pub streams_requests: bool,
     pub streams_responses: bool,
 }

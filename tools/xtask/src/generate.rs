@@ -121,9 +121,8 @@ fn metrics(workspace: &Workspace) -> Result<String> {
                     for it, as OpenMetrics. [Monitoring](../monitoring.md) explains how to\n\
                     aggregate them over nodes, and what limits the number of series.\n\n\
                     ## Queues, tasks, projects and peers\n\nEvery node that is caught up \
-                    exports the same values for queues, tasks and projects. Their counters,\n\
-                    histograms and message ages need cluster version 2. In label values, control \
-                    characters other than\nline feed appear as `\\xNN`.\n\n\
+                    exports the same values for queues, tasks and projects. In label values,\n\
+                    control characters other than line feed appear as `\\xNN`.\n\n\
                     | name | type | labels | description |\n|---|---|---|---|\n"
         .to_owned();
     body.extend(work.into_values());

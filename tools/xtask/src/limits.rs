@@ -47,7 +47,9 @@ fn tables(source: &str) -> Result<String> {
             let value = value.with_context(|| format!("cannot evaluate {name}: {expression}"))?;
             let summary = doc.split(|line| line.is_empty()).next().unwrap_or_default().join(" ");
             ensure!(!summary.is_empty(), "{name} has no doc comment");
-            text += &format!("| {summary} | {value} | `{name}` |\n");
+            if !summary.starts_with("For old logs:") {
+                text += &format!("| {summary} | {value} | `{name}` |\n");
+            }
             values.insert(name, value);
         }
         doc.clear();

@@ -11,6 +11,7 @@ mod generate;
 mod limits;
 mod queries;
 mod source;
+mod versions;
 mod workspace;
 
 use std::process::ExitCode;
@@ -60,6 +61,7 @@ fn tidy(workspace: &Workspace) -> Result<ExitCode> {
     findings.extend(files::check(workspace)?);
     findings.extend(queries::check(workspace)?);
     findings.extend(documents::check(workspace)?);
+    findings.extend(versions::check(workspace)?);
     findings.extend(features::check(workspace)?);
     findings.extend(features::check_test_build(workspace)?);
     for document in generate::documents(workspace)? {

@@ -2,16 +2,19 @@
 
 use std::path::PathBuf;
 
+use bessemer_model::ClusterVersion;
 use serde_json::json;
 
+use super::node::open::unserved_version;
 use super::output;
 use crate::config::tls::ClientFiles;
-use crate::config::{self, NodeFlags};
+use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum ConfigCommand {
-    /// Validate a node's configuration from the file, the environment and flags.
+    /// Validate a node's configuration from the file, the environment and flags, and check that
+    /// this release serves the cluster version of its data. The node may be running.
     #[command(after_help = "Example:\n  bessemer config check --config /etc/bessemer.toml")]
     Check(Box<LayersArgs>),
     /// Print the effective configuration as TOML, with a description of each key.
@@ -42,10 +45,11 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
         ConfigCommand::Check(layers) => layers,
         ConfigCommand::Print { layers, .. } => layers,
     };
-    let loaded = config::load(layers.config.as_deref(), std::env::vars(), &layers.flags)?;
+    let mut loaded = config::load(layers.config.as_deref(), std::env::vars(), &layers.flags)?;
     if matches!(command, ConfigCommand::Check(_)) {
         let files = ClientFiles::read(&loaded.config).check();
         files.and_then(|files| files.check_usage()).map_err(|why| ended(Exit::Usage, why))?;
+        loaded.warnings.extend(check_data(&loaded.config)?);
     }
     for warning in &loaded.warnings {
         eprintln!("warning: {warning}");
@@ -64,4 +68,25 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Fails if this release would stop the service of the node's cluster. Returns a warning if the data
+/// cannot be read, because a configuration is often checked by another user than the node's.
+fn check_data(config: &NodeConfig) -> anyhow::Result<Option<String>> {
+    let (dir, oldest) = (config.data_dir.display(), ClusterVersion::OLDEST_SERVED);
+    match unserved_version(config) {
+        Ok(None) => Ok(None),
+        Ok(Some(version)) => Err(ended(
+            Exit::Usage,
+            format!(
+                "the data in {dir} is at cluster version {version}, and this release serves \
+                 requests only from version {oldest}. Run release 0.{oldest}.0 on every node, and \
+                 then `bessemer cluster upgrade`, before you install this release"
+            ),
+        )),
+        Err(error) => Ok(Some(format!(
+            "the cluster version of the data in {dir} was not checked: {error}. Repeat the command \
+             as the node's user"
+        ))),
+    }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bessemer_engine::Fault;
 use bessemer_model::egress::AddressMoves;
-use bessemer_model::{ClusterVersion, Command, EgressCommand, ProjectId, Request};
+use bessemer_model::{Command, EgressCommand, ProjectId, Request};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, join_all, select};
@@ -58,8 +58,7 @@ fn changes(
     now: Duration,
 ) -> Result<Vec<(usize, AddressMoves)>, Fault> {
     let status = groups[0].status();
-    let is_upgraded = groups.iter().all(|group| group.cluster().version >= ClusterVersion::V3);
-    if status.leader != Some(status.me) || !is_upgraded {
+    if status.leader != Some(status.me) {
         *stages = Stages::default();
         return Ok(Vec::new());
     }

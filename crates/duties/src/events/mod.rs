@@ -26,18 +26,18 @@ use crate::sqs::{Account, account_number};
 
 const REGION: &str = "us-east-1";
 
-/// Replaces the payload of `job` with the event of its trigger. Returns whether it has one.
+/// Replaces the payload of `job` with the event of its trigger.
 pub(crate) fn add_event(
     rows: &dyn KvRead,
     project: &ProjectId,
     job: &mut Job,
-) -> Result<bool, Fault> {
+) -> Result<(), Fault> {
     let (is_warm, is_empty) = (job.settings.warm, job.payload.is_empty());
     // A fresh process gets only a batch as an event, and a batch has no payload.
     if !is_warm && !is_empty {
-        return Ok(false);
+        return Ok(());
     }
-    let Some(trigger) = trigger(rows, job.task)? else { return Ok(false) };
+    let Some(trigger) = trigger(rows, job.task)? else { return Ok(()) };
     let account = Account { region: REGION, number: account_number(project) };
     let event = match trigger {
         Trigger::Queue(batch) => queue::event(&batch, account),
@@ -45,10 +45,10 @@ pub(crate) fn add_event(
             http::event(job, &variables, at, project, account)
         }
         Trigger::Schedule { id, run, at } if is_warm && is_empty => scheduled(id, run, at, account),
-        Trigger::Route { .. } | Trigger::Schedule { .. } => return Ok(false),
+        Trigger::Route { .. } | Trigger::Schedule { .. } => return Ok(()),
     };
     job.payload = encode(&event);
-    Ok(true)
+    Ok(())
 }
 
 /// The payload of a task for whoever may read it; `None` if it is missing. Of a batch, that is the

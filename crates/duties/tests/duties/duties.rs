@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_duties::{Desk, Keyring, Secrets, place, plan};
+use bessemer_duties::{Desk, Keyring, Secrets, once_served, place, plan};
 use bessemer_engine::{read, read_work};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{
@@ -13,11 +13,12 @@ use bessemer_model::egress::{
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
     Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
-    Overlap, Ran, Report, RetryHint, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
+    Overlap, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     ClusterCommand, ClusterVersion, CodeName, Command, EgressCommand, Millis, Outcome, PoolName,
-    ProjectId, QueueName, QueuePatch, QueueWorker, Quota, Request, RunnerId, TaskId, WorkerPatch,
+    ProjectId, QueueName, QueuePatch, QueueWorker, Quota, Rejection, Request, RunnerId, TaskId,
+    WorkerPatch,
 };
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -286,22 +287,6 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_retry_hint_is_dropped_with_a_note_before_version_3() {
-    let world = World::on(TestNode::at_version(ClusterVersion::V2));
-    let task = world.submit(1)[0];
-    world.join("a", 1).await;
-    world.held("a", 1).await;
-    let (message, retry) = ("é".repeat(512).into(), Some(RetryHint::Never));
-    let ran = Ran { end: End::Error, message, took: Took::default(), result: None, retry };
-    let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
-    let report = Report { task, attempt: 1, runner, incarnation: 1, event };
-    assert_eq!(world.desk.report(vec![report]).await, Ok(vec![true]));
-    let group: &dyn Consensus = &*world.node;
-    let view = group.find(|rows| read_work::task(rows, &world.project, task)).unwrap().unwrap();
-    assert!(view.message.ends_with("needs cluster version 3)"), "{}", view.message);
-}
-
 /// More codes and queues than one look reaches, and looks that are out of step: it comes to an end all the same.
 #[tokio::test(start_paused = true)]
 async fn long_lists_that_can_do_nothing_are_not_looked_at_for_ever() {
@@ -513,39 +498,23 @@ async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_igno
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_join_that_version_3_overtakes_records_all_capabilities() {
-    let node = TestNode::at_version(ClusterVersion::V2);
-    let desk = Desk::new(node.clone(), TestRuntime::shared(), Keyring::new(None));
-    let capabilities = Some(Capabilities { handlers: true, ..Default::default() });
-    let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
-    let joining = desk.join(Offer { runner, boot: 1, slots: 1, pools, capabilities });
-    let command = Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V3 });
-    let upgrade = Request { project: ProjectId::new(""), retry: None, origin: None, command };
-    let (joined, upgraded) = tokio::join!(joining, async { node.apply(upgrade) });
-    assert!(joined.is_ok() && upgraded.is_ok());
-    let group: &dyn Consensus = &*node;
-    assert!(group.find(read_work::runners).unwrap()[0].capabilities.as_ref().unwrap().handlers);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stale_join_that_version_3_overtakes_does_not_replace_the_newer_start() {
-    let node = TestNode::at_version(ClusterVersion::V2);
+async fn below_the_oldest_served_version_no_runner_joins_and_no_duty_runs() {
+    let required = ClusterVersion::OLDEST_SERVED;
+    let current = ClusterVersion(required.0 - 1);
+    let node = TestNode::at_version(current);
     let desk = Desk::new(node.clone(), TestRuntime::shared(), Keyring::new(None));
     let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
     let offer = Offer { runner, boot: 1, slots: 1, pools, capabilities: None };
-    let Offer { runner, pools, capabilities, .. } = offer.clone();
-    let newer = WorkCommand::JoinRunner { runner, boot: 2, seen: 0, slots: 1, pools, capabilities };
-    let upgrade = Command::Cluster(ClusterCommand::Upgrade { to: ClusterVersion::V3 });
-    let overtake = async {
-        for command in [Command::Work(newer), upgrade] {
-            let project = ProjectId::new("");
-            node.apply(Request { project, retry: None, origin: None, command }).unwrap();
-        }
-    };
-    let (joined, ()) = tokio::join!(desk.join(offer), overtake);
-    let group: &dyn Consensus = &*node;
-    assert_eq!(group.find(|rows| read_work::boot_of(rows, &RunnerId::new("a"))).unwrap(), Some(2));
-    assert!(joined.is_err());
+    let refused = desk.join(offer.clone()).await;
+    assert_eq!(refused.err(), Some(Rejection::UpgradeRequired { required, current }.into()));
+    let mut duty = std::pin::pin!(once_served(node.clone(), TestRuntime::shared(), async {}));
+    assert!(tokio::time::timeout(Duration::from_secs(60), &mut duty).await.is_err());
+
+    let command = Command::Cluster(ClusterCommand::Upgrade { to: required });
+    node.apply(Request { project: ProjectId::new(""), retry: None, origin: None, command })
+        .unwrap();
+    assert!(desk.join(offer).await.is_ok());
+    assert!(tokio::time::timeout(Duration::from_secs(60), duty).await.is_ok());
 }
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);

@@ -3,8 +3,6 @@
 mod architectures;
 mod duties;
 mod jobs;
-mod joins;
 mod memory;
 mod refill;
-mod results;
 mod warm_plans;

@@ -4,6 +4,5 @@ pub(crate) mod cluster;
 pub(crate) mod detach;
 pub(crate) mod init;
 pub(crate) mod lookup;
-pub(crate) mod stopped;
 pub(crate) mod sweep;
 mod sweep_work;

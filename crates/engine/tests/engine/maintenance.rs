@@ -1,8 +1,7 @@
-//! The pause of a stopped state, and what a runner's row records for `runner list`.
+//! Commands to a stopped state, and what a runner's row records for `runner list`.
 
-use bessemer_engine::{pause_stopped, read_work};
-use bessemer_model::{ClusterVersion, Millis};
-use bessemer_seam::kv_memory::MemoryKv;
+use bessemer_engine::read_work;
+use bessemer_model::{ClusterCommand, ClusterVersion, Millis};
 
 use crate::world::World;
 
@@ -15,32 +14,17 @@ fn at_version_1() -> World {
 }
 
 #[test]
-fn a_stopped_state_is_paused_and_raised_to_the_version_that_can_resume_it() {
+fn a_stopped_state_is_upgraded_and_paused() {
     let mut world = at_version_1();
-    pause_stopped(world.engine.kv(), false, false).unwrap();
-    world.restart();
-    assert_eq!(world.engine.applied().cluster.version, ClusterVersion::V1);
-
-    pause_stopped(world.engine.kv(), true, false).unwrap();
+    world.engine.apply_stopped(ClusterCommand::Upgrade { to: ClusterVersion::V5 }).unwrap();
+    world.engine.apply_stopped(ClusterCommand::Pause { tasks: Some(true), pushes: None }).unwrap();
     world.restart();
     let cluster = world.engine.applied().cluster;
-    assert_eq!(cluster.version, ClusterVersion::V2);
+    assert_eq!(cluster.version, ClusterVersion::V5);
     assert!(cluster.tasks_paused && !cluster.pushes_paused);
     assert_eq!(world.say("place t1@a/1"), "no");
-
-    pause_stopped(world.engine.kv(), false, true).unwrap();
-    world.restart();
-    let cluster = world.engine.applied().cluster;
-    assert!(cluster.tasks_paused && cluster.pushes_paused);
     world.say("resume-cluster tasks");
     assert_eq!(world.say("place t1@a/1"), "attempt 1 | for a");
-}
-
-#[test]
-fn an_empty_state_cannot_be_paused() {
-    let kv = MemoryKv::new();
-    assert!(pause_stopped(&kv, true, true).is_err());
-    assert!(kv.dump().is_empty());
 }
 
 #[test]

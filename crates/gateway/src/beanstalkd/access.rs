@@ -3,7 +3,7 @@
 //! Invariants: a connection never changes its project; a token is checked again for every command,
 //! so revocation and expiry apply as they do to HTTP requests; a login job is never stored.
 
-use bessemer_model::{ClusterVersion, ProjectId};
+use bessemer_model::ProjectId;
 use bessemer_service::{Denial, ServiceError};
 use bessemer_wire_core::operation::{Action, Admission, Resource, Spec, Target};
 
@@ -179,7 +179,8 @@ fn spec(verb: Verb) -> Spec {
         action,
         resource: Resource::Queue,
         admission,
-        cluster_version: ClusterVersion::V2.0,
+        cluster_version: 0,
+        any_version: false,
         streams_requests: false,
         streams_responses: false,
     }

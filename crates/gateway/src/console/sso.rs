@@ -70,7 +70,7 @@ impl SignIn {
         provider: &dyn IdentityProvider,
         head: &Parts,
     ) -> Result<Response, Refusal> {
-        self.pipeline.service.require_version(None, ClusterVersion::V3).await?;
+        self.pipeline.service.require_version(None, ClusterVersion::OLDEST_SERVED).await?;
         let seed = self.sessions.new_seed();
         let url = provider.authorization_url(flow(&seed)).await;
         let url = url.map_err(|error| self.failed(head, error))?;

@@ -127,8 +127,15 @@ impl Door {
         let rpc = rpc.ok_or(Refusal::NoRoute)?;
         let Some((spec, _)) = &rpc.operation else { return Ok((rpc, None)) };
         let deadline = timeout_of(headers)?.and_then(|time| started.checked_add(time));
-        let authenticated =
-            by(deadline, self.pipeline.authenticate(spec, bearer(headers), address)).await;
+        let authenticate = async {
+            let identity = self.pipeline.authenticate(spec, bearer(headers), address).await?;
+            // A stream of requests cannot wait for this check between its frames.
+            if spec.streams_requests {
+                self.pipeline.require_version(spec, None).await?;
+            }
+            Ok::<_, Refusal>(identity)
+        };
+        let authenticated = by(deadline, authenticate).await;
         let identity = authenticated
             .ok_or(Refusal::DeadlineOver { unknown: false })??
             .over("grpc")

@@ -106,9 +106,9 @@ impl Entered {
         Ok(authorized.admit_counted())
     }
 
-    /// The pipeline for a stream that cannot wait for a version check, and needs none.
+    /// The pipeline for a stream of requests, whose version was checked before its first frame.
     pub fn open<O: Operation>(&self, first: &O) -> Result<(), Refusal> {
-        const { assert!(O::SPEC.cluster_version == 0) };
+        const { assert!(O::SPEC.streams_requests) };
         self.admit(first).map(drop).inspect_err(|refusal| self.count_denial(refusal))
     }
 

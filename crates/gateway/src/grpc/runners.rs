@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES, RESULT_BYTES_MAX};
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
-use bessemer_model::{CodeName, PackageId, RunnerId, TaskId};
+use bessemer_model::{ClusterVersion, CodeName, PackageId, Rejection, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_remote::warm;
 use bessemer_service::{
@@ -59,9 +59,26 @@ impl Handler for GetGroupsRequest {
     }
 }
 
+/// An older runner would ignore settings of its tasks, such as their secrets or their grace.
+fn check_release(join: &RunnerJoinRequest) -> Result<(), Rejection> {
+    let release = join.capabilities.as_ref().map(|known| known.program_version.as_str());
+    if release.and_then(ClusterVersion::of_release).is_some_and(ClusterVersion::is_served) {
+        return Ok(());
+    }
+    Err(Rejection::setting(format!(
+        "This cluster needs runners and workers of release 0.{}.0 or later. Upgrade the bessemer \
+         program on this machine",
+        ClusterVersion::OLDEST_SERVED
+    )))
+}
+
 impl Handler for RunnerJoinRequest {
     async fn handle(mut self, cx: &Context) -> Handled<Self> {
         let desk = desk(cx, self.start.clone())?;
+        // A runner without slots is stopping, and gets no task.
+        if self.slots > 0 {
+            check_release(&self)?;
+        }
         let (again, functions) = (self.again, self.functions.take());
         let offer = shapes::offer(desk.runner().clone(), self).map_err(unreadable)?;
         let Some(functions) = functions else {
@@ -89,11 +106,6 @@ impl Handler for RunnerJoinRequest {
 impl Handler for GetJobRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let found = desk(cx, self.start)?.job(TaskId(self.task), self.attempt).await?;
-        if self.attempt == 0 && found.as_ref().is_some_and(|job| !job.settings.secrets.is_empty()) {
-            return Err(Refusal::Unsupported(
-                "This task uses secrets, which this runner is too old for. Upgrade the runner",
-            ));
-        }
         Ok(GetJobResponse { job: found.map(shapes::job_of) })
     }
 }

@@ -1,7 +1,7 @@
 //! How responses show a trigger that has no pool or timeout of its own.
 //!
 //! Invariant: a value is omitted only if the code package has a default for it, so programs that
-//! use no defaults read what they did from release 0.2.0.
+//! use no defaults always read a pool and a timeout.
 
 use bessemer_model::push::Destination;
 use bessemer_model::work::CodeSettings;

@@ -1,6 +1,6 @@
 //! Converts the options of messages and queues: priority, deduplication, FIFO, defaults and tags.
 //!
-//! Invariant: a request that sets none of them gets the defaults, which cluster version 1 accepts.
+//! Invariant: a request that sets none of them gets the defaults.
 
 use bessemer_model::limits::{MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN};
 use bessemer_model::message::shortened;

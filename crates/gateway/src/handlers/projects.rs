@@ -15,7 +15,7 @@ use super::{Handled, Handler};
 use crate::names::per_page;
 use crate::pipeline::Context;
 
-fn patch(given: Option<v1::QuotaPatch>, version: ClusterVersion) -> QuotaPatch {
+fn patch(given: Option<v1::QuotaPatch>) -> QuotaPatch {
     let given = given.unwrap_or_default();
     QuotaPatch {
         bytes_max: given.bytes_max,
@@ -36,17 +36,13 @@ fn patch(given: Option<v1::QuotaPatch>, version: ClusterVersion) -> QuotaPatch {
             task_bytes_max: given.task_bytes_max,
             workers_max: given.workers_max,
             key_settings_max: given.key_settings_max,
-            has_history_tasks: version >= ClusterVersion::V5
-                && given.history_tasks_max == Some(HISTORY_TASKS_DEFAULT),
+            has_history_tasks: given.history_tasks_max == Some(HISTORY_TASKS_DEFAULT),
         },
     }
 }
 
 fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
-    // So that a quota that was read can be written at any cluster version.
-    let since_v2 = |limit| (version >= ClusterVersion::V2).then_some(limit);
-    let since_v3 = |limit| (version >= ClusterVersion::V3).then_some(limit);
-    let capacity = (version >= ClusterVersion::V5).then(|| quota.capacity.limits(true));
+    let capacity = quota.capacity.limits(true);
     v1::Quota {
         bytes_max: quota.bytes_max,
         messages_max: quota.messages_max,
@@ -55,24 +51,23 @@ fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
         tokens_max: quota.tokens_max,
         waiters_max: quota.waiters_max,
         posts_per_s_max: quota.posts_per_s_max,
-        run_time_ms_max: since_v2(quota.run_time_ms_max),
-        webhook_bytes_max: since_v2(quota.webhook_bytes_max),
-        package_bytes_max: since_v2(quota.package_bytes_max),
-        schedules_max: since_v2(quota.schedules_max),
-        history_tasks_max: since_v3(quota.in_force(version).history_tasks_max),
-        history_bytes_max: since_v3(quota.history_bytes_max),
-        tasks_max: capacity.map(|it| it.tasks_max),
-        task_bytes_max: capacity.map(|it| it.task_bytes_max),
-        workers_max: capacity.map(|it| it.workers_max),
-        key_settings_max: capacity.map(|it| it.key_settings_max),
+        run_time_ms_max: Some(quota.run_time_ms_max),
+        webhook_bytes_max: Some(quota.webhook_bytes_max),
+        package_bytes_max: Some(quota.package_bytes_max),
+        schedules_max: Some(quota.schedules_max),
+        history_tasks_max: Some(quota.in_force(version).history_tasks_max),
+        history_bytes_max: Some(quota.history_bytes_max),
+        tasks_max: Some(capacity.tasks_max),
+        task_bytes_max: Some(capacity.task_bytes_max),
+        workers_max: Some(capacity.workers_max),
+        key_settings_max: Some(capacity.key_settings_max),
     }
 }
 
 impl Handler for CreateProjectRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let given = self.id.map(ProjectId::new);
-        let version = cx.service.version_of(given.as_ref().unwrap_or(&cx.project));
-        let quota = patch(self.quota, version).apply_to(Quota::default());
+        let quota = patch(self.quota).apply_to(Quota::default());
         let id = cx.service.create_project(&cx.caller, given, &self.name, quota, cx.key()).await?;
         let quota = Some(shown(quota, cx.service.version_of(&id)));
         Ok(Project { id: id.to_string(), name: Some(self.name), quota, ..Project::default() })
@@ -97,8 +92,7 @@ impl Handler for GetProjectRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let found = cx.service.project(&cx.caller, &cx.project, cx.freshness).await?;
         let version = cx.service.version_of(&found.id);
-        let history = (version >= ClusterVersion::V3).then_some(found.history);
-        let capacity = (version >= ClusterVersion::V5).then_some(found.capacity);
+        let (history, capacity) = (found.history, found.capacity);
         let usage = v1::Usage {
             bytes: found.usage.bytes,
             messages: found.usage.messages,
@@ -109,12 +103,12 @@ impl Handler for GetProjectRequest {
             slots_used: Some(found.slots_used).filter(|slots| *slots < found.running),
             short_keys: found.usage.short_keys,
             outbox_keys: Some(found.usage.outbox_keys).filter(|keys| *keys > 0),
-            history_tasks: history.map(|history| history.tasks),
-            history_bytes: history.map(|history| history.bytes),
-            tasks: capacity.map(|it| it.tasks),
-            task_bytes: capacity.map(|it| it.task_bytes),
-            workers: capacity.map(|it| it.workers),
-            key_settings: capacity.map(|it| it.key_settings),
+            history_tasks: Some(history.tasks),
+            history_bytes: Some(history.bytes),
+            tasks: Some(capacity.tasks),
+            task_bytes: Some(capacity.task_bytes),
+            workers: Some(capacity.workers),
+            key_settings: Some(capacity.key_settings),
         };
         let Share { running_max, weight } = found.share;
         Ok(Project {
@@ -129,7 +123,7 @@ impl Handler for GetProjectRequest {
 
 impl Handler for UpdateProjectRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let patch = patch(self.quota, cx.service.version_of(&cx.project));
+        let patch = patch(self.quota);
         let quota = cx.service.update_quota(&cx.caller, &cx.project, patch, cx.key()).await?;
         Ok(Project {
             id: cx.project.to_string(),

@@ -23,10 +23,10 @@ impl Handler for ListQueuesRequest {
         if !self.counts {
             return Ok(ListQueuesResponse { queues: names.iter().map(named).collect() });
         }
-        let (found, is_counted) = cx.service.listed_queues(&cx.caller, &cx.project, &names).await?;
+        let found = cx.service.listed_queues(&cx.caller, &cx.project, &names).await?;
         // A queue that was deleted meanwhile stays listed, so that a full page stays full.
         let shown = |(name, found): (&QueueName, Option<(QueueStats, BoundedCount)>)| {
-            found.map_or_else(|| named(name), |(found, blocked)| entry(&found, blocked, is_counted))
+            found.map_or_else(|| named(name), |(found, blocked)| entry(&found, blocked))
         };
         let queues = names.iter().zip(found).map(shown).collect();
         Ok(ListQueuesResponse { queues })
@@ -37,7 +37,7 @@ fn named(name: &QueueName) -> Entry {
     Entry { name: name.to_string(), ..Entry::default() }
 }
 
-fn entry(found: &QueueStats, blocked: BoundedCount, is_counted: bool) -> Entry {
+fn entry(found: &QueueStats, blocked: BoundedCount) -> Entry {
     let settings = &found.settings;
     let dead_letters = match &settings.push {
         Some(push) => push.error_queue.as_ref(),
@@ -50,7 +50,7 @@ fn entry(found: &QueueStats, blocked: BoundedCount, is_counted: bool) -> Entry {
         delayed: Some(found.delayed),
         ready: Some(found.ready),
         oldest_age_ms: found.oldest_age.map(|age| age.0),
-        activity: is_counted.then(|| activity(found)),
+        activity: Some(activity(found)),
         r#type: shown_type(settings).into(),
         dead_letter_queue: dead_letters.map(QueueName::to_string),
         worker_code: settings.worker.as_ref().map(|worker| worker.code.to_string()),
@@ -91,7 +91,7 @@ impl Handler for PutQueueRequest {
 impl Handler for GetQueueRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = QueueName::new(self.queue.as_str());
-        let (found, blocked, tags, is_counted) =
+        let (found, blocked, tags) =
             cx.service.queue_stats(&cx.caller, &cx.project, &name, cx.freshness).await?;
         let pause = found.settings.options.pause;
         Ok(Queue {
@@ -107,7 +107,7 @@ impl Handler for GetQueueRequest {
             blocked_partial: blocked.is_partial,
             ready: Some(found.ready),
             oldest_age_ms: found.oldest_age.map(|age| age.0),
-            activity: is_counted.then(|| activity(&found)),
+            activity: Some(activity(&found)),
             ..queue(cx, self.queue, &found.settings)
         })
     }

@@ -17,7 +17,7 @@ impl Handler for RedriveRequest {
         if self.source.as_deref() == Some("") {
             return Err(Refusal::Bad("source is empty. Name a queue, or omit it".into()));
         }
-        // A node of 0.2.0 would ignore `source`. It refuses a cursor with this prefix.
+        // Nodes of 0.5.0 return the cursor of a redrive by source with this prefix.
         let prefix = if self.source.is_some() { "s" } else { "" };
         let given = self.cursor.strip_prefix(prefix).unwrap_or(&self.cursor);
         let messages = match (self.only, given) {

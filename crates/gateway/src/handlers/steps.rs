@@ -5,7 +5,7 @@
 use bessemer_model::work::step::{
     STEP_WAIT_MAX, Step, StepAction, StepCommand, StepKind, StepState, Wait,
 };
-use bessemer_model::{ClusterVersion, Millis, Rejection, TaskId};
+use bessemer_model::{Millis, Rejection, TaskId};
 use bessemer_wire_core::v1::{
     self, BeginWaitRequest, ListStepsRequest, ListStepsResponse, SaveStepRequest, SignalTaskRequest,
 };
@@ -29,7 +29,7 @@ impl Handler for ListStepsRequest {
             run: cx.service.run_name(&cx.project, page.run).await?,
             steps: steps.map(shown).collect(),
             next: page.next.map(|next| next.to_string()),
-            accepts_run_ms: cx.service.version_of(&cx.project) >= ClusterVersion::V5,
+            accepts_run_ms: true,
         })
     }
 }

@@ -2,10 +2,7 @@
 
 use bessemer_model::limits::POST_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::{
-    ClusterVersion, Extras, MessageId, Millis, NewMessage, Rejection, TraceContext,
-};
-use bessemer_service::ServiceError;
+use bessemer_model::{Extras, MessageId, Millis, NewMessage, TraceContext};
 use serde::{Deserialize, Serialize};
 
 use super::push_headers::{self, PushHeaders};
@@ -91,16 +88,7 @@ fn new_message(body: Vec<u8>, delay: Millis, extras: Extras) -> NewMessage {
     NewMessage { body, delay, extras, ..NewMessage::default() }
 }
 
-async fn append(call: &Call, mut messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {
+async fn append(call: &Call, messages: Vec<NewMessage>) -> Result<Vec<MessageId>, Refusal> {
     let (project, queue) = (call.project(), call.queue());
-    if messages.iter().any(|message| message.extras.has_entries()) {
-        match Box::pin(call.service.require_version(Some(&project), ClusterVersion::V2)).await {
-            // Cluster version 1 cannot store push headers, and has no push queue that needs them.
-            Err(ServiceError::Rejected(Rejection::UpgradeRequired { .. })) => {
-                messages.iter_mut().for_each(|message| message.extras = Extras::default());
-            }
-            checked => checked?,
-        }
-    }
     Ok(call.service.post(&call.caller, &project, queue, messages, call.key()).await?)
 }

@@ -2,7 +2,7 @@
 
 use bessemer_model::alert::{AlertRule, AlertsPatch};
 use bessemer_model::queue::DeadLetterPatch;
-use bessemer_model::{ClusterVersion, ProjectId, QueueName, QueuePatch, QueueSettings};
+use bessemer_model::{ProjectId, QueueName, QueuePatch, QueueSettings};
 use bessemer_service::{Freshness, ListQueues};
 use serde::{Deserialize, Serialize};
 
@@ -107,11 +107,6 @@ async fn change(
     let (project, queue) = (call.project(), call.queue());
     let alerts = match more.alerts.take().map(alerts_patch) {
         Some(AlertsPatch::Add(rules)) if rules.is_empty() => None,
-        // Clients send an empty list with any queue, also at cluster version 1.
-        Some(AlertsPatch::Replace(rules)) if rules.is_empty() => {
-            let version = call.service.version_of(&project);
-            (version >= ClusterVersion::V2).then_some(AlertsPatch::Replace(rules))
-        }
         other => other,
     };
     let patch = QueuePatch {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::work::{CodeRef, CodeSettings, End, TaskState};
-use bessemer_model::{ClusterVersion, CodeId, CodeName, Millis};
+use bessemer_model::{CodeId, CodeName, Millis};
 use bessemer_service::{
     CodeView, Freshness, Keep, ListTasks, NewRevision, PackageChange, Page, RevisionView, StateSet,
 };
@@ -68,13 +68,11 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
     // A stack is a runtime in one version, or comes with what says better how it is run.
     let (runtime, stack) = (asked.runtime.or_empty(), asked.stack.or_empty());
     let runtime = if stack.starts_with(&*runtime) { stack.clone() } else { runtime };
-    // Version 1 cannot store a stack, and old clients send one with every upload.
-    let is_at_v2 = call.service.version_for(&call.project()) >= ClusterVersion::V2;
     let settings = CodeSettings {
         image: image.into(),
         command: asked.command.or_empty().into(),
         runtime: runtime.into(),
-        stack: if is_at_v2 { stack.into() } else { "".into() },
+        stack: stack.into(),
         file_name: asked.file_name.or_empty().into(),
         old_flags: true,
         package: None,
@@ -112,7 +110,7 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
     let name = CodeName::new(name);
     let package = PackageChange::Remove;
     // An upload by an old client must not silently cut a chain, or stop calling a handler.
-    let keep = is_at_v2.then(Keep::for_iron);
+    let keep = Some(Keep::for_iron());
     let new = NewRevision { name, settings, package, keep };
     let merged = merged(&call, &new).await?;
     let (revised, warnings) = store(&call, new, merged, file).await?;

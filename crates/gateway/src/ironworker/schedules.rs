@@ -3,11 +3,11 @@
 use bessemer_model::limits::SCHEDULES_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{Bounds, CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
-use bessemer_model::{Millis, ProjectId};
+use bessemer_model::{Millis, ProjectId, Quota};
 use bessemer_service::{Freshness, ScheduleView};
 use serde::{Deserialize, Serialize};
 
-use super::tasks::{AskedTask, Timeouts};
+use super::tasks::AskedTask;
 use super::{needed, page};
 use crate::call::Call;
 use crate::handlers::schedules::{changed_timetable, resolve, timetable};
@@ -43,7 +43,7 @@ struct Asked {
 }
 
 impl Asked {
-    fn read(self, now: Millis, timeouts: Timeouts) -> Result<NewSchedule, Refusal> {
+    fn read(self, now: Millis, quota: Quota) -> Result<NewSchedule, Refusal> {
         let cron = self.cron.given();
         // Without cron it is an unknown key like any other.
         let zone = self.time_zone.given().or(self.timezone.given()).filter(|_| cron.is_some());
@@ -55,7 +55,7 @@ impl Asked {
             return Err(Refusal::Bad("end_at is before the first run; set a later time".into()));
         }
         let once = (timetable == Timetable::Once).then_some(1);
-        let mut task = self.task.read(timeouts)?;
+        let mut task = self.task.read(quota)?;
         task.delay = self.task_delay.seconds().unwrap_or(Millis::ZERO);
         Bounds::V3.check_delay(task.delay)?;
         Bounds::V3.check_interval(&timetable)?;
@@ -77,7 +77,7 @@ impl Asked {
         self,
         old: NewSchedule,
         now: Millis,
-        timeouts: Timeouts,
+        quota: Quota,
     ) -> Result<NewSchedule, Refusal> {
         let delayed = self.task.delay.seconds().map(|delay| now.after(delay));
         let (every, cron) = (self.run_every.seconds(), self.cron.given());
@@ -90,7 +90,7 @@ impl Asked {
             timetable: changed_timetable(&old.timetable, every, cron.as_deref(), zone.as_deref())?,
             end: self.end_at.0.map(Some),
             runs_max: self.run_times.positive().map(Some),
-            ..self.task.read_patch(timeouts)
+            ..self.task.read_patch(quota)
         };
         // A client may send back the wider values of a schedule that `/v1` created.
         if let Some(delay) = patch.delay.filter(|new| *new != old.task.delay) {
@@ -121,9 +121,9 @@ pub(super) async fn create(call: Call) -> Result<Reply, Refusal> {
     let asked = needed("schedules", body.schedules)?.some(Counted::Schedules)?;
     let project = call.project();
     let now = call.service.now(&project);
-    let timeouts = Timeouts::of(&call)?;
+    let quota = call.service.quota(&call.project())?;
     let read = std::iter::zip(asked, tasks.0)
-        .map(|(Object(asked), Object(task))| Asked { task, ..asked }.read(now, timeouts));
+        .map(|(Object(asked), Object(task))| Asked { task, ..asked }.read(now, quota));
     let schedules = read.collect::<Result<_, _>>()?;
     let asked = call.service.create_schedules(&call.caller, &project, schedules, call.key());
     let schedules = asked.await?.into_iter().map(|id| Id { id: id.to_string() }).collect();
@@ -236,7 +236,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Refusal> {
     let now = call.service.now(&project);
     let old = call.service.schedule_to_update(&call.caller, &project, id).await?.asked;
     let old = NewSchedule { start: old.requested_start.unwrap_or(old.start), ..old };
-    let asked = asked.read_over(old, now, Timeouts::of(&call)?)?;
+    let asked = asked.read_over(old, now, call.service.quota(&call.project())?)?;
     call.service.update_schedule(&call.caller, &project, id, asked, call.key()).await?;
     Ok(Reply::ok(&Msg { msg: "Updated" }))
 }

@@ -3,7 +3,7 @@
 use bessemer_model::limits::TASKS_COUNT_MAX;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{Bounds, End, NewTask, SchedulePatch, TaskState};
-use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, Quota, Rejection, TaskId};
+use bessemer_model::{CodeName, Millis, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{Freshness, ListTasks, ServiceError, StateSet, TaskView};
 use serde::{Deserialize, Serialize};
 
@@ -43,35 +43,13 @@ pub(super) struct AskedTask {
     pub tracestate: Text,
 }
 
-/// How the timeouts of a project's tasks are read.
-#[derive(Clone, Copy)]
-pub(super) struct Timeouts {
-    quota: Quota,
-    /// Cluster version 1 shortens longer ones, as its release does; later ones refuse them.
-    shortened_to: Millis,
-}
-
-impl Timeouts {
-    pub fn of(call: &Call) -> Result<Timeouts, Refusal> {
-        let project = call.project();
-        let is_first = call.service.version_of(&project) < ClusterVersion::V2;
-        let quota = call.service.quota(&project)?;
-        let shortened_to = Millis(if is_first { quota.run_time_ms_max } else { u64::MAX });
-        Ok(Timeouts { quota, shortened_to })
-    }
-
-    fn read(self, given: Option<Millis>) -> Millis {
-        self.quota.trigger_timeout(given.map(|given| given.min(self.shortened_to)))
-    }
-}
-
 impl AskedTask {
-    pub fn read(self, timeouts: Timeouts) -> Result<NewTask, Refusal> {
+    pub fn read(self, quota: Quota) -> Result<NewTask, Refusal> {
         Ok(NewTask {
             code: CodeName::new(needed("code_name", self.code_name.given())?),
             payload: self.payload.or_empty().into_bytes(),
             priority: self.priority.priority(),
-            timeout: timeouts.read(self.timeout.seconds()),
+            timeout: quota.trigger_timeout(self.timeout.seconds()),
             delay: self.delay.seconds().unwrap_or(Millis::ZERO),
             pool: pool(self.cluster.given()),
             label: self.label.or_empty().into(),
@@ -81,22 +59,22 @@ impl AskedTask {
     }
 
     /// As `read`, for a submit: with the trace context, and within the limits of this API.
-    fn read_traced(mut self, timeouts: Timeouts) -> Result<NewTask, Refusal> {
+    fn read_traced(mut self, quota: Quota) -> Result<NewTask, Refusal> {
         let [parent, state] = [&mut self.traceparent, &mut self.tracestate].map(std::mem::take);
         let trace = trace_context::of_fields(&parent.or_empty(), &state.or_empty())?;
-        let task = NewTask { trace, ..self.read(timeouts)? };
+        let task = NewTask { trace, ..self.read(quota)? };
         Bounds::V3.check_payload(&task.payload)?;
         Bounds::V3.check_delay(task.delay)?;
         Ok(task)
     }
 
     /// The given fields as changes to a schedule, without the delay.
-    pub fn read_patch(self, timeouts: Timeouts) -> SchedulePatch {
+    pub fn read_patch(self, quota: Quota) -> SchedulePatch {
         SchedulePatch {
             code: self.code_name.given().map(CodeName::new),
             payload: self.payload.given().map(String::into_bytes),
             priority: self.priority.priority().map(Some),
-            timeout: self.timeout.seconds().map(|given| timeouts.read(Some(given))),
+            timeout: self.timeout.seconds().map(|given| quota.trigger_timeout(Some(given))),
             pool: self.cluster.given().map(|cluster| pool(Some(cluster))),
             label: self.label.given().map(Into::into),
             ..SchedulePatch::default()
@@ -124,11 +102,9 @@ pub(super) async fn submit(call: Call) -> Result<Reply, Refusal> {
     call.need_json()?;
     let body: SubmitBody = parse(&call.body)?;
     let asked = needed("tasks", body.tasks)?.some(Counted::Tasks)?;
-    let timeouts = Timeouts::of(&call)?;
-    let tasks = asked
-        .into_iter()
-        .map(|Object(task)| task.read_traced(timeouts))
-        .collect::<Result<_, _>>()?;
+    let quota = call.service.quota(&call.project())?;
+    let tasks =
+        asked.into_iter().map(|Object(task)| task.read_traced(quota)).collect::<Result<_, _>>()?;
     let ids = call.service.submit(&call.caller, &call.project(), tasks, call.key()).await?;
     Ok(submitted(&ids))
 }
@@ -146,7 +122,10 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
         code: CodeName::new(needed("code_name", given("code_name"))?),
         payload: call.body.to_vec(),
         priority: given("priority").and_then(|text| Number::of(&text)?.priority()),
-        timeout: Timeouts::of(&call)?.read(call.query.seconds("timeout")?),
+        timeout: call
+            .service
+            .quota(&call.project())?
+            .trigger_timeout(call.query.seconds("timeout")?),
         delay: call.query.seconds("delay")?.unwrap_or(Millis::ZERO),
         pool: pool(given("cluster")),
         label: given("label").unwrap_or_default().into(),

@@ -107,10 +107,9 @@ pub(super) fn request<O: Routed>(call: &Call, body: &[u8]) -> Result<O, Refusal>
     Ok(request)
 }
 
-/// Refuses a parameter that a change would ignore, such as `?dry_run=true`. Operations of cluster
-/// version 1 were released without this check.
+/// Refuses a parameter that a change would ignore, such as `?dry_run=true`.
 fn check_query<O: Routed>(call: &Call, request: &mut O) -> Result<(), Refusal> {
-    if O::SPEC.cluster_version < 2 || O::ROUTE.method == "GET" {
+    if O::ROUTE.method == "GET" {
         return Ok(());
     }
     let keys = |fields: &[Field], place| -> Vec<&str> {

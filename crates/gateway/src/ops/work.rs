@@ -82,14 +82,14 @@ fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
         "Posted messages that were not stored, because they repeated a deduplication id",
         &["project", "queue"],
     );
-    out.each(duplicates, |it| it.is_counted.then_some(Value::Count(it.stats.deduplicated)))?;
+    out.each(duplicates, |it| Some(Value::Count(it.stats.deduplicated)))?;
     let age = Family::gauge(
         "bessemer_queue_oldest_message_age_seconds",
         "How long the oldest message has waited for a consumer or subscriber; 0 if none waits",
         &["project", "queue"],
     );
-    out.each(age, |QueueSample { stats, is_counted, .. }| {
-        let if_empty = (*is_counted && stats.ready == 0).then_some(Millis::ZERO);
+    out.each(age, |QueueSample { stats, .. }| {
+        let if_empty = (stats.ready == 0).then_some(Millis::ZERO);
         stats.oldest_age.or(if_empty).map(Value::Seconds)
     })?;
     let posts = Family::counter(
@@ -119,7 +119,7 @@ fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
     );
     let counters = [posts, acks, redeliveries, expiries, dead_letters];
     for (family, count) in counters.into_iter().zip(MESSAGE_COUNTS) {
-        out.each(family, |it| it.is_counted.then(|| Value::Count(count(&it.stats.activity))))?;
+        out.each(family, |it| Some(Value::Count(count(&it.stats.activity))))?;
     }
     let pushes = Family::counter(
         "bessemer_queue_pushes",
@@ -190,15 +190,13 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         "Tasks that have ended, by state: complete, error, timed_out or cancelled",
         &["project", "code", "state"],
     );
-    out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.totals.ended)))?;
+    out.split(ended, |it| Some(end_states(it.stats.totals.ended)))?;
     let final_failures = Family::counter(
         "bessemer_task_final_failures",
         "Errors and timeouts that no automatic retry or redelivery followed",
         &["project", "code"],
     );
-    out.each(final_failures, |it| {
-        it.is_counted.then_some(Value::Count(it.stats.totals.final_failures()))
-    })?;
+    out.each(final_failures, |it| Some(Value::Count(it.stats.totals.final_failures())))?;
     let unresolved = Family::gauge(
         "bessemer_code_unresolved_failures",
         "Tasks that failed in the last 24 hours and have not been retried",
@@ -210,13 +208,13 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         "Time from the end of a task's delay to its first start, recorded when the task ends",
         &["project", "code"],
     );
-    out.each(wait, |it| it.is_counted.then_some(Value::Durations(&it.stats.totals.wait)))?;
+    out.each(wait, |it| Some(Value::Durations(&it.stats.totals.wait)))?;
     let run = Family::histogram(
         "bessemer_task_run_seconds",
         "Run time of a task over all its attempts, recorded when the task ends",
         &["project", "code"],
     );
-    out.each(run, |it| it.is_counted.then_some(Value::Durations(&it.stats.totals.run)))
+    out.each(run, |it| Some(Value::Durations(&it.stats.totals.run)))
 }
 
 fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
@@ -253,38 +251,38 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
     );
     let counters = [posts, acks, redeliveries, expiries, dead_letters];
     for (family, count) in counters.into_iter().zip(MESSAGE_COUNTS) {
-        out.each(family, |it| it.is_counted.then(|| Value::Count(count(&it.stats.activity))))?;
+        out.each(family, |it| Some(Value::Count(count(&it.stats.activity))))?;
     }
     let pushes = Family::counter(
         "bessemer_project_pushes",
         "Push attempts of all queues of the project, by outcome: delivered or failed",
         &["project", "outcome"],
     );
-    out.split(pushes, |it| it.is_counted.then(|| outcomes(&it.stats.activity)))?;
+    out.split(pushes, |it| Some(outcomes(&it.stats.activity)))?;
     let ended = Family::counter(
         "bessemer_project_tasks",
         "Ended tasks of all code packages, by state: complete, error, timed_out or cancelled",
         &["project", "state"],
     );
-    out.split(ended, |it| it.is_counted.then(|| end_states(it.stats.tasks_ended)))?;
+    out.split(ended, |it| Some(end_states(it.stats.tasks_ended)))?;
     let retried = Family::counter(
         "bessemer_project_task_retries",
-        "Automatic retries of failed tasks, since cluster version 3",
+        "Automatic retries of failed tasks",
         &["project"],
     );
-    out.each(retried, |it| it.is_counted.then_some(Value::Count(it.stats.tasks_retried)))?;
+    out.each(retried, |it| Some(Value::Count(it.stats.tasks_retried)))?;
     let merged = Family::counter(
         "bessemer_project_tasks_deduplicated",
         "Submits that returned or replaced an unfinished task of the same unique value",
         &["project"],
     );
-    out.each(merged, |it| it.is_counted.then_some(Value::Count(it.stats.tasks_deduplicated)))?;
+    out.each(merged, |it| Some(Value::Count(it.stats.tasks_deduplicated)))?;
     let missed = Family::counter(
         "bessemer_schedule_missed_runs",
         "Scheduled runs that were too late or could not create their task",
         &["project"],
     );
-    out.each(missed, |it| it.is_counted.then_some(Value::Count(it.stats.missed_runs)))?;
+    out.each(missed, |it| Some(Value::Count(it.stats.missed_runs)))?;
     let used = Family::gauge(
         "bessemer_quota_used",
         "What the project holds, by quota: messages, bytes, queues, retry_keys, tokens, schedules, \

@@ -102,6 +102,7 @@ impl Routed {
         if method == "ANY" || !METHODS.contains(&method) {
             return Err(Refusal::WrongVerb);
         }
+        self.pipeline.require_version(&InvokeCodeRequest::SPEC, Some(&project)).await?;
         if let Some(wanted) = browser::preflight_method(&exchange.head)
             && let RouteMatch::Found(route) = service.find_route(&project, wanted, path).await?
             && route.auth == RouteAuth::Token

@@ -2,8 +2,8 @@
 
 use bessemer_model::limits::{BODY_BYTES_MAX, GENERATED_KEY_PREFIX};
 use bessemer_model::{
-    Attribute, ClusterVersion, Extras, Labels, MessageId, MessageOptions, NewMessage, Posted,
-    QueueName, Rejection, Rules, TraceContext,
+    Attribute, Extras, Labels, MessageId, MessageOptions, NewMessage, Posted, QueueName, Rejection,
+    Rules, TraceContext,
 };
 use bessemer_service::ServiceError;
 use bessemer_service::sqs::{MessageUuid, sequence_number};
@@ -150,23 +150,7 @@ pub(super) fn idempotency_key(
 }
 
 impl Sending {
-    /// Fails the entries for which a cluster at this version would reject the whole batch.
-    fn refuse_newer_than(&mut self, version: ClusterVersion) {
-        let messages = std::mem::take(&mut self.messages);
-        for (entry, message) in self.entries.iter_mut().filter(|it| it.is_ok()).zip(messages) {
-            match message.extras.check_version(version) {
-                Ok(()) => self.messages.push(message),
-                Err(rejection) => *entry = Err(ServiceError::from(rejection).into()),
-            }
-        }
-    }
-
-    pub async fn run(mut self, call: &mut Call<'_>) -> Result<(), Error> {
-        let version = call.cx.service.version_of(&call.cx.project);
-        // The log decides for a single message: this node may not have applied an upgrade yet.
-        if self.batch.is_some() && version < ClusterVersion::V3 {
-            self.refuse_newer_than(version);
-        }
+    pub async fn run(self, call: &mut Call<'_>) -> Result<(), Error> {
         let Sending { batch, messages, mut entries } = self;
         let (cx, queue) = (call.cx, call.queue.clone());
         let posted = if messages.is_empty() {
@@ -225,35 +209,5 @@ fn write_sent(out: &mut Writer, sent: &Sent) {
     }
     if let Some(position) = sent.id.sequence().filter(|_| sent.has_sequence_number) {
         out.token("SequenceNumber", &sequence_number(position));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn at_cluster_version_2_a_name_outside_ascii_fails_only_its_entry() {
-        let message = |name| {
-            let extras =
-                Extras { attributes: vec![Attribute::text(name, "1")], ..Extras::default() };
-            NewMessage { extras, ..NewMessage::default() }
-        };
-        let sent = || Sent {
-            id: MessageId(0),
-            has_sequence_number: false,
-            delay_seconds: 0,
-            body: digest::of_body(b""),
-            attributes: None,
-            system_attributes: None,
-        };
-        let mut sending = Sending {
-            batch: None,
-            messages: vec![message("größe"), message("size")],
-            entries: vec![Err(too_large(1)), Ok(sent()), Ok(sent())],
-        };
-        sending.refuse_newer_than(ClusterVersion::V2);
-        assert_eq!(sending.messages, [message("size")]);
-        assert!(matches!(sending.entries[..], [Err(_), Err(_), Ok(_)]));
     }
 }

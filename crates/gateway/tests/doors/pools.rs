@@ -17,7 +17,7 @@ async fn join(server: &Server, token: &str, runner: &str, pools: &[&str]) -> Res
     let start = Some(RunnerStart { group: 0, runner: runner.into(), boot: 1 });
     let pools = pools.iter().map(|pool| (*pool).to_owned()).collect();
     let body = RunnerJoinRequest {
-        capabilities: None,
+        capabilities: crate::runners::current_release(),
         functions: None,
         start,
         again: false,

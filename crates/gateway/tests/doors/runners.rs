@@ -59,10 +59,16 @@ fn start(runner: &str, boot: u64) -> Option<RunnerStart> {
     Some(RunnerStart { group: 0, runner: runner.into(), boot })
 }
 
+/// The capabilities of a runner of this release.
+pub(crate) fn current_release() -> Option<RunnerCapabilities> {
+    let program_version = env!("CARGO_PKG_VERSION").to_owned();
+    Some(RunnerCapabilities { program_version, ..Default::default() })
+}
+
 fn join(runner: &str, boot: u64, again: bool) -> RunnerJoinRequest {
     let pools = vec!["default".into()];
     RunnerJoinRequest {
-        capabilities: None,
+        capabilities: current_release(),
         functions: None,
         start: start(runner, boot),
         again,
@@ -111,6 +117,22 @@ async fn a_token_opens_one_side_alone() {
     server.world.service.let_run(RunnerTokens::default());
     let revoked = runners.join(with(TOKEN, join("a", 1, true))).await.expect_err("revoked");
     assert_eq!(reason(&revoked), refused(Code::Unauthenticated, "Unauthorized"));
+}
+
+#[tokio::test]
+async fn a_runner_older_than_the_previous_release_is_refused() {
+    let (_server, mut runners) = opened().await;
+    let of = |release: &str| RunnerCapabilities {
+        program_version: release.into(),
+        ..Default::default()
+    };
+    for capabilities in [None, Some(of("")), Some(of("0.4.0"))] {
+        let old = RunnerJoinRequest { capabilities, ..join("a", 1, false) };
+        let refused = runners.join(with(TOKEN, old)).await.expect_err("too old");
+        assert!(refused.message().contains("release 0.5.0 or later"), "{refused:?}");
+    }
+    let previous = RunnerJoinRequest { capabilities: Some(of("0.5.0")), ..join("a", 1, false) };
+    runners.join(with(TOKEN, previous)).await.expect("it is served");
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ fn join(names: &[&str]) -> RunnerJoinRequest {
         capabilities: Some(RunnerCapabilities {
             containers: true,
             egress: Some(Default::default()),
-            ..Default::default()
+            ..crate::runners::current_release().unwrap()
         }),
         again: false,
     }

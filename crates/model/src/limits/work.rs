@@ -44,16 +44,16 @@ pub const TASKS_CEILING: u64 = 100_000_000;
 pub const TASK_BYTES_DEFAULT: u64 = 16 << 30;
 /// Maximum of the quota `task_bytes_max`.
 pub const TASK_BYTES_CEILING: u64 = 1024 << 30;
-/// Maximum unfinished tasks per project below cluster version 5.
+/// For old logs: the maximum of unfinished tasks per project below cluster version 5.
 pub const TASKS_MAX: u64 = 1_000_000;
-/// Maximum total payload size of a project's unfinished tasks below cluster version 5.
+/// For old logs: the maximum total payload size of a project's unfinished tasks below cluster version 5.
 pub const TASKS_PAYLOAD_BYTES_MAX: u64 = 4 << 30;
 /// Maximum size of a task payload.
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Maximum delay of a task, and maximum time from the end of the delay until it expires.
 pub const TASK_DELAY_MAX: Millis = Millis::from_secs(31_622_400);
-/// Maximum size of a code package's config and environment, each; and of a payload in a schedule,
-/// on `/2` or before cluster version 4.
+/// Maximum size of a code package's config and environment, each; and of a payload in a schedule
+/// or on `/2`.
 ///
 /// Source: ironworker-v2.md 3.1, 4.2.
 pub const WORK_TEXT_BYTES_MAX: usize = 64 << 10;
@@ -87,7 +87,7 @@ pub const TASK_MESSAGE_BYTES_MAX: usize = 1 << 10;
 ///
 /// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_MIN: Millis = Millis::from_secs(1);
-/// Default task timeout, and the maximum at cluster version 1.
+/// Default task timeout.
 ///
 /// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_DEFAULT: Millis = Millis::from_secs(3_600);
@@ -105,7 +105,7 @@ pub const WEBHOOK_BYTES_CEILING: u64 = 3 << 20;
 pub const WEBHOOK_HEADERS_BYTES_MAX: usize = 64 << 10;
 /// Maximum retries of a failed task.
 pub const TASK_RETRIES_MAX: u32 = 100;
-/// Maximum retries of a failed task before cluster version 3.
+/// For old logs: the maximum retries of a failed task before cluster version 3.
 ///
 /// Source: ironworker-v2.md 3.1.
 pub const TASK_RETRIES_V2_MAX: u32 = 10;
@@ -161,8 +161,7 @@ pub const HISTORY_AGE_MIN: Millis = Millis::from_secs(60);
 pub const HISTORY_AGE_MAX: Millis = Millis::from_secs(7_776_000);
 /// Unless the quota `history_tasks_max` is set, it is `history_bytes_max` divided by this size.
 pub const HISTORY_BYTES_PER_TASK: u64 = 256;
-/// Least default of the quota `history_tasks_max`, the number of finished tasks kept per project,
-/// and its default below cluster version 5.
+/// Least default of the quota `history_tasks_max`, the number of finished tasks kept per project.
 pub const HISTORY_TASKS_DEFAULT: u64 = 100_000;
 /// Maximum of the quota `history_tasks_max`.
 pub const HISTORY_TASKS_CEILING: u64 = 100_000_000;
@@ -213,7 +212,7 @@ pub const SCHEDULES_CEILING: u64 = 10_000;
 pub const SCHEDULES_COUNT_MAX: usize = 100;
 /// Minimum interval between two runs of a schedule.
 pub const SCHEDULE_EVERY_MIN: Millis = Millis::from_secs(10);
-/// Minimum interval of a cron expression; and of any schedule on `/2` or before cluster version 4.
+/// Minimum interval of a cron expression; and of any schedule on `/2`.
 ///
 /// Source: ironworker-v2.md section 5.
 pub const SCHEDULE_EVERY_V3_MIN: Millis = Millis::from_secs(60);

@@ -2,7 +2,7 @@
 //!
 //! There are two kinds of evidence: a leader's log that contradicts an applied entry, and a majority
 //! with another hash chain at the same index.
-//! Invariants: a node only ever stops itself; a peer that is down, too old or without a sample is
+//! Invariants: a node only ever stops itself; a peer that is down or without a sample is
 //! no evidence; a contradicting entry or snapshot never reaches openraft, which takes any entry at a
 //! committed index for a match.
 
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, LogIndex, NodeId};
+use bessemer_model::{LogIndex, NodeId};
 use bessemer_seam::health::STATES_DIFFER;
 use futures_util::future::join_all;
 
@@ -84,9 +84,6 @@ pub(crate) fn check_leader<W: World>(
 
 /// Compares hash chains with all members, as long as the replica runs.
 pub(crate) async fn run<W: World>(shared: Arc<Shared<W>>) {
-    if shared.options.cluster_version_max < ClusterVersion::V4 {
-        return;
-    }
     let rounds = async {
         loop {
             shared.runtime.sleep(COMPARE_INTERVAL).await;
@@ -138,9 +135,7 @@ async fn sample_of<W: World>(
 ) -> Option<(NodeId, ChainSample, bool)> {
     let contact = shared.directory.contact(peer)?;
     let age = shared.runtime.elapsed().saturating_sub(contact.at);
-    if age > super::health::timeout(&shared.options)
-        || contact.report?.program.cluster_version_max < ClusterVersion::V4
-    {
+    if age > super::health::timeout(&shared.options) {
         return None;
     }
     let limit = Duration::from_millis(shared.options.call_timeout_ms);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, NodeId};
+use bessemer_model::NodeId;
 use bessemer_seam::consensus::{MembershipChange, MembershipError};
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -291,7 +291,7 @@ async fn transfer<W: World>(shared: &Arc<Shared<W>>, to: NodeId) -> Result<(), M
 }
 
 /// Asks `leader` to hand leadership to `to`, for a client that can reach only this node, such as a
-/// browser. `NotLeader` if the leader is unreachable or too old for the request, or declines it.
+/// browser. `NotLeader` if the leader is unreachable or declines it.
 async fn relay_transfer<W: World>(
     shared: &Arc<Shared<W>>,
     leader: NodeId,
@@ -300,8 +300,8 @@ async fn relay_transfer<W: World>(
     let refused = MembershipError::NotLeader { leader: Some(leader) };
     let known = membership_of(shared).get_node(&leader.0).cloned();
     let Some(PeerNode { peer_address, .. }) = known else { return Err(refused) };
-    let supported = check(shared, leader, &peer_address).await.cluster_version_max;
-    if supported.is_none_or(|version| version <= ClusterVersion::V1) {
+    // A request that cannot be sent is refused, whereas a lost response leaves the outcome unknown.
+    if check(shared, leader, &peer_address).await.cluster_version_max.is_none() {
         return Err(refused);
     }
     let limit = Duration::from_millis(shared.options.call_timeout_ms);

@@ -1,9 +1,6 @@
 //! Asks peers for their reports: every second in the background, and on demand.
 //!
 //! Not here: what a report contains (`reports.rs`).
-//! Invariants: probes have their own streams, because a program that supports only cluster version
-//! 1 closes the stream on `ReportRequest`; such a peer is only pinged until its stream breaks, as
-//! it does when the peer is upgraded, or `RECHECK_INTERVAL` has passed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,8 +8,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, NodeId};
-use bessemer_seam::health::{MemberCheck, NodeProblems, PolicySetting, Program};
+use bessemer_model::NodeId;
+use bessemer_seam::health::{MemberCheck, NodeProblems, PolicySetting};
 use bessemer_seam::net::Channel;
 use futures_util::future::{join_all, select};
 
@@ -28,10 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Used for a leader that did not confirm its quorum: this node's readiness depends on it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const PROBLEMS_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a peer that sent no report is not asked for one.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// A peer has no reports if it closed this many streams in a row on the request. One may be chance.
-const CLOSED_STREAMS_MIN: usize = 2;
 /// A check on demand takes at most this many call timeouts.
 const CHECK_CALLS_MAX: u32 = 3;
 
@@ -39,19 +32,7 @@ const CHECK_CALLS_MAX: u32 = 3;
 #[derive(Clone)]
 pub(crate) struct Contact {
     pub at: Duration,
-    /// `None` from a program that supports only cluster version 1.
-    pub report: Option<Arc<Report>>,
-}
-
-/// The program behind a response.
-pub(crate) fn program_of(report: Option<&Report>) -> Program {
-    let unreported = Program {
-        version: None,
-        cluster_version_min: ClusterVersion::V1,
-        cluster_version_max: ClusterVersion::V1,
-        encryption_keys: Vec::new(),
-    };
-    report.map_or(unreported, |report| report.program.clone())
+    pub report: Arc<Report>,
 }
 
 #[derive(Default)]
@@ -59,7 +40,7 @@ struct Peer {
     contact: Option<Contact>,
     /// When it last responded without reporting a fault.
     healthy_at: Option<Duration>,
-    /// `None` while it is unreachable, or if its program reports none.
+    /// `None` while it is unreachable.
     policy: Option<Vec<PolicySetting>>,
     /// Kept while it is unreachable.
     problems: NodeProblems,
@@ -80,7 +61,7 @@ impl Directory {
 
     /// Returns whether the peer is healthy.
     fn record(&self, peer: NodeId, contact: Contact) -> bool {
-        let is_healthy = contact.report.as_ref().is_none_or(|report| report.health.is_healthy());
+        let is_healthy = contact.report.health.is_healthy();
         if let Some(known) = lock(&self.0).get_mut(&peer) {
             known.healthy_at = is_healthy.then_some(contact.at).or(known.healthy_at);
             known.contact = Some(contact);
@@ -170,9 +151,7 @@ async fn poll<W: World>(shared: &Arc<Shared<W>>, peer: NodeId) {
 /// Closes the stream if the request fails, so that the next poll repeats it.
 async fn refresh_policy<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut Option<Probe<W>>) {
     let mut policy = None;
-    if let Some(probe) = open
-        && program_of(probe.report.as_deref()).cluster_version_max >= ClusterVersion::V3
-    {
+    if let Some(probe) = open {
         match ask(shared, &mut probe.link, &Message::PolicyRequest).await {
             Ok(Message::Policy(reported)) => policy = Some(reported),
             _ => *open = None,
@@ -186,9 +165,6 @@ async fn refresh_policy<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut O
 /// Closes the stream if the request fails.
 async fn refresh_problems<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut Option<Probe<W>>) {
     let Some(probe) = open else { return };
-    if program_of(probe.report.as_deref()).cluster_version_max < ClusterVersion::V4 {
-        return;
-    }
     match ask(shared, &mut probe.link, &Message::ProblemsRequest).await {
         Ok(Message::Problems(problems)) => {
             lock(&shared.directory.0).entry(peer).and_modify(|known| known.problems = problems);
@@ -200,55 +176,24 @@ async fn refresh_problems<W: World>(shared: &Shared<W>, peer: NodeId, open: &mut
 /// A stream to a peer, and the peer's last response on it.
 struct Probe<W: World> {
     link: Link<W>,
-    opened_at: Duration,
-    report: Option<Arc<Report>>,
+    report: Arc<Report>,
     /// Whether the peer's wall clock agreed with this node's when the stream was opened.
     clock_agrees: bool,
 }
 
 impl<W: World> Probe<W> {
     async fn open(shared: &Arc<Shared<W>>, peer: NodeId, address: &str) -> io::Result<Probe<W>> {
-        let mut closed = 0;
-        loop {
-            let mut link = dial(shared, peer, address, Channel::Control).await?;
-            let clock_agrees = ping(shared, &mut link).await?;
-            // Rechecking an old peer takes several dials, which on a slow link would look like silence.
-            if shared.directory.contact(peer).is_some_and(|contact| contact.report.is_none()) {
-                shared
-                    .directory
-                    .record(peer, Contact { at: shared.runtime.elapsed(), report: None });
-            }
-            let report = if closed < CLOSED_STREAMS_MIN {
-                match fetch(shared, &mut link).await {
-                    Ok(report) => Some(report),
-                    Err(error) if is_closed(&error) => {
-                        closed += 1;
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                }
-            } else {
-                None
-            };
-            return Ok(Probe { link, opened_at: shared.runtime.elapsed(), report, clock_agrees });
-        }
+        let mut link = dial(shared, peer, address, Channel::Control).await?;
+        let clock_agrees = ping(shared, &mut link).await?;
+        let report = fetch(shared, &mut link).await?;
+        Ok(Probe { link, report, clock_agrees })
     }
 
     /// Asks again on the same stream. `None` if a new stream is needed.
     async fn repeat(mut self, shared: &Shared<W>) -> Option<Probe<W>> {
-        if self.report.is_some() {
-            self.report = Some(fetch(shared, &mut self.link).await.ok()?);
-        } else if shared.runtime.elapsed().saturating_sub(self.opened_at) < RECHECK_INTERVAL {
-            ping(shared, &mut self.link).await.ok()?;
-        } else {
-            return None;
-        }
+        self.report = fetch(shared, &mut self.link).await.ok()?;
         Some(self)
     }
-}
-
-fn is_closed(error: &io::Error) -> bool {
-    !matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::InvalidData)
 }
 
 async fn ask<W: World>(
@@ -294,7 +239,7 @@ pub(crate) async fn check<W: World>(
         let opened = within(&*shared.runtime, limit, Probe::open(shared, node, address)).await;
         match opened.unwrap_or_else(|| Err(timed_out("a check"))) {
             Ok(Probe { report, clock_agrees, .. }) => {
-                (Some(program_of(report.as_deref()).cluster_version_max), clock_agrees)
+                (Some(report.program.cluster_version_max), clock_agrees)
             }
             Err(error) => {
                 tracing::debug!(%node, %error, "a node did not respond to a probe");

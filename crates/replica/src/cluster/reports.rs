@@ -11,7 +11,6 @@ use bessemer_seam::health::{DiskSpace, GroupReport, Health, MemberReport, Progra
 use openraft::{Instant, RaftMetrics};
 
 use crate::cluster::health::{self, timeout};
-use crate::cluster::probes::program_of;
 use crate::cluster::role::Role;
 use crate::cluster::watch::metrics_of;
 use crate::raft::codec::log_index;
@@ -49,14 +48,10 @@ fn own_disk<W: World>(shared: &Shared<W>) -> Option<DiskSpace> {
     Some(DiskSpace { free_bytes: stats.free_bytes, total_bytes: stats.total_bytes?, is_low })
 }
 
-/// This node's report; `None` if it is limited to cluster version 1, which has no reports.
-pub(crate) fn own<W: World>(shared: &Shared<W>) -> Option<Arc<Report>> {
-    if shared.options.cluster_version_max == ClusterVersion::V1 {
-        return None;
-    }
+pub(crate) fn own<W: World>(shared: &Shared<W>) -> Arc<Report> {
     let role = shared.role.get();
     let view = own_view(shared, &role);
-    Some(Arc::new(Report {
+    Arc::new(Report {
         program: own_program(shared),
         health: health::of_self(shared, &role),
         term: role.term,
@@ -66,7 +61,7 @@ pub(crate) fn own<W: World>(shared: &Shared<W>) -> Option<Arc<Report>> {
         log_time: health::log_time_now(shared, &role),
         disk: own_disk(shared),
         members: if role.leading { view.members } else { Vec::new() },
-    }))
+    })
 }
 
 /// A recent report that the leader of `role` made as leader, and when it arrived.
@@ -75,7 +70,8 @@ pub(crate) fn of_leader<W: World>(
     role: &Role,
 ) -> Option<(Arc<Report>, Duration)> {
     let contact = shared.directory.contact(role.leader?)?;
-    let report = contact.report.filter(|one| one.term == role.term && !one.members.is_empty())?;
+    let report =
+        Some(contact.report).filter(|one| one.term == role.term && !one.members.is_empty())?;
     let is_recent = shared.runtime.elapsed().saturating_sub(contact.at) <= timeout(&shared.options);
     is_recent.then_some((report, contact.at))
 }
@@ -135,7 +131,7 @@ fn peer<W: World>(
     let acked_age = acked.map(|acked| Instant::elapsed(&*acked));
     let age = polled_age.into_iter().chain(acked_age).min();
     let is_recent = |age: Option<Duration>| age.is_some_and(|age| age <= timeout);
-    let report = contact.as_ref().and_then(|contact| contact.report.as_deref());
+    let report = contact.as_ref().map(|contact| &*contact.report);
     let recent = report.filter(|_| is_recent(polled_age));
     // A new leader has no acknowledgements yet.
     let is_acked = is_recent(acked_age.or(Some(now.saturating_sub(role.since))));
@@ -153,7 +149,7 @@ fn peer<W: World>(
         health,
         last_contact: age.map(|age| Millis(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))),
         matched: None,
-        program: contact.is_some().then(|| program_of(report)),
+        program: report.map(|report| report.program.clone()),
         disk: recent.and_then(|report| report.disk),
     }
 }

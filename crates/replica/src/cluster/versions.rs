@@ -1,7 +1,7 @@
 //! Keeps the cluster version within what the members support: at creation and when a node joins.
 //!
 //! Not here: raising it (crate `service`), what a version means (crate `engine`).
-//! Invariant: above version 1, a node becomes a voter only after it confirmed the cluster version.
+//! Invariant: a node becomes a voter only after it confirmed the cluster version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use bessemer_model::{ClusterState, ClusterVersion, NodeId};
 use bessemer_seam::consensus::MembershipError;
 
-use crate::cluster::probes::{check, check_members, program_of};
+use crate::cluster::probes::{check, check_members};
 use crate::shared::Shared;
 use crate::world::World;
 
@@ -19,11 +19,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The version for a new group: the highest that every reachable member supports.
 pub(crate) async fn initial<W: World>(shared: &Arc<Shared<W>>) -> ClusterVersion {
     let checks = check_members(shared).await;
-    let polled = |node| Some(program_of(shared.directory.contact(node)?.report.as_deref()));
+    let polled = |node| Some(shared.directory.contact(node)?.report.program.cluster_version_max);
     // A slow member may have responded to a poll, but not in time for the check.
-    let supported = checks.into_iter().filter_map(|member| {
-        member.cluster_version_max.or_else(|| Some(polled(member.node)?.cluster_version_max))
-    });
+    let supported = checks
+        .into_iter()
+        .filter_map(|member| member.cluster_version_max.or_else(|| polled(member.node)));
     supported.fold(shared.options.cluster_version_max, Ord::min)
 }
 
@@ -33,9 +33,6 @@ pub(crate) async fn check_joining<W: World>(
     node: NodeId,
     address: &str,
 ) -> Result<bool, MembershipError> {
-    if shared.progress.get().cluster.version <= ClusterVersion::V1 {
-        return Ok(true);
-    }
     let supported = check(shared, node, address).await.cluster_version_max;
     let required = shared.progress.get().cluster.version;
     match supported {

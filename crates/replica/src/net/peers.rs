@@ -29,7 +29,7 @@ use crate::world::World;
 
 /// Meta row of the state, written by `keep` alone.
 pub(crate) const ROW_ADMITTED: &str = "raft/admitted";
-/// Says why `ROW_ADMITTED` keeps this node out; releases up to 0.3.0 read only that row.
+/// Says why `ROW_ADMITTED` keeps this node out.
 pub(crate) const ROW_DIVERGED: &str = "raft/diverged";
 
 /// The value of `ROW_DIVERGED` names the directory, so it has no effect in a snapshot.

@@ -274,10 +274,7 @@ async fn answer<W: World>(
             let disk_low = shared.log.stats().low;
             Message::Pong { wall_ms: shared.runtime.wall_ms(), disk_low }
         }
-        Message::Hold(_) => Message::Noted,
-        Message::ReportRequest => Message::Report(
-            crate::cluster::reports::own(shared).ok_or_else(|| unexpected(&question))?,
-        ),
+        Message::ReportRequest => Message::Report(crate::cluster::reports::own(shared)),
         Message::PolicyRequest => Message::Policy(shared.options.policy.clone()),
         Message::ProblemsRequest => {
             Message::Problems(lock(&shared.problems).clone().unwrap_or_default())

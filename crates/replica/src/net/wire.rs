@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::{BootCount, DataId, GroupId, LogIndex, NodeId, ProjectId};
+use bessemer_model::{BootCount, DataId, GroupId, LogIndex, NodeId};
 use bessemer_seam::health::{NodeProblems, PolicySetting};
 use bessemer_seam::state_store::SnapshotFile;
 use bytes::Bytes;
@@ -42,19 +42,6 @@ pub struct Hello {
     pub last_index: u64,
 }
 
-/// The most projects that a `Hold` names.
-const HOLD_FLOODS_MAX: usize = 64;
-
-/// A request to throttle projects. Only nodes of format version 1 send it; it is acknowledged and
-/// ignored.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Hold {
-    /// The rate limit, in bytes per second.
-    pub per_s: u64,
-    /// The projects that the sender throttles.
-    pub floods: Vec<ProjectId>,
-}
-
 /// Why a stream was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
@@ -85,8 +72,7 @@ pub enum Message {
         commit: Option<LogId>,
         entries: Vec<Entry>,
     },
-    /// An `Append` without entries that gets no response. Only from cluster version 4 on; an older
-    /// program closes the stream.
+    /// An `Append` without entries that gets no response.
     Commit {
         vote: Vote,
         prev: Option<LogId>,
@@ -121,8 +107,7 @@ pub enum Message {
     TransferAnswer {
         accepted: bool,
     },
-    /// Asks the leader to start a transfer; the response is `TransferAnswer`. A program that
-    /// supports only cluster version 1 closes the stream on this.
+    /// Asks the leader to start a transfer; the response is `TransferAnswer`.
     TransferRequest {
         to: NodeId,
     },
@@ -147,22 +132,15 @@ pub enum Message {
     },
     /// The receiver of forwarded parts does not lead any more.
     NotLeader,
-    Hold(Hold),
-    /// The answer to that.
-    Noted,
-    /// A program that supports only cluster version 1 closes the stream on this.
     ReportRequest,
     Report(Arc<Report>),
-    /// Only for a peer that supports cluster version 3; others close the stream.
     PolicyRequest,
     Policy(Vec<PolicySetting>),
-    /// Only for a peer that supports cluster version 4; others close the stream.
     ChainRequest {
         index: LogIndex,
     },
     /// At the requested index, or at the applied one if that is lower.
     Chain(Option<ChainSample>),
-    /// Only for a peer that supports cluster version 4; others close the stream.
     ProblemsRequest,
     Problems(NodeProblems),
     SnapshotOffer {
@@ -211,8 +189,7 @@ mod kind {
     pub const SNAPSHOT_INSTALLED: u8 = 22;
     pub const SAY_AGAIN: u8 = 23;
     pub const ADMITTED: u8 = 24;
-    pub const HOLD: u8 = 25;
-    pub const NOTED: u8 = 26;
+    // The kinds 25 and 26 are retired.
     pub const REPORT_REQUEST: u8 = 27;
     pub const REPORT: u8 = 28;
     pub const TRANSFER_REQUEST: u8 = 29;
@@ -293,8 +270,6 @@ impl Message {
                 w.bytes.extend_from_slice(bytes);
             }
             Message::NotLeader => w.u8(kind::NOT_LEADER),
-            Message::Hold(hold) => put_hold(&mut w, hold),
-            Message::Noted => w.u8(kind::NOTED),
             Message::PolicyRequest => w.u8(kind::POLICY_REQUEST),
             Message::Policy(policy) => {
                 w.u8(kind::POLICY);
@@ -422,8 +397,6 @@ impl Message {
             }
             kind::PART => return Ok((group, Message::Part { bytes: bytes.slice_ref(r.rest()) })),
             kind::NOT_LEADER => Message::NotLeader,
-            kind::HOLD => Message::Hold(get_hold(&mut r)?),
-            kind::NOTED => Message::Noted,
             kind::REPORT_REQUEST => Message::ReportRequest,
             kind::REPORT => Message::Report(Arc::new(get_report(&mut r)?)),
             kind::POLICY_REQUEST => Message::PolicyRequest,
@@ -450,22 +423,6 @@ impl Message {
 
 fn get_held(r: &mut Reader<'_>) -> Result<Vec<(NodeId, u64)>, DecodeError> {
     (0..r.count(16)?).map(|_| Ok((NodeId(r.u64()?), r.u64()?))).collect()
-}
-
-fn put_hold(w: &mut Writer, hold: &Hold) {
-    w.u8(kind::HOLD);
-    w.u64(hold.per_s);
-    w.length(hold.floods.len());
-    hold.floods.iter().for_each(|project| w.text(project.as_str()));
-}
-
-fn get_hold(r: &mut Reader<'_>) -> Result<Hold, DecodeError> {
-    let (per_s, count) = (r.u64()?, r.count(4)?);
-    if count > HOLD_FLOODS_MAX {
-        return Err(r.error());
-    }
-    let floods = (0..count).map(|_| r.text().map(ProjectId::new)).collect::<Result<_, _>>()?;
-    Ok(Hold { per_s, floods })
 }
 
 fn put_hello(w: &mut Writer, kind: u8, hello: &Hello) {

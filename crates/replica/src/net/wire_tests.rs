@@ -95,8 +95,6 @@ fn samples() -> Vec<Message> {
         Message::ReadIndexAnswer { index: None },
         Message::Part { bytes: vec![1, 2, 3].into() },
         Message::NotLeader,
-        Message::Hold(Hold { per_s: 9, floods: vec![ProjectId::new("a"), ProjectId::new("b")] }),
-        Message::Noted,
         Message::ReportRequest,
         Message::Report(Arc::new(report())),
         Message::TransferRequest { to: NodeId(2) },
@@ -154,6 +152,10 @@ fn compat_messages_of_all_versions_read_as_they_did() {
     let line = |one: &Message| (one.encode(GroupId(0)), meaning(one));
     let mut kinds = BTreeSet::new();
     for (bytes, means) in frozen("peer-messages.txt", samples().iter().map(line)) {
+        // The samples have two kinds that no served release sends.
+        if means.starts_with("Hold(") || means == "Noted" {
+            continue;
+        }
         let (group, message) = decode(&bytes).unwrap();
         assert_eq!(meaning(&message), means);
         assert_eq!(message.encode(group), bytes, "older nodes read what this one sends");

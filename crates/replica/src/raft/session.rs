@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use bessemer_model::{ClusterVersion, LogIndex};
+use bessemer_model::LogIndex;
 use bessemer_seam::net::NetSender;
 use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
@@ -131,10 +131,8 @@ where
         let mut next = input.next().await;
         while let Some(request) = next.take() {
             let (vote, prev, commit) = (request.vote, request.prev_log_id, request.leader_commit);
-            let is_commit = request.entries.is_empty()
-                && last_entry.is_some()
-                && prev == last_entry
-                && shared.progress.get().cluster.version >= ClusterVersion::V4;
+            let is_commit =
+                request.entries.is_empty() && last_entry.is_some() && prev == last_entry;
             if is_commit && last_large <= last_commit {
                 let needed = pin!(shared.commits.needed(peer, index(last_commit)));
                 if let Either::Right((Some(later), _)) = select(needed, input.next()).await {

@@ -1,7 +1,7 @@
 //! How many replication messages an entry takes. No heartbeat falls within a test, so a follower
 //! learns of a commit only through the counted messages.
 
-use bessemer_model::{ClusterVersion, Command, Failure, NodeId};
+use bessemer_model::{Command, Failure, NodeId};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::{Consensus, Member, MembershipChange};
 
@@ -83,16 +83,4 @@ async fn all_followers_get_the_commit_of_any_other_change_and_do_not_respond() {
         cluster.converge().await;
     }
     assert_eq!(counts(&cluster), [[3, 3, 3], [3, 3, 3]]);
-}
-
-#[tokio::test]
-async fn before_version_4_a_commit_is_an_append() {
-    let cluster = start(|options| {
-        without_timers(options);
-        options.cluster_version_max = ClusterVersion::V3;
-    })
-    .await;
-    replicate(&cluster, 1, reserve("q", 1)).await;
-    cluster.converge().await;
-    assert_eq!(counts(&cluster).map(|[appends, _, commits]| (appends, commits)), [(2, 0); 2]);
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bessemer_engine::read;
 use bessemer_model::activity::{REPORT_PERIOD, SIGHTINGS_MAX, Seen, Sighting};
-use bessemer_model::{ClusterVersion, Command, Millis, ProjectId, QueueName, SecurityCommand};
+use bessemer_model::{Command, Millis, ProjectId, QueueName, SecurityCommand};
 use bessemer_seam::BoxFuture;
 use tracker::Round;
 pub(crate) use tracker::Tracker;
@@ -82,6 +82,9 @@ impl Service {
     }
 
     async fn report_round(&self, group: &Group, round: Round) {
+        if !group.consensus.cluster().version.is_served() {
+            return;
+        }
         let due = group.activity.due(round);
         for projects in due.chunks(REPORTS_IN_FLIGHT_MAX) {
             let mut reports: Vec<BoxFuture<'_, ()>> = Vec::new();
@@ -102,10 +105,6 @@ impl Service {
         project: &ProjectId,
         round: Round,
     ) -> Result<(), ServiceError> {
-        if group.consensus.cluster().version < ClusterVersion::V3 {
-            group.activity.clear();
-            return Ok(());
-        }
         let due = group.activity.take(project, round);
         if due.is_empty() {
             return Ok(());

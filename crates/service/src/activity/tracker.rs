@@ -107,10 +107,6 @@ impl Tracker {
         }
     }
 
-    pub(super) fn clear(&self) {
-        self.lock().clear();
-    }
-
     /// The projects for which `take` may have something to do.
     pub(super) fn due(&self, round: Round) -> Vec<ProjectId> {
         let projects = self.lock();

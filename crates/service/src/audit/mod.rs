@@ -2,7 +2,6 @@
 //!
 //! A change that is one command carries its record in the same log entry, so neither exists without
 //! the other. Changes that span groups, membership changes and failures are recorded afterwards.
-//! Nothing is recorded below cluster version 2.
 
 mod describe;
 mod queues;
@@ -18,8 +17,7 @@ use std::time::Duration;
 use bessemer_engine::read_security;
 use bessemer_model::audit::bounded;
 use bessemer_model::{
-    AuditClass, AuditEvent, AuditRecord, ClusterVersion, Command, Origin, ProjectId, Request, Role,
-    SecurityCommand,
+    AuditClass, AuditEvent, AuditRecord, Command, Origin, ProjectId, Request, Role, SecurityCommand,
 };
 use bessemer_seam::BoxFuture;
 
@@ -177,11 +175,12 @@ impl Service {
         let request = Request {
             project: ProjectId::new(bounded(project.as_str())),
             retry: None,
-            origin: Some(Box::new(Origin::new(None, audit, consensus.cluster().version))),
+            origin: Some(Box::new(Origin { attempt: None, audit })),
             command: Command::Security(SecurityCommand::Record),
         };
         Box::pin(async move {
-            if consensus.cluster().version >= ClusterVersion::V2
+            // A backup or a membership change also works on a cluster that has no audit log yet.
+            if request.check_version(consensus.cluster().version).is_ok()
                 && consensus.propose(request, patience).await.is_err()
             {
                 dropped.fetch_add(1, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Audit descriptions of pauses, kicks and the queue options that cluster version 2 added.
+//! Audit descriptions of pauses, kicks and queue options.
 //!
 //! Invariant: the values of tags and stored attributes are not recorded.
 

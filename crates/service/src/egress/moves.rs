@@ -36,7 +36,7 @@ pub struct EgressMoved {
 
 impl Service {
     /// Returns once the move is recorded. For operators. Rejects: `EgressAddressMissing`,
-    /// `SettingInvalid`, `UpgradeRequired`.
+    /// `SettingInvalid`.
     pub async fn move_egress(
         &self,
         caller: &Caller,

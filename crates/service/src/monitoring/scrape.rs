@@ -16,7 +16,7 @@ use bessemer_engine::read_work::{self, Page};
 use bessemer_engine::read_workers::{self, WorkerPool};
 use bessemer_engine::{Fault, read};
 use bessemer_model::egress::EgressOwner;
-use bessemer_model::{ClusterVersion, CodeName, Millis, NodeId, PoolName, ProjectId, QueueName};
+use bessemer_model::{CodeName, Millis, NodeId, PoolName, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::health::Health;
@@ -56,15 +56,12 @@ pub struct WorkSamples {
 #[derive(Debug)]
 pub struct QueueSample {
     pub project: ProjectId,
-    /// False at cluster version 1, which has no counters and no ages of messages.
-    pub is_counted: bool,
     pub stats: QueueStats,
 }
 
 #[derive(Debug)]
 pub struct CodeSample {
     pub project: ProjectId,
-    pub is_counted: bool,
     pub stats: CodeStats,
     /// 0 if no task waits.
     pub oldest_waiting_age: Millis,
@@ -73,7 +70,6 @@ pub struct CodeSample {
 #[derive(Debug)]
 pub struct ProjectSample {
     pub project: ProjectId,
-    pub is_counted: bool,
     pub stats: ProjectStats,
     pub quotas: Vec<QuotaUse>,
     pub task_groups: GroupUsage,
@@ -147,7 +143,6 @@ struct GroupState<'a> {
     view: &'a dyn KvRead,
     /// Log time, so that nodes at the same index report the same ages.
     now: Millis,
-    is_counted: bool,
 }
 
 /// The current groups, and the first projects of each.
@@ -207,8 +202,7 @@ impl<'a> Listing<'a> {
                 continue;
             };
             let group = read::group(view)?;
-            let is_counted = ClusterVersion(group.cluster_version) >= ClusterVersion::V2;
-            listing.groups.push(Some(GroupState { view, now: group.log_time, is_counted }));
+            listing.groups.push(Some(GroupState { view, now: group.log_time }));
             let projects = read::list_projects(view, "", projects_max as u32 + 1)?;
             listing.has_all_projects &= projects.len() <= projects_max;
             for project in projects {
@@ -337,8 +331,8 @@ fn queue_sample(
     name: &str,
 ) -> Result<Option<QueueSample>, Fault> {
     let stats = read_stats::queue(group.view, project, &QueueName::new(name), group.now)?;
-    let (project, is_counted) = (project.clone(), group.is_counted);
-    Ok(stats.map(|stats| QueueSample { project, is_counted, stats }))
+    let project = project.clone();
+    Ok(stats.map(|stats| QueueSample { project, stats }))
 }
 
 fn code_sample(
@@ -349,8 +343,8 @@ fn code_sample(
     let stats = read_stats::code(group.view, project, &CodeName::new(name), group.now)?;
     let Some(stats) = stats else { return Ok(None) };
     let oldest_waiting_age = reads::waiting_age(group.view, &stats, group.now)?.unwrap_or_default();
-    let (project, is_counted) = (project.clone(), group.is_counted);
-    Ok(Some(CodeSample { project, is_counted, stats, oldest_waiting_age }))
+    let project = project.clone();
+    Ok(Some(CodeSample { project, stats, oldest_waiting_age }))
 }
 
 fn project_sample(
@@ -366,7 +360,6 @@ fn project_sample(
     let worker_pools = read_workers::pools(group.view, number, group.now)?;
     Ok(Some(ProjectSample {
         project: info.id,
-        is_counted: group.is_counted,
         stats,
         quotas,
         task_groups,

@@ -15,7 +15,7 @@ use bessemer_model::notify::{
     CREDENTIAL_BYTES_MAX, Notice, NotifyAction, Stream, SubscriptionPatch, check_name, is_refusal,
 };
 use bessemer_model::{
-    AuditClass, ClusterVersion, Command, Millis, ProjectId, Rejection, RoutingCommand, ScopedAction,
+    AuditClass, Command, Millis, ProjectId, Rejection, RoutingCommand, ScopedAction,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -116,9 +116,6 @@ impl Service {
         let row = read_notify::subscription(view.as_ref(), project, name)?;
         if row.is_none() && !new.has_receiver() {
             return Err(Rejection::NotificationMissing { name: name.into() }.into());
-        }
-        if NotifyAction::Put(Box::new(new.clone())).needs_version_5() {
-            self.require_version(scope, ClusterVersion::V5).await?;
         }
         row.clone().unwrap_or_default().receiver_after(&new)?;
         let old = row.as_ref();

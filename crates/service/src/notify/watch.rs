@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_duties::once_served;
 use bessemer_engine::read_notify::{self, SubscriptionRow};
 use bessemer_model::notify::{NotifyAction, NotifyFormat, PENDING_MAX, Stream};
-use bessemer_model::{ClusterVersion, Millis, ProjectId};
+use bessemer_model::{Millis, ProjectId};
 use bessemer_seam::consensus::Consensus;
 
 use super::damping::{Damper, Transition};
@@ -84,7 +85,8 @@ impl Service {
     pub fn start_notifying(self: &Arc<Self>, options: NotifyOptions) {
         for group in self.groups.all() {
             let (group, options) = (group.consensus.clone(), options.clone());
-            self.runtime.spawn(Box::pin(Watcher { service: self.clone(), group, options }.run()));
+            let watch = Watcher { service: self.clone(), group: group.clone(), options }.run();
+            self.runtime.spawn(Box::pin(once_served(group, self.runtime.clone(), watch)));
         }
     }
 }
@@ -205,11 +207,7 @@ impl Watcher {
         }));
         let is_silent = appeared.is_empty() && cleared.is_empty();
         let event = Event { appeared, cleared, open: open.len(), labels: labels.clone(), ..empty };
-        let mut messages =
-            if is_silent { Vec::new() } else { self.service.render(&event, row.format) };
-        if self.service.version_of(project) < ClusterVersion::V5 {
-            messages.iter_mut().for_each(|message| message.minimal.clear());
-        }
+        let messages = if is_silent { Vec::new() } else { self.service.render(&event, row.format) };
         NotifyAction::Report { version: row.version, open, messages }
     }
 

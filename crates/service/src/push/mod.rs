@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bessemer_duties::once_served;
 use bessemer_engine::read_push;
 use bessemer_model::push::AttemptResult;
 use bessemer_model::{Effect, ProjectId, QueueName};
@@ -123,7 +124,9 @@ impl Service {
             let effects = group.consensus.effects(|effect| {
                 matches!(effect, Effect::PushReady { .. } | Effect::AlertFired { .. })
             });
-            self.runtime.spawn(Box::pin(pusher.clone().follow(group.consensus.clone(), effects)));
+            let (group, runtime) = (group.consensus.clone(), self.runtime.clone());
+            let follow = pusher.clone().follow(group.clone(), effects);
+            self.runtime.spawn(Box::pin(once_served(group, runtime, follow)));
         }
     }
 

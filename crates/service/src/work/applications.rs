@@ -5,7 +5,7 @@ use bessemer_engine::read_work;
 use bessemer_model::ScopedAction::{Deploy, Manage};
 use bessemer_model::audit::bounded;
 use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, ResourceKind};
-use bessemer_model::{ClusterVersion, ProjectId, WorkCommand};
+use bessemer_model::{ProjectId, WorkCommand};
 use bessemer_seam::kv::KvRead;
 
 use crate::caller::Caller;
@@ -41,9 +41,6 @@ impl Service {
             let (actor, name) = caller.actor();
             (report.actor, report.actor_name) = (bounded(&actor), bounded(name));
             report.truncate();
-            if self.version_of(project) < ClusterVersion::V5 {
-                report.version = Box::default();
-            }
         }
         // Bounds the lookups of the authorization.
         update.check()?;

@@ -1,17 +1,17 @@
-//! Defaults of code packages: compatibility of triggers that inherit them, and hints about memory.
+//! Defaults of code packages: triggers that inherit them, and hints about memory.
 
 use bessemer_duties::ImagePolicy;
 use bessemer_engine::read_pools;
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
 use bessemer_model::work::{CodeRef, CodeSettings, Requirements, RunnerMemory, TaskDefaults};
-use bessemer_model::{ClusterVersion, CodeName, PoolName, ProjectId, Request};
+use bessemer_model::{CodeName, PoolName, ProjectId, Request};
 
 use super::runners::missing_architecture;
 use crate::failure::ServiceError;
 use crate::service::Service;
 
-/// What `read` gives for the request as cluster version 2 has it, without inherited values. This
-/// keeps an idempotency key valid across the upgrade.
+/// What `read` gives for the request without inherited values. The hashes of stored idempotency keys
+/// were computed from that form.
 pub(crate) fn with_fallbacks<T>(request: &mut Request, read: impl FnOnce(&mut Request) -> T) -> T {
     let mut given = Vec::new();
     request.command.for_each_trigger(&mut |pool, timeout| {
@@ -30,17 +30,6 @@ pub(crate) fn with_fallbacks<T>(request: &mut Request, read: impl FnOnce(&mut Re
 }
 
 impl Service {
-    /// Below cluster version 3, no code package has defaults, and no trigger may inherit.
-    pub(crate) fn adapt_triggers(&self, request: &mut Request) {
-        let mut version = None;
-        request.command.for_each_trigger(&mut |pool, timeout| {
-            let version = version.get_or_insert_with(|| self.version_of(&request.project));
-            if *version < ClusterVersion::V3 {
-                TaskDefaults::NONE.fall_back(pool, timeout);
-            }
-        });
-    }
-
     /// Those of the newest revision, in this node's state; none for a missing code package.
     pub fn task_defaults(&self, project: &ProjectId, code: &CodeName) -> TaskDefaults {
         let code = CodeRef::Name(code.clone());
@@ -129,7 +118,6 @@ impl PoolMemory<'_> {
         let largest = memory.largest_mib(self.limit_mib);
         let remedy = match largest {
             _ if mib <= largest => return None,
-            0 => format!("upgrade runner {runner} to a release after 0.2.0"),
             _ if largest == memory.total_mib => {
                 format!("raise task_memory_total_bytes on runner {runner}")
             }

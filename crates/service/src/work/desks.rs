@@ -155,19 +155,17 @@ impl RunnerDesk {
         Ok(HeldTasks { desk: self, lists, was_unhealthy: false, is_partial: false })
     }
 
-    /// `None` when the runner has no such task. Attempt 0, of an older runner, gets no credential.
+    /// `None` when the runner has no such task.
     pub async fn job(&self, task: TaskId, number: u32) -> Result<Option<Job>, ServiceError> {
-        let tokens = self.desk.tokens_to_issue().await?.filter(|_| number > 0);
+        let tokens = self.desk.tokens().await?;
         // A runner gets no token for an attempt that it does not hold.
-        let is_it = |held: u32| number == 0 || held == number;
         self.find(|rows, runner| {
-            match read_work::held_attempt(rows, runner, task)?.is_some_and(is_it) {
+            match read_work::held_attempt(rows, runner, task)? == Some(number) {
                 true => self.desk.read_job(rows, AttemptId { task, number }, tokens),
                 false => Ok(None),
             }
         })
         .await
-        .map(|job| job.map(|job| self.desk.for_cluster_version(job)))
     }
 
     /// As `Dispatcher::warm_plan`. For a start that is not the present one, everything is stale.

@@ -40,10 +40,7 @@ impl Service {
             return Err(Rejection::LengthOutOfRange { what, bytes: 0, bytes_max }.into());
         }
         let registry = registry_at(address);
-        let active = match self.is_at_v2(project).await? {
-            true => self.encryption_key(project).await?,
-            false => None,
-        };
+        let active = self.encryption_key(project).await?;
         let login = match (active, &self.keyring.legacy) {
             (Some(active), _) => {
                 let owner = Owner::Login { project, registry, user: &login.user };

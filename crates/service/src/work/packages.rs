@@ -5,11 +5,9 @@
 use std::future::ready;
 use std::time::Duration;
 
-use bessemer_engine::{read, read_work};
+use bessemer_engine::read_work;
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_PART_BYTES};
-use bessemer_model::{
-    ClusterVersion, NotDone, PackageId, ProjectId, Rejection, WorkCommand, WorkOutcome,
-};
+use bessemer_model::{NotDone, PackageId, ProjectId, Rejection, WorkCommand, WorkOutcome};
 use bessemer_seam::BoxFuture;
 
 use crate::caller::Caller;
@@ -49,11 +47,6 @@ impl PackageSource for Vec<u8> {
 }
 
 impl Service {
-    /// The cluster version, as this node's state of the project's group has it.
-    pub fn version_for(&self, project: &ProjectId) -> ClusterVersion {
-        self.groups.of_project(project).consensus.cluster().version
-    }
-
     /// Waits until local reads of `project` are as fresh as that.
     pub async fn catch_up_for(
         &self,
@@ -64,13 +57,11 @@ impl Service {
     }
 
     /// The idempotency key of the package that an upload under `key` begins with. It is short-lived
-    /// if `key` is, unless the upload may have begun at cluster version 1, which derives no such keys.
-    fn package_key(&self, project: &ProjectId, key: &str) -> Result<String, ServiceError> {
+    /// if `key` is.
+    fn package_key(key: &str) -> String {
         let derived = format!("package/{}", blake3::hash(key.as_bytes()).to_hex());
-        let is_short = key.starts_with(GENERATED_KEY_PREFIX)
-            && self.version_for(project) >= ClusterVersion::V2
-            && !self.look(project, |rows| read::retry_key_known(rows, project, &derived))?;
-        Ok(if is_short { format!("{GENERATED_KEY_PREFIX}{derived}") } else { derived })
+        let prefix = if key.starts_with(GENERATED_KEY_PREFIX) { GENERATED_KEY_PREFIX } else { "" };
+        format!("{prefix}{derived}")
     }
 
     /// Hands a package to the log, part by part, in a quarter of the time. One that no code takes is forgotten.
@@ -85,7 +76,7 @@ impl Service {
     ) -> Result<PackageId, ServiceError> {
         let bytes = package.bytes();
         let begin = WorkCommand::BeginPackage { digest: package.digest(), bytes };
-        let key = key.map(|key| self.package_key(project, key)).transpose()?;
+        let key = key.map(Self::package_key);
         let begun = self.work(caller, project, begin, key.as_deref()).await?;
         let WorkOutcome::PackageBegun { id } = begun else { mismatched("BeginPackage") };
         let mut rest = Duration::ZERO;

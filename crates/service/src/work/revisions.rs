@@ -7,8 +7,8 @@ use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings};
 use bessemer_model::{
-    ClusterVersion, CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request,
-    ScopedAction, WorkCommand, WorkOutcome,
+    CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request, ScopedAction,
+    WorkCommand, WorkOutcome,
 };
 
 use super::code_settings::{Keep, dropped};
@@ -143,10 +143,6 @@ impl Service {
         key: Option<&str>,
     ) -> Result<PackageId, ServiceError> {
         self.catch_up_for(project, Freshness::Current).await?;
-        let (required, current) = (ClusterVersion::V3, self.version_for(project));
-        if current < required {
-            return Err(Rejection::UpgradeRequired { required, current }.into());
-        }
         if self.is_retry(project, key)? {
             return Ok(NO_PACKAGE);
         }
@@ -181,7 +177,7 @@ impl Service {
     /// Copies a revision, with its package, to a new one; without a number, the one before the
     /// newest. `None` if that revision is not kept.
     ///
-    /// Refuses: `CodeMissing`; `UpgradeRequired` at cluster version 1 if the package changes.
+    /// Refuses: `CodeMissing`.
     pub async fn roll_back_code(
         &self,
         caller: &Caller,
@@ -214,13 +210,8 @@ impl Service {
         // The tag may have moved to the very image that the user is leaving.
         let pinned = pinned_of(newest.id, restored)?;
         settings.image = pinned.clone().unwrap_or(settings.image);
-        let (required, current) = (ClusterVersion::V2, self.version_for(project));
-        let keeps_package = current < required && settings.package.is_some();
-        if keeps_package && settings.package.take() != newest.settings.package {
-            return Err(Rejection::UpgradeRequired { required, current }.into());
-        }
         settings.moves_waiting = moves_waiting;
-        let request = derived(asked, &intent, put(&name, settings, keeps_package));
+        let request = derived(asked, &intent, put(&name, settings, false));
         let revised = self.put_revision(caller, request, Some(newest)).await?;
         Ok(Some(RolledBack { revised, restored, pinned }))
     }

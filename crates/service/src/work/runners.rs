@@ -94,8 +94,6 @@ impl Service {
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
         let matching =
             serving.clone().filter(|it| needs.match_architecture_of(it.capabilities.as_ref()));
-        let too_old =
-            matching.clone().find(|runner| !needs.are_supported_by(runner.capabilities.as_ref()));
         Ok(if eligible.len() == serving.count() {
             None
         } else if let Some(hint) = missing_architecture(&runners, pool, needs.architecture) {
@@ -105,24 +103,6 @@ impl Service {
         {
             Some(format!(
                 "The package's native code needs a free slot on an {required} runner of pool {pool}"
-            ))
-        } else if let Some(runner) = too_old.filter(|_| needs.lambda_compat) {
-            Some(format!(
-                "The setting lambda_compat needs a free slot on a runner of release 0.4.0 or \
-                 later in pool {pool}. Upgrade runner {}",
-                runner.id
-            ))
-        } else if let Some(runner) = too_old.filter(|_| needs.handlers) {
-            Some(format!(
-                "A warm code package needs a free slot on a runner newer than release \
-                 0.2.0 in pool {pool}. Upgrade runner {}",
-                runner.id
-            ))
-        } else if let Some((runner, setting)) = too_old.zip(needs.newer_setting) {
-            Some(format!(
-                "The code's setting {setting} needs a free slot on a runner of release 0.2.0 or \
-                 later in pool {pool}. Upgrade runner {}",
-                runner.id
             ))
         } else if eligible.is_empty() {
             Some(format!(

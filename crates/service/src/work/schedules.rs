@@ -5,8 +5,8 @@ use bessemer_model::limits::{CRON_BYTES_MAX, TIME_ZONE_BYTES_MAX};
 use bessemer_model::rejection::Named;
 use bessemer_model::work::{NewSchedule, Timetable};
 use bessemer_model::{
-    ClusterVersion, Command, Millis, Outcome, ProjectId, Rejection, ScheduleId, ScopedAction,
-    TaskId, WorkCommand, WorkOutcome,
+    Command, Millis, Outcome, ProjectId, Rejection, ScheduleId, ScopedAction, TaskId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_timetable as timetable;
 
@@ -54,7 +54,7 @@ impl Service {
         let mut request = keyed(project, Command::Work(command), key);
         if let Command::Work(WorkCommand::CreateSchedules { schedules }) = &mut request.command {
             for (schedule, first) in schedules.iter_mut().zip(first) {
-                self.start_at(project, schedule, first);
+                start_at(schedule, first);
             }
         }
         match self.hand_in(caller, request).await? {
@@ -78,20 +78,12 @@ impl Service {
         let command = WorkCommand::UpdateSchedule { schedule, asked: Box::new(asked) };
         let mut request = keyed(project, Command::Work(command), key);
         if let Command::Work(WorkCommand::UpdateSchedule { asked, .. }) = &mut request.command {
-            self.start_at(project, asked, first);
+            start_at(asked, first);
         }
         match self.hand_in(caller, request).await? {
             Outcome::Done => Ok(()),
             _ => mismatched("UpdateSchedule"),
         }
-    }
-
-    /// Makes the first run the schedule's start, and records the start that was requested.
-    fn start_at(&self, project: &ProjectId, schedule: &mut NewSchedule, first: Millis) {
-        let is_cron = matches!(schedule.timetable, Timetable::Cron { .. });
-        let is_recorded = is_cron && self.version_of(project) >= ClusterVersion::V2;
-        schedule.requested_start = is_recorded.then_some(schedule.start);
-        schedule.start = first;
     }
 
     /// Pauses or resumes a schedule. Refuses one that has ended: `TimetableInvalid`.
@@ -227,4 +219,11 @@ fn first_slot(schedule: &NewSchedule, now: Millis) -> Result<Millis, Rejection> 
         return Err(invalid(format!("\"{expression}\" matches no time before the schedule's end")));
     }
     Ok(first)
+}
+
+/// Makes the first run the schedule's start, and records the start that was requested.
+fn start_at(schedule: &mut NewSchedule, first: Millis) {
+    let is_cron = matches!(schedule.timetable, Timetable::Cron { .. });
+    schedule.requested_start = is_cron.then_some(schedule.start);
+    schedule.start = first;
 }

@@ -10,8 +10,8 @@ use bessemer_engine::{Fault, read_log};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
-    AuditClass, ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId,
-    Rejection, ScopedAction, TaskId, WorkCommand, WorkOutcome,
+    AuditClass, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
+    ScopedAction, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -91,9 +91,9 @@ pub struct RetryOptions {
     pub delay: Millis,
     /// Replaces the task's own.
     pub pool: Option<PoolName>,
-    /// The retry starts no earlier than the task was due. Needs cluster version 4.
+    /// The retry starts no earlier than the task was due.
     pub keeps_due: bool,
-    /// The retry starts with an empty journal. Needs cluster version 4.
+    /// The retry starts with an empty journal.
     pub fresh: bool,
 }
 
@@ -127,16 +127,12 @@ impl Service {
         project: &ProjectId,
         task: NewTask,
     ) -> Result<NewTask, ServiceError> {
-        let (required, current) = (ClusterVersion::V5, self.version_of(project));
-        if current < required {
-            return Err(Rejection::UpgradeRequired { required, current }.into());
-        }
         let command = Command::Work(WorkCommand::SubmitTasks { tasks: vec![task.clone()] });
         self.authorize_command(caller, project, &command).await?;
         Ok(task)
     }
 
-    /// Creates the task of a webhook request. Cluster version 1 keeps no headers.
+    /// Creates the task of a webhook request.
     ///
     /// The idempotency key does not cover the headers: senders change some with each delivery.
     pub async fn submit_webhook(
@@ -149,9 +145,7 @@ impl Service {
     ) -> Result<TaskId, ServiceError> {
         let plain = WorkCommand::SubmitTasks { tasks: vec![task] };
         let mut request = keyed(project, Command::Work(plain), key);
-        if self.version_of(project) >= ClusterVersion::V2
-            && let Command::Work(WorkCommand::SubmitTasks { tasks }) = &mut request.command
-        {
+        if let Command::Work(WorkCommand::SubmitTasks { tasks }) = &mut request.command {
             let task = Box::new(tasks.remove(0));
             request.command = Command::Work(WorkCommand::SubmitWebhook {
                 task,

@@ -27,7 +27,7 @@ pub struct WorkerFunctions {
     pub digest: Vec<u8>,
     /// Empty to keep those that were sent with this digest.
     pub names: Vec<CodeName>,
-    /// `None` from a worker of release 0.4.0.
+    /// `None` if the worker names none.
     pub version: Option<WorkerVersion>,
 }
 
@@ -131,7 +131,7 @@ impl Worker {
             functions: Vec::from_iter(ids),
             version: functions.version,
         };
-        // Every worker is of 0.4.0 or later. Otherwise the engine would refuse its tasks forever.
+        // Every worker runs handlers. Without these two, the engine would refuse its tasks forever.
         let given = offer.capabilities.take().unwrap_or_default();
         offer.capabilities = Some(Capabilities {
             version: given.version,

@@ -62,6 +62,14 @@ impl RocksKv {
         Ok(RocksKv { open: Arc::new(OpenMap { db, unlogged, dir }) })
     }
 
+    /// Opens what was flushed to `dir`, without its lock. Writes to the result fail.
+    pub(super) fn open_read_only(dir: Arc<HeldDir>, tuning: &Tuning) -> io::Result<RocksKv> {
+        let (options, tables) = (tuning.database(false), tuning.tables());
+        let db = DB::open_cf_descriptors_read_only(&options, dir.path(), tables, false)
+            .map_err(|error| explain(dir.path(), "open", error))?;
+        Ok(RocksKv { open: Arc::new(OpenMap { db, unlogged: WriteOptions::default(), dir }) })
+    }
+
     pub(super) fn from_open(open: Arc<OpenMap>) -> RocksKv {
         RocksKv { open }
     }

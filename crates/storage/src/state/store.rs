@@ -135,6 +135,14 @@ impl RocksStore {
         })
     }
 
+    /// The flushed state of the store in `dir`, which another process may have open; `None` if there
+    /// is no store. Changes nothing.
+    pub fn peek(dir: &Path) -> io::Result<Option<RocksKv>> {
+        let Some(pointer) = Pointer::read(dir)? else { return Ok(None) };
+        let state = Arc::new(HeldDir::kept(dir.join(state_name(pointer.state))));
+        RocksKv::open_read_only(state, &Tuning::new(StorageOptions::default())).map(Some)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }

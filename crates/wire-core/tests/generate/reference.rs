@@ -77,6 +77,9 @@ impl Page<'_> {
             0 => facts += ".",
             version => facts += &format!(" and cluster version {version}."),
         }
+        if operation.options.flag("any_version") {
+            facts += " Works at every cluster version.";
+        }
         if operation.has_key() {
             facts += " Accepts `Idempotency-Key`.";
         }

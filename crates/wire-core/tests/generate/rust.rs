@@ -91,13 +91,15 @@ fn operation(operation: &Operation) -> String {
     let (streams_requests, streams_responses) =
         (method.is_client_streaming(), method.is_server_streaming());
     let (of, version) = (request.name(), options.number("cluster_version"));
+    let any_version = options.flag("any_version");
     let mut code = format!(
         "
 impl Operation for {of} {{
     type Response = {};
     const SPEC: Spec = Spec {{ name: {name:?}, rpc: \"/{}/{}\", route: {route}, \
 action: Action::{action}, resource: Resource::{resource}, admission: Admission::{admission}, \
-cluster_version: {version}, streams_requests: {streams_requests}, streams_responses: {streams_responses} }};
+cluster_version: {version}, any_version: {any_version}, \
+streams_requests: {streams_requests}, streams_responses: {streams_responses} }};
 ",
         response.name(),
         method.parent_service().full_name(),

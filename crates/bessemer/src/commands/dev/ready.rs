@@ -11,12 +11,13 @@ use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::reflect::Object;
 use bessemer_wire_core::v1::{
     CreateProjectRequest, CreateTokenRequest, QuotaPatch, Role, UpdateProjectRequest,
+    UpgradeRequest,
 };
 use hyper::{Request, StatusCode};
 
 use super::layout::Plan;
 use super::supervisor::Credentials;
-use crate::exit::{Exit, code_of, ended};
+use crate::exit::{Exit, code_of, ended, has_code};
 
 /// Replaying a long log takes its time; beyond this something is wrong.
 const READY_WAIT: Duration = Duration::from_secs(120);
@@ -71,6 +72,7 @@ pub async fn make_ready(
     let unready = wait_ready(plan, spared, &mut waiting).await?;
     let ready = plan.nodes.iter().filter(|node| !unready.contains(&node.id));
     let admin = connect(&ready.map(|node| node.id).collect::<Vec<u64>>());
+    upgrade(admin.clone(), &mut waiting).await?;
     let credentials = match known {
         Some(known) if still_there(admin.clone(), &known, &mut waiting).await? => known,
         _ => mint(admin.clone(), project_id, &mut waiting).await?,
@@ -81,6 +83,16 @@ pub async fn make_ready(
             .await?;
     let sqs = super::sqs::access_key(session, credentials.sqs, &mut waiting).await?;
     Ok((Credentials { sqs, worker_token, ..credentials }, unready))
+}
+
+/// Raises a cluster of an earlier release to the newest version, so that it has every feature.
+async fn upgrade(mut admin: Session, waiting: &mut Waiting) -> anyhow::Result<()> {
+    match ask_until(&mut admin, UpgradeRequest::default(), waiting).await {
+        // A node is down. The cluster works without it if its version is served.
+        Err(error) if has_code(&error, "UpgradeBlocked") => tracing::warn!("{error:#}"),
+        result => drop(result?),
+    }
+    Ok(())
 }
 
 /// Returns the nodes that are not ready: at most `spared`.

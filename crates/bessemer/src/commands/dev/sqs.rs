@@ -11,8 +11,8 @@ const KEY_NAME: &str = "dev";
 
 /// `known` if the project of `session` still has it, or else a new key; `endpoint` is not set.
 ///
-/// `None`, after a warning, for a cluster that cannot have access keys yet, such as one from an
-/// older release or from a backup without its encryption key. It still serves the other APIs.
+/// `None`, after a warning, for a cluster that cannot have access keys yet, such as one from a
+/// backup without its encryption key. It still serves the other APIs.
 pub async fn access_key(
     mut session: Session,
     known: Option<SqsEntry>,
@@ -31,9 +31,7 @@ pub async fn access_key(
     let (name, role) = (KEY_NAME.into(), Role::Owner.into());
     let create = CreateAccessKeyRequest { name, role, ..Default::default() };
     let is_lasting = |error: &anyhow::Error| {
-        ["UpgradeRequired", "EncryptionKeyMissing", "OverQuota"]
-            .iter()
-            .any(|code| has_code(error, code))
+        ["EncryptionKeyMissing", "OverQuota"].iter().any(|code| has_code(error, code))
     };
     // `ask_until` would wait for some of these to pass.
     let created = match session.call(create.clone()).await {

@@ -34,10 +34,11 @@ use bessemer_gateway::{
     serve_ops,
 };
 use bessemer_host::{abort_on_panic, fatal};
+use bessemer_model::ClusterVersion;
 use bessemer_node::{Node, NodeOptions};
 use bessemer_replica::ReplicaOptions;
 use bessemer_seam::consensus::Member;
-use bessemer_service::{BackupOptions, Options as ServiceOptions};
+use bessemer_service::{BackupOptions, Options as ServiceOptions, Service, ServiceError};
 use bessemer_transport::listener;
 use bessemer_transport::tcp_net::TcpNet;
 use prometheus_client::registry::Registry;
@@ -219,6 +220,7 @@ impl Running {
         let node = Node::start(world, options, log.clone(), states)
             .await
             .map_err(|e| ended(Exit::Fatal, format!("cannot start: {e}")))?;
+        tokio::spawn(warn_if_unserved(node.service().clone()));
         runner_tokens::follow(reloaded.clone(), node.service(), &runtime)?;
         encryption_keys::follow(reloaded, node.service(), &runtime, &mut registry)?;
         push::start(config, files, node.service(), &mut registry)?;
@@ -298,6 +300,17 @@ impl Running {
         tokio::select! {
             error = log_failed => error,
             error = self.node.failed() => error,
+        }
+    }
+}
+
+/// Logs why the node refuses clients, as soon as it knows the cluster's version.
+async fn warn_if_unserved(service: Arc<Service>) {
+    while !service.shutting_down() {
+        match service.require_version(None, ClusterVersion::OLDEST_SERVED).await {
+            Ok(()) => return,
+            Err(ServiceError::Rejected(why)) => return tracing::error!("{why}"),
+            Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
         }
     }
 }

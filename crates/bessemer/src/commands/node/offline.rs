@@ -18,10 +18,10 @@ use crate::open_files::Budget;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Pauses {
-    /// Start no task until `bessemer cluster resume`. Raises cluster version 1 to 2.
+    /// Start no task until `bessemer cluster resume`.
     #[arg(long)]
     pub pause_tasks: bool,
-    /// Deliver no push until `bessemer cluster resume`. Raises cluster version 1 to 2.
+    /// Deliver no push until `bessemer cluster resume`.
     #[arg(long)]
     pub pause_pushes: bool,
 }

@@ -3,7 +3,7 @@
 //! Not here: replay (crate `replica`). Everything blocks, so it runs off the async threads.
 
 use bessemer_log::{Log, LogOptions};
-use bessemer_model::{DataId, NodeId};
+use bessemer_model::{ClusterVersion, DataId, GroupId, NodeId};
 use bessemer_storage::disk::FileDisk;
 use bessemer_storage::{Boot, LOG_DIR, RocksStore, STATE_DIR, StorageOptions, log_end, open_boot};
 
@@ -87,6 +87,21 @@ pub fn open_states(config: &NodeConfig, files: Budget) -> anyhow::Result<Vec<Roc
     let open = |group| RocksStore::open(&config.data_dir.join(state_dir(group)), storage);
     let states = (0..config.groups).map(open).collect::<Result<_, _>>();
     states.map_err(|e: std::io::Error| failed(config, "the state", e.into()))
+}
+
+/// The lowest cluster version in the data directory, if this release does not serve it. The node
+/// may be running, so nothing is claimed or changed.
+pub fn unserved_version(config: &NodeConfig) -> std::io::Result<Option<ClusterVersion>> {
+    let (mut versions, log) = (Vec::new(), config.data_dir.join(LOG_DIR));
+    for group in 0..config.groups {
+        let state = RocksStore::peek(&config.data_dir.join(state_dir(group)))?;
+        // A restored node has no log until its first start, and its version is served.
+        if let Some(state) = state.filter(|_| log.exists()) {
+            let (log, group) = (FileDisk::open(&log)?, GroupId(group as _));
+            versions.extend(bessemer_replica::unserved_version(state, &log, group)?);
+        }
+    }
+    Ok(versions.into_iter().min())
 }
 
 /// `state` for the first group, then `state-1` and so on.

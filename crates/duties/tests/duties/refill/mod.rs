@@ -104,7 +104,7 @@ impl Drop for SeedGuard {
 fn run(seed: u64) -> BTreeSet<Case> {
     let _guard = SeedGuard(seed);
     // The placer must also agree with the frozen refill of a cluster that was not upgraded.
-    let version = if seed.is_multiple_of(2) { ClusterVersion::NEWEST } else { ClusterVersion::V4 };
+    let version = [ClusterVersion::NEWEST, ClusterVersion::OLDEST_SERVED][seed as usize % 2];
     let mut scenario = Scenario::new(seed, version);
     let mut cases = BTreeSet::new();
     for _ in 0..STATES {

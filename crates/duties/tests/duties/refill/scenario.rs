@@ -9,7 +9,6 @@
 //!   for that revision, and the placer those that are warm for the newest.
 //! - A runner is silent, which refill judges by log time and the placer by the leader's clock.
 //!
-//! They also avoid the three faults of refill at cluster version 4: see `avoids_faults`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,8 +120,6 @@ pub struct Scenario {
     /// Whether one view is too little for a whole batch. A start can make a runner warm or change
     /// the turns of keys, and a view underestimates what a rate or `instance_concurrency` allows.
     pub needs_fresh_views: bool,
-    /// Whether refill has the faults of cluster version 4, so that no state may show them.
-    avoids_faults: bool,
     rng: Rng,
     projects: Vec<String>,
     codes: Vec<Code>,
@@ -141,7 +138,6 @@ impl Scenario {
             node: Node::new(version),
             features,
             needs_fresh_views: false,
-            avoids_faults: version < ClusterVersion::V5,
             rng,
             projects: projects.clone(),
             codes: Vec::new(),
@@ -181,12 +177,9 @@ impl Scenario {
             let runner = self.rng.pick(&self.node.read(read_workers::with_runners).unwrap());
             self.work("", WorkCommand::LoseRunner { runner: runner.id, joins: runner.joins });
         }
-        // Refill counts the free slots of an unavailable runner as kept for a reservation.
-        if !(self.avoids_faults && self.features.contains(&Reservations)) {
-            let nodes = (2..=4).filter(|_| self.sometimes(UnavailableNodes, 40));
-            let nodes = nodes.map(NodeId).collect();
-            self.node.set_unavailable(nodes);
-        }
+        let nodes = (2..=4).filter(|_| self.sometimes(UnavailableNodes, 40));
+        let nodes = nodes.map(NodeId).collect();
+        self.node.set_unavailable(nodes);
     }
 
     fn sometimes(&mut self, feature: Feature, percent: u32) -> bool {
@@ -297,9 +290,7 @@ impl Scenario {
         let pools = BTreeSet::from([self.pool(), self.pool()]).into_iter().collect();
         let total_mib = self.rng.pick(&[128, 256, 512, 1_024]);
         let concurrent_instances = self.sometimes(SharedSlots, 90);
-        // Refill spreads tasks by free slots even if their project may take no further slot.
-        let may_spread = !(self.avoids_faults && self.features.contains(&ProjectLimits));
-        let has_threads = concurrent_instances && worker.is_some() && may_spread;
+        let has_threads = concurrent_instances && worker.is_some();
         let capabilities = Capabilities {
             containers: worker.is_none() && self.sometimes(Images, 50),
             handlers: true,
@@ -307,7 +298,7 @@ impl Scenario {
             memory: worker.is_none().then_some(RunnerMemory { total_mib, task_mib_max: None }),
             concurrent_instances,
             threads: if has_threads { self.rng.between(1, 3) } else { 0 },
-            mixed_concurrency: has_threads && !self.avoids_faults && self.rng.between(0, 1) == 1,
+            mixed_concurrency: has_threads && self.rng.between(0, 1) == 1,
             worker: worker.map(Box::new),
             ..Capabilities::default()
         };
@@ -358,7 +349,7 @@ impl Scenario {
 
     fn task(&mut self, code: &Code) -> NewTask {
         // Refill lets tasks without a key pass the keys whose turn it is.
-        let has_key = code.has_keys && (self.avoids_faults || self.rng.percent(75));
+        let has_key = code.has_keys && self.rng.percent(75);
         let key = if has_key { self.rng.pick(&["x", "x", "y", "z"]) } else { "" };
         NewTask {
             code: code.name.clone(),

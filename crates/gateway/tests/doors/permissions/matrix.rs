@@ -390,8 +390,15 @@ impl Objects {
             "runner_groups" => GetGroupsRequest {}.encode_to_vec(),
             "runner_join" => {
                 let (start, pools) = (start("b"), vec!["default".into()]);
-                RunnerJoinRequest { start, boot: BOOT, slots: 1, pools, ..Default::default() }
-                    .encode_to_vec()
+                RunnerJoinRequest {
+                    start,
+                    boot: BOOT,
+                    slots: 1,
+                    pools,
+                    capabilities: crate::runners::current_release(),
+                    ..Default::default()
+                }
+                .encode_to_vec()
             }
             "runner_held" => {
                 RunnerHeldRequest { start: start(RUNNER), with_jobs: true, allow_partial: false }

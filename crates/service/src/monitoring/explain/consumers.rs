@@ -21,7 +21,7 @@ impl Diagnosis<'_> {
         }
         let known = read_activity::consumers(self.view, &self.of.project, &queue.name)?;
         let last_seen = known.as_ref().and_then(|known| known.last_seen());
-        // A consumer is recorded a moment after its first request, and only from cluster version 3.
+        // A consumer is recorded a moment after its first request.
         let is_consumed = known.as_ref().is_some_and(|known| known.active(self.now) > 0)
             || (last_seen.is_none() && queue.reserved + queue.acked_per_minute > 0);
         if is_consumed {
@@ -38,22 +38,13 @@ impl Diagnosis<'_> {
             (Some(at), _) => {
                 format!("A consumer last asked for messages {} ago.", span(at, self.now))
             }
-            (None, Some(known)) if self.now < known.since.after(Millis::from_secs(1)) => {
-                "No consumer has asked for messages yet.".to_owned()
-            }
-            (None, Some(known)) => {
+            (None, Some(known)) if self.now >= known.since.after(Millis::from_secs(1)) => {
                 format!(
                     "No consumer has asked for messages in the last {}.",
                     span(known.since, self.now)
                 )
             }
-            (None, None) => {
-                let detail = "Messages are ready, and none is reserved. Consumers are recorded \
-                              only from cluster version 3.";
-                self.add(WaitKind::Unknown, self.is_next_old(), detail.to_owned())
-                    .advise("Check that a consumer is running.");
-                return Ok(());
-            }
+            (None, _) => "No consumer has asked for messages yet.".to_owned(),
         };
         if queue.reserved > 0 {
             let held = counted(queue.reserved, "message");
