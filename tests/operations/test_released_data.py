@@ -77,7 +77,7 @@ class OldDataTest(ClusterTest):
         ]:
             refused = self.node.call(method, path, body)
             self.assertEqual((refused.status, refused.body["code"]), (409, "UpgradeRequired"))
-            self.assertIn("bessemer cluster upgrade", refused.body["message"])
+            self.assertIn("bessemer cluster upgrade", refused.body["detail"])
         self.assertIn("cluster upgrade", self.cli("project", "list").stderr)
         status = self.cli("cluster", "status", "--json", status=0)
         self.assertEqual(json.loads(status.stdout)["cluster_version"], version)
@@ -95,7 +95,7 @@ class SampleTest(OldDataTest):
     maxDiff = None
     version: int
 
-    def configure(self):
+    def setUp(self):
         self.sample = data_sample.TESTS / f"compat/format-{self.version}"
         self.record = json.loads((self.sample / "api.json").read_text())
         [self.node] = self.create_nodes(1, **data_sample.CONFIG)
@@ -115,7 +115,6 @@ class SampleTest(OldDataTest):
             self.workflows = Limits(self) if self.version >= 5 else Workflows(self)
 
     def check_data(self):
-        self.configure()
         execute("tar", "-xzf", self.sample / "data.tar.gz", "-C", self.node.directory)
         is_served = self.version >= OLDEST_SERVED_VERSION
         if is_served:
@@ -133,7 +132,6 @@ class SampleTest(OldDataTest):
         self.check_backup(name, *identity)
 
     def check_backup(self, name, *options):
-        self.configure()
         self.restore(self.sample / name, *options)
         self.check_through_upgrade_and_restart(max(self.version, OLDEST_SERVED_VERSION))
 
@@ -217,7 +215,7 @@ class SampleTest(OldDataTest):
         self.assertEqual(self.status()["cluster_version"], version)
         # Before the reads, which then show that no retry was applied again.
         check_concurrently(self.check_retry, self.record["keyed"])
-        check_concurrently(self.check_read, self.record["reads"])
+        check_concurrently(lambda read: self.check_read(read, version), self.record["reads"])
         for path, digest in self.record["packages"].items():
             found = data_sample.download_sha256(self.node, path, self.record["token"])
             self.assertEqual(found, digest, path)
@@ -242,7 +240,7 @@ class SampleTest(OldDataTest):
         found = self.ok(self.node.call(*request))
         self.assertEqual(known_fields(found, keyed["response"]), keyed["response"], keyed)
 
-    def check_read(self, read):
+    def check_read(self, read, version):
         response = self.node.call("GET", read["path"])
         if read["path"] == "/v1/pools" and "unserved" not in json.dumps(read):
             # Up to 0.2.0, the list omitted a pool that had only waiting tasks.
@@ -252,6 +250,8 @@ class SampleTest(OldDataTest):
                 # On a slow machine, these keys begin to expire before the test ends.
                 response.body["usage"]["short_keys"] = read["body"]["usage"]["short_keys"]
         recorded = read["body"]
+        if "cluster_version" in (recorded or {}):
+            recorded = recorded | {"cluster_version": version}
         if self.version < 5:
             # Since the upgrade, a history count that was never set follows the history's bytes.
             default, raised = '"history_tasks_max": 100000,', '"history_tasks_max": 4194304,'
@@ -418,7 +418,7 @@ class SmallSamplesTest(OldDataTest):
         execute("tar", "-xzf", sample / "data.tar.gz", "-C", self.node.directory)
         # Log time never decreases, so with an earlier clock no message expires.
         data_sample.set_clock(self.node, FROZEN_AT_MS)
-        stored = (sample / "data.txt").read_text()
-        self.start_and_upgrade(1, int(re.search(r"^log from \d+ to (\d+)", stored, re.M)[1]))
-        bodies = re.findall(r"^message \d+ (.*)", stored, re.M)
-        self.assertLessEqual(set(bodies), set(self.reserve_all()))
+        self.start_and_upgrade(1, applied=325)
+        # The unflushed entries, which `data.txt` omits, take jobs 3 to 5 and post those from 100.
+        jobs = [f"jobs {number}" for number in (*range(6, 10), *range(100, 110))]
+        self.assertEqual(self.reserve_all(), jobs + [f"mail {number}" for number in range(3, 10)])
