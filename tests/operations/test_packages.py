@@ -183,8 +183,7 @@ class Packing(PackageTest):
             done = self.upload("--image", "example/app", "--", "true")
             return "example/app" in done.stderr and done
 
-        # A runner that joined while the new cluster was at version 1 has no recorded capabilities
-        # until it renews its lease.
+        # The warning needs a runner that has joined.
         self.assertRegex(wait_until("the warning", 60, warns).stderr, "warning: .*example/app")
 
 

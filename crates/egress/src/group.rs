@@ -160,7 +160,7 @@ impl Group {
         report.bounded()
     }
 
-    /// As `Backend::lease_renewed`. A cluster below version 2 sends no plan, and has no settings.
+    /// As `Backend::lease_renewed`.
     pub fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
         self.shared.change(|state| {
             let group = &mut state.groups[self.index];
