@@ -16,7 +16,9 @@ REQUEST_FIELDS = (
     "id task_name stamps stamped_headers errbacks replaced_task_nesting _Request__payload".split()
 )
 
-app = TestApp(config={"result_extended": True}, enable_logging=True, set_as_current=True)
+# With the default broker, memory://, the application would not use the cluster.
+CONFIG = {"broker_url": os.environ["TEST_BROKER"], "result_extended": True}
+app = TestApp(config=CONFIG, enable_logging=True, set_as_current=True)
 bessemer.celery.install(app, results=True)
 app.register_task(tasks.ClassBasedAutoRetryTask)
 
