@@ -139,14 +139,16 @@ class Workers:
         spec = {"home": str(home), "log": str(home / "log"), "program": ["sh", "-c", f"{'trap : TERM; ' * stop}touch {home}/ran; {program}"],
                 "old_flags": False, "env": [["PATH", "/usr/bin:/bin"]], "task": "x", "attempt": 1,
                 "timeout_ms": 1000, "grace_ms": 500, "lasts": False, "groups": [],
-                "memory_bytes": 1 << 30, "processes": 10, "files": 99, "disk_bytes": 1 << 30}
+                "memory_bytes": 1 << 30, "processes": 10, "files": 99, "disk_bytes": 1 << 30,
+                "reuses": False, "in_package": True, "disconnect_grace_ms": 0, "env_files": [],
+                "private_tmp": False, "layers": {"dirs": [], "package_bytes": 0, "bytecode_bytes": 0}}
         (home / "spec").write_text(json.dumps(spec))
         ours, its = socket.socketpair()
         guard = [self.cluster.binary, "shim", "guard", str(home / "lock")]
         with ours, subprocess.Popen(guard, stdin=its) as process:
             its.close()
             ours.settimeout(20)
-            order = {"Start": {"dir": str(home), "until_ms": until_ms}}
+            order = {"Start": {"dir": str(home), "until_ms": until_ms, "private": {"env": [], "masked": []}}}
             ours.sendall(json.dumps(order).encode() + b"\n")
             if stop:
                 clusters.wait_until("it runs", 10, (home / "ran").exists)

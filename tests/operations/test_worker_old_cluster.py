@@ -31,7 +31,7 @@ def test_an_old_node_and_an_old_development_directory(tmp_path: pathlib.Path) ->
     server.start()
     try:
         worker = binary(), "worker", "tasks", "--dir", tmp_path
-        assert "restart `bessemer dev`" in execute(*worker, status=6).stderr
+        assert "Restart `bessemer dev`" in execute(*worker, status=6).stderr
         assert "Upgrade every node" in execute(*worker, "--token=other", status=1).stderr
     finally:
         server.stop(None).wait()

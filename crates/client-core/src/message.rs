@@ -49,7 +49,7 @@ impl From<Message> for v1::NewMessage {
 }
 
 /// A message to post, with a priority, a deduplication id, attributes, push headers or a trace
-/// context. They need cluster version 2.
+/// context.
 ///
 /// ```
 /// # use bessemer_client_core::Envelope;
@@ -116,7 +116,7 @@ impl Envelope {
     }
 
     /// Sets the W3C trace context, which consumers find in the message's metadata. An invalid one
-    /// makes the post fail; a cluster at version 1 ignores it.
+    /// makes the post fail.
     pub fn traceparent(mut self, traceparent: impl Into<String>) -> Envelope {
         self.0.traceparent = traceparent.into();
         self

@@ -137,8 +137,8 @@ impl Runner {
         self.call(times, job, run).await
     }
 
-    /// Returns the plan for warm instances. Asks the current node once, and stays with it after a
-    /// failure: a node of an older release does not know this call.
+    /// Returns the plan for warm instances. Asks the current node once, because the runner asks
+    /// periodically, and its joins find a node that has failed.
     pub async fn warm_plan(&self, plan: GetWarmPlanRequest) -> Result<GetWarmPlanResponse, Error> {
         let (at, channel) = self.client.shared.endpoints.current();
         let mut calls = RunnerServiceClient::new(channel);

@@ -96,10 +96,8 @@ impl Access {
             && target.token()? == file.token
         {
             if file.worker_token.is_none() {
-                let why = "this development cluster has no worker token. If an older release \
-                           created it, start this release's `bessemer dev`, run `bessemer cluster \
-                           upgrade`, and restart `bessemer dev`. Otherwise set BESSEMER_TOKEN to \
-                           one from `bessemer token create --worker`";
+                let why = "this development cluster has no worker token. Restart `bessemer dev`, or \
+                           set BESSEMER_TOKEN to one from `bessemer token create --worker`";
                 return Err(ended(Exit::Forbidden, why));
             }
             target.settings.token = file.worker_token;

@@ -29,7 +29,7 @@ pub struct ClusterFile {
     /// Absent if the cluster cannot have access keys yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sqs: Option<SqsEntry>,
-    /// For `bessemer worker`. Absent below cluster version 4.
+    /// For `bessemer worker`. Absent if the project was at its quota of tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker_token: Option<String>,
 }

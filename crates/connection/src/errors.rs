@@ -71,7 +71,7 @@ fn without_route(error: Ended, request: &dyn Object) -> Ended {
         }
         None => {
             let message = "the node that responded is too old for this command; install the new \
-                           program on every node and restart it";
+                           program on every node, restart it, and run `bessemer cluster upgrade`";
             Ended { exit: Exit::Failure, message: message.to_owned(), ..error }
         }
     }

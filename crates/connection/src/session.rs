@@ -30,7 +30,7 @@ pub use super::attempts::{NO_QUORUM, TLS_FAILED};
 use super::errors::{refusal, with_typed_id};
 use super::http::{Http, Reply};
 use super::transfer::Transfer;
-use crate::exit::{Ended, Exit, ended};
+use crate::exit::{Exit, ended};
 use crate::random::random_hex;
 
 /// Longer than a node's `request_wait_ms_max` plus the delay of a throttled post, so that the node
@@ -124,7 +124,7 @@ impl Session {
         Session { retries: false, ..self }
     }
 
-    /// Sends `trace` with all further requests. As a header, it is ignored by older nodes.
+    /// Sends `trace` with all further requests.
     pub fn set_trace(&mut self, trace: Option<TraceContext>) {
         self.trace = trace;
     }
@@ -170,27 +170,13 @@ impl Session {
     }
 
     /// Starts a backup, and returns its bytes as they arrive. Only the start is retried.
-    /// Nodes of an older release are skipped, so that it works during a rolling upgrade.
     pub async fn backup(mut self) -> anyhow::Result<Incoming> {
         let (route, unread) = (CreateBackupRequest::ROUTE, Arc::new(Mutex::new(None)));
         let transfer = Transfer::Stream(unread.clone());
-        while !self.addresses.is_empty() {
-            let reply =
-                self.retry(route.method, route.path, Vec::new(), Repeat::Read, &transfer).await?;
-            let body = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
-            if let Some(body) = body {
-                return Ok(body);
-            }
-            let error = refusal(&reply);
-            if error.code != "RouteMissing" {
-                return Err(error.into());
-            }
-            self.addresses.remove(self.current);
-        }
-        let message = "the nodes that responded are too old for online backups; upgrade one node, \
-                       and give its URL with --url";
-        Err(Ended { exit: Exit::Failure, code: "RouteMissing".into(), message: message.into() }
-            .into())
+        let reply =
+            self.retry(route.method, route.path, Vec::new(), Repeat::Read, &transfer).await?;
+        let body = unread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        body.ok_or_else(|| refusal(&reply).into())
     }
 
     /// The successful response as it came. `query` holds parameters that only HTTP has.

@@ -164,25 +164,3 @@ pub fn parse(file: &str, text: &str, environment: &str) -> anyhow::Result<Node> 
     root.merge(&overrides);
     problems.finish(root)
 }
-
-/// `disconnect_grace`, which `init` writes too, must not keep an application from being deployed.
-pub async fn adapt_to_version_4(
-    app: &mut App,
-    session: &mut bessemer_connection::session::Session,
-) {
-    let codes = app.resources.values_mut().filter_map(|resource| match &mut resource.spec {
-        Spec::Code(code) => code.settings.as_mut().filter(|it| it.disconnect_grace_ms.is_some()),
-        _ => None,
-    });
-    let with_grace: Vec<_> = codes.collect();
-    if !with_grace.is_empty()
-        && let Ok(listed) =
-            session.call(bessemer_wire_core::v1::ListApplicationsRequest::default()).await
-        && listed.cluster_version < 5
-    {
-        with_grace.into_iter().for_each(|settings| settings.disconnect_grace_ms = None);
-        bessemer_connection::terminal::warn(
-            "disconnect_grace needs cluster version 5; until then, tasks stop with their lease",
-        );
-    }
-}

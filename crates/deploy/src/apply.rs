@@ -75,12 +75,12 @@ impl<'a> Applier<'a> {
     }
 
     async fn report(&mut self, plan: &Plan, steps: &[Step], complete: bool) -> anyhow::Result<()> {
-        let Some(by_hand) = plan.changed_by_hand.as_ref().filter(|_| !plan.steps.is_empty()) else {
+        if plan.steps.is_empty() {
             return Ok(());
-        };
+        }
         let (git_commit, worker) = (self.git_commit.clone(), self.worker_version.is_some());
         let version = self.worker_version.clone().unwrap_or_default();
-        let changes = history::report(steps, by_hand);
+        let changes = history::report(steps, &plan.changed_by_hand);
         self.lock
             .report(v1::DeploymentReport { git_commit, complete, worker, version, ..changes })
             .await
@@ -169,8 +169,7 @@ impl<'a> Applier<'a> {
         new: v1::Code,
     ) -> anyhow::Result<()> {
         let has_zip = old.package_checksum == new.package_checksum;
-        let limits =
-            new.limits.clone().map(|new| limits_patch(old.limits.clone().unwrap_or_default(), new));
+        let limits = new.limits.clone().map(limits_patch);
         if !creates_revision(old, &new) {
             let request = v1::SetCodeLimitsRequest { code, limits, ..Default::default() };
             return self.session.call(request).await.map(drop);
@@ -240,18 +239,17 @@ impl<'a> Applier<'a> {
     }
 }
 
-/// Removes each limit that is not set. One that needs cluster version 5 is removed only if `old` has
-/// it, so that the patch suits older clusters.
-fn limits_patch(old: v1::CodeLimits, limits: v1::CodeLimits) -> v1::CodeLimits {
+/// Removes each limit that is not set.
+fn limits_patch(limits: v1::CodeLimits) -> v1::CodeLimits {
     v1::CodeLimits {
         concurrency_max: limits.concurrency_max.or(Some(0)),
         key_concurrency: limits.key_concurrency.or(Some(0)),
         rate: limits.rate.or(Some("none".into())),
         key_rate: limits.key_rate.or(Some("none".into())),
-        limit: limits.limit.or(old.limit.map(|_| "none".into())),
-        unfinished_max: limits.unfinished_max.or(old.unfinished_max.and(Some(0))),
-        keep_successes_ms: limits.keep_successes_ms.or(old.keep_successes_ms.and(Some(0))),
-        keep_failures_ms: limits.keep_failures_ms.or(old.keep_failures_ms.and(Some(0))),
+        limit: limits.limit.or(Some("none".into())),
+        unfinished_max: limits.unfinished_max.or(Some(0)),
+        keep_successes_ms: limits.keep_successes_ms.or(Some(0)),
+        keep_failures_ms: limits.keep_failures_ms.or(Some(0)),
         ..limits
     }
 }

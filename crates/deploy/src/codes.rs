@@ -228,8 +228,8 @@ pub(super) fn as_manifest(mut settings: Map<String, Value>) -> Value {
 }
 
 /// A layer that lets functions use the application's code packages and queues.
-/// `deploy` names them while they fit, which needs neither cluster version 4 nor a token for all
-/// names. Workers never do, so that a new function changes no other.
+/// `deploy` names them while they fit, which needs no token for all names.
+/// Workers never do, so that a new function changes no other.
 fn grants(
     root: &Node,
     app: &str,

@@ -3,26 +3,22 @@
 use bessemer_connection::exit::has_code;
 use bessemer_connection::session::Session;
 use bessemer_model::work::deployment::DEPLOYMENT_CHANGES_MAX;
-use bessemer_wire_core::v1::{
-    DeploymentChange, DeploymentReport, ListDeploymentsRequest, ListDeploymentsResponse,
-};
+use bessemer_wire_core::v1::{DeploymentChange, DeploymentReport, ListDeploymentsRequest};
 
 use super::app::Id;
 use super::diff::differences;
 use super::plan::{Change, Step};
 
-/// `None` below cluster version 4.
-pub async fn read(
+/// The limits of the application's code packages that no deploy has set.
+pub async fn changed_by_hand(
     session: &mut Session,
     name: &str,
-) -> anyhow::Result<Option<ListDeploymentsResponse>> {
+) -> anyhow::Result<Vec<DeploymentChange>> {
     let application = name.to_owned();
     match session.call(ListDeploymentsRequest { application, count: 1, ..Default::default() }).await
     {
-        Err(error) if has_code(&error, "ApplicationMissing") => Ok(Some(Default::default())),
-        Err(error) if has_code(&error, "UpgradeRequired") => Ok(None),
-        Err(error) if has_code(&error, "RouteMissing") => Ok(None),
-        found => found.map(Some),
+        Err(error) if has_code(&error, "ApplicationMissing") => Ok(Vec::new()),
+        found => Ok(found?.changed_by_hand),
     }
 }
 

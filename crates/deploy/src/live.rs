@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_connection::exit::has_code;
+use bessemer_connection::exit::{Exit, ended, has_code};
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
+use bessemer_model::ClusterVersion;
 use bessemer_model::permission::DEFAULT_POOL;
 use bessemer_wire_core::v1::{self, ScheduleState};
 
@@ -31,8 +32,8 @@ pub struct Live {
     pub project: v1::Project,
     /// The project's code packages that the token may read. Counted only if a new one is declared.
     pub code_count: u64,
-    /// `None` below cluster version 4.
-    pub history: Option<v1::ListDeploymentsResponse>,
+    /// Limits that no deploy set.
+    pub changed_by_hand: Vec<v1::DeploymentChange>,
 }
 
 impl Live {
@@ -42,7 +43,7 @@ impl Live {
         let secrets = secrets.into_iter().map(|secret| secret.name).collect();
         let mut live = Live { project, secrets, ..Live::default() };
         live.read_triggers(session).await?;
-        live.history = super::history::read(session, &app.name).await?;
+        live.changed_by_hand = super::history::changed_by_hand(session, &app.name).await?;
         let references = app.resources.values().flat_map(|resource| &resource.references);
         let named: BTreeSet<&Id> =
             references.map(|it| &it.to).chain(app.resources.keys()).collect();
@@ -86,8 +87,7 @@ impl Live {
     }
 
     async fn read_owners(&mut self, session: &mut Session, name: &str) -> anyhow::Result<()> {
-        for application in session.call(v1::ListApplicationsRequest::default()).await?.applications
-        {
+        for application in applications(session).await? {
             if application.name == name && !application.resources.is_empty() {
                 self.environment = Some(application.environment);
             }
@@ -175,6 +175,21 @@ impl Live {
             ..Default::default()
         })))
     }
+}
+
+/// The project's applications. Fails below the oldest served cluster version, where the nodes of an
+/// earlier release still respond but lack what a plan may need.
+pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Application>> {
+    let listed = session.call(v1::ListApplicationsRequest::default()).await?;
+    if !ClusterVersion(listed.cluster_version).is_served() {
+        let why = format!(
+            "the cluster is below version {}, which this program requires. Upgrade every node, \
+             then run `bessemer cluster upgrade`",
+            ClusterVersion::OLDEST_SERVED
+        );
+        return Err(ended(Exit::Failure, why));
+    }
+    Ok(listed.applications)
 }
 
 async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {

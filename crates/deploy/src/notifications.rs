@@ -4,7 +4,7 @@
 //! Invariant: URLs and keys come from the environment, and only the cluster compares them.
 
 use anyhow::Context;
-use bessemer_connection::exit::{Exit, code_of, is_unavailable};
+use bessemer_connection::exit::{Exit, code_of};
 use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{self, Notification, NotificationFormat, NotificationSettings};
 use serde_json::{Value, json};
@@ -95,8 +95,8 @@ impl NotificationPlan {
         let (app, declares) = (root.text("name"), root.enabled("notifications").count() > 0);
         let mut live = match session.call(v1::ListNotificationsRequest::default()).await {
             Ok(all) => all.notifications,
-            // Before cluster version 4, there are none.
-            Err(error) if !declares && !is_unavailable(&error) => Vec::new(),
+            // A scoped token may deploy an application without being allowed to list them.
+            Err(error) if !declares && code_of(&error) == Exit::Forbidden => Vec::new(),
             Err(error) => return Err(error.context("cannot deploy [notifications]")),
         };
         live.retain(|one| one.name.rsplit_once('.').is_some_and(|(owner, _)| owner == app));

@@ -70,8 +70,8 @@ pub struct Plan {
     /// Owned, but neither declared nor existing after the steps.
     pub forgotten: Vec<Id>,
     pub switches_environment: bool,
-    /// Limits that no deploy set. `None` if the cluster keeps no history.
-    pub changed_by_hand: Option<Vec<v1::DeploymentChange>>,
+    /// Limits that no deploy set.
+    pub changed_by_hand: Vec<v1::DeploymentChange>,
     /// The `on_abort` of each Celery task that is shared with the application that owns it.
     pub shared_aborts: BTreeSet<String>,
     pub warnings: Vec<String>,
@@ -79,7 +79,7 @@ pub struct Plan {
 
 impl Plan {
     pub fn new(app: &App, live: &Live, options: Options) -> anyhow::Result<Plan> {
-        let changed_by_hand = live.history.as_ref().map(|it| it.changed_by_hand.clone());
+        let changed_by_hand = live.changed_by_hand.clone();
         let (plan, problems) = (Plan { changed_by_hand, ..Plan::default() }, Problems::default());
         let mut planner = Planner { app, live, options, plan, problems };
         planner.check_environment();
@@ -197,7 +197,7 @@ impl Planner<'_> {
             _ => {}
         }
         self.align_trigger(&mut old, &mut new);
-        let by_hand = self.plan.changed_by_hand.as_deref().unwrap_or_default();
+        let by_hand = &self.plan.changed_by_hand;
         let mut details = Vec::from_iter(differences(&id, &old, &new, by_hand).iter().map(detail));
         let lacks_owner = owner.is_none() && id.kind != Kind::Limit;
         if lacks_owner && self.options.adopt {

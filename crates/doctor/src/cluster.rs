@@ -4,8 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_model::ClusterVersion;
 use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{ClusterStatus, Health, Member};
+use bessemer_wire_core::v1::{ClusterStatus, GroupStatus, Health, Member};
 
 use crate::{Check, Finding, Status, counted, node_names, or_else};
 
@@ -25,13 +26,8 @@ pub struct Survey {
     pub unverified: BTreeSet<u64>,
 }
 
-/// Nodes of release 0.1 report neither health nor groups.
 fn health_in(status: &ClusterStatus, group: usize) -> Health {
-    match status.groups.get(group) {
-        Some(group) => group.health(),
-        None if status.leader.is_some() => Health::Healthy,
-        None => Health::NoLeader,
-    }
+    status.groups.get(group).map_or(Health::NoLeader, GroupStatus::health)
 }
 
 /// In these states, a node follows a leader.
@@ -55,12 +51,12 @@ pub fn reports_rejection(text: &str) -> bool {
 }
 
 impl Survey {
-    /// The status that knows most: of a healthy node, with members' health, and of the leader.
+    /// The status that knows most: of a healthy node, and of the leader.
     pub fn reference(&self) -> Option<&ClusterStatus> {
         self.statuses.values().max_by_key(|status| {
             let is_healthy = health_in(status, 0) == Health::Healthy;
             let leads = status.leader == Some(status.me);
-            (is_healthy, !status.groups.is_empty(), leads, status.term, status.committed)
+            (is_healthy, leads, status.term, status.committed)
         })
     }
 
@@ -72,22 +68,26 @@ impl Survey {
         self.reference().map_or(0, |status| status.groups.len()).max(1)
     }
 
-    /// Groups in which no responding node has a quorum. An old node may name a leader that has lost
-    /// its majority, so old nodes overrule a new one only if they are a majority.
+    /// Groups in which no responding node has a quorum.
     fn groups_without_quorum(&self) -> Vec<usize> {
-        let (old, new): (Vec<_>, Vec<_>) =
-            self.statuses.values().partition(|it| it.groups.is_empty());
-        let voters = self.members().iter().filter(|member| member.voter).count();
-        let led = old.iter().filter(|status| status.leader.is_some()).count();
-        if led > if new.is_empty() { 0 } else { voters / 2 } {
-            return Vec::new();
-        }
-        let is_lost = |group: &usize| !new.iter().any(|it| sees_quorum(health_in(it, *group)));
+        let is_lost =
+            |group: &usize| !self.statuses.values().any(|it| sees_quorum(health_in(it, *group)));
         (0..self.group_count()).filter(is_lost).collect()
     }
 
     pub fn has_quorum(&self) -> bool {
         self.groups_without_quorum().is_empty()
+    }
+
+    /// The highest that a node reports, because a node that lags may not have applied an upgrade.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.statuses.values().map(|it| it.cluster_version).max().unwrap_or(0))
+    }
+
+    /// Whether the cluster refuses requests until it is upgraded. Without a quorum that is unknown,
+    /// because the responding nodes may never have applied an entry.
+    pub fn needs_upgrade(&self) -> bool {
+        self.has_quorum() && !self.cluster_version().is_served()
     }
 
     /// The first fault that the member or the cluster reports of it, else `Healthy`, or
@@ -148,16 +148,7 @@ pub fn quorum(survey: &Survey) -> Vec<Finding> {
         );
         return vec![check.failure(message, fix)];
     }
-    let has_health = survey.reference().is_some_and(|status| !status.groups.is_empty());
     let healthy = voters.iter().filter(|node| survey.health_of(**node) == Health::Healthy).count();
-    if !has_health && responding < majority {
-        return vec![check.unknown(
-            format!(
-                "{responding} of {of_all} responded, and their release does not report a quorum"
-            ),
-            "Run the command where it can reach all nodes",
-        )];
-    }
     let mut found = Vec::new();
     if voters.len() > 2 && healthy <= majority && healthy < voters.len() {
         let message =
@@ -186,9 +177,6 @@ pub fn own_quorum(survey: &Survey) -> Finding {
     let check = Check::QUORUM;
     let fix = "Run `bessemer doctor` without --config, which examines all nodes";
     match survey.reference().map(|status| (status, survey.health_of(status.me))) {
-        Some((status, _)) if status.groups.is_empty() => {
-            check.unknown("the node runs an older release", fix)
-        }
         Some((status, _)) if has_diverged(status) => {
             check.failure(format!("this node {DIVERGED}"), KEEP_DATA)
         }
@@ -253,10 +241,6 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
             format!("its peers report it healthy, but its API did not respond: {why}"),
             "Run the command where it can reach the node, or there with --config",
         ),
-        (Health::Unspecified, Some(why)) if survey.has_quorum() => check.warning(
-            format!("no response, and the nodes' release does not report whether it is up: {why}"),
-            "Check that it runs, or run the command where it can reach the node",
-        ),
         (Health::Unreachable | Health::Unspecified, Some(why)) => bad(
             format!("down or unreachable: {why}"),
             "Start it; `bessemer doctor --config FILE` on its machine shows what is in the way. If \
@@ -285,6 +269,17 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
     }
 }
 
+/// The failure of a cluster that is below the oldest served version.
+pub fn missing_upgrade(survey: &Survey) -> Option<Finding> {
+    let message = format!(
+        "the cluster is at version {}, where nodes of this release serve nothing until it is \
+         upgraded",
+        survey.cluster_version()
+    );
+    let fix = "Run `bessemer cluster upgrade`: see docs/upgrades.md";
+    survey.needs_upgrade().then(|| Check::VERSIONS.failure(message, fix))
+}
+
 pub fn versions(survey: &Survey) -> Vec<Finding> {
     let check = Check::VERSIONS;
     let mut releases: BTreeMap<(&str, u32), Vec<u64>> = BTreeMap::new();
@@ -293,17 +288,15 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
         let own = survey.statuses.get(&member.node);
         let own_entry = own.and_then(|own| own.members.iter().find(|it| it.node == member.node));
         let entry = own_entry.unwrap_or(member);
-        match entry.cluster_version_max.or(own.map(|_| 1)) {
-            Some(max) => {
+        match entry.program_version.as_deref().zip(entry.cluster_version_max) {
+            Some((release, max)) => {
                 supported.insert(max);
-                let release = entry.program_version.as_deref().unwrap_or("an older release");
                 releases.entry((release, max)).or_default().push(member.node);
             }
             None => unknown.push(member.node),
         }
     }
-    let version = survey.statuses.values().map(|status| status.cluster_version).max();
-    let version = version.unwrap_or(0).max(1);
+    let version = survey.cluster_version().0;
     let runs = releases.iter().map(|((release, max), nodes)| {
         // A build between two releases has the version number of the earlier one.
         match releases.keys().filter(|(other, _)| other == release).count() {
@@ -312,7 +305,7 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
         }
     });
     let runs = runs.collect::<Vec<_>>().join("; ");
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(missing_upgrade(survey));
     if releases.len() > 1 {
         let fix = "Finish the rolling upgrade, or roll it back: see docs/upgrades.md";
         found.push(check.warning(format!("the nodes run different releases: {runs}"), fix));
@@ -321,6 +314,7 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
         let nodes = if unknown.is_empty() { "the members".into() } else { node_names(&unknown) };
         found.push(check.unknown(format!("the release of {nodes} is unknown"), "Start the nodes"));
     } else if let Some(max) = supported.first().filter(|max| **max > version && survey.has_quorum())
+        && !survey.needs_upgrade()
     {
         found.push(check.warning(
             format!("the cluster version is {version}, and all nodes support {max}"),
@@ -332,7 +326,7 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
 
 /// The warnings in a node's status that no other check covers, such as a pause.
 pub fn warnings(status: &ClusterStatus) -> Vec<Finding> {
-    let is_unhealthy = !matches!(status.health(), Health::Healthy | Health::Unspecified);
+    let is_unhealthy = status.health() != Health::Healthy;
     let others = status.warnings.iter().skip(usize::from(is_unhealthy));
     let fix = "See `bessemer cluster status`";
     let others = others.filter(|text| !text.starts_with("log time is "));

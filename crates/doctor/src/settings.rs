@@ -19,7 +19,7 @@ pub fn agreement(survey: &Survey) -> Vec<Finding> {
     if !missing.is_empty() {
         found.push(check.unknown(
             format!("the settings of {} were not compared", node_names(&missing)),
-            "Run the command again when all nodes are up, with a release newer than 0.2.0",
+            "Run the command again when all nodes are up",
         ));
     }
     or_else(found, check.ok("the nodes agree on isolation, egress, push and backup policy"))

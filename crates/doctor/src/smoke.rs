@@ -60,7 +60,7 @@ impl Trial {
         if let Some(other) = task.attempts.iter().find(|attempt| attempt.runner != runner.name) {
             return Some(self.named(CHECK.unknown(
                 format!("not tested: the leader gave its task to {}", other.runner),
-                "Upgrade the nodes: see docs/upgrades.md",
+                "Run the command again, and report a bug if this repeats",
             )));
         }
         let was_returned = task.attempts.iter().any(|attempt| attempt.lost);

@@ -184,11 +184,13 @@ fn clocks() {
     expect(machine::clock_against_own(120_000, 100_000, 112_000), Warning, "8 seconds ahead");
 }
 
+const SERVED: u32 = bessemer_model::ClusterVersion::OLDEST_SERVED.0;
+
 /// One letter per node. `h`: healthy. `d`: down. `f`: healthy, but behind a firewall for this
-/// machine. `p`: partitioned from its peers. `c`: catching up. `s`: stalled. `o`: old and healthy.
+/// machine. `p`: partitioned from its peers. `c`: catching up. `s`: stalled.
 fn survey(nodes: &str) -> Survey {
     let nodes = || (1..).zip(nodes.chars());
-    let has_quorum = 2 * nodes().filter(|(_, it)| "hfos".contains(*it)).count() > nodes().count();
+    let has_quorum = 2 * nodes().filter(|(_, it)| "hfs".contains(*it)).count() > nodes().count();
     let member = |(node, state): (u64, char)| Member {
         node,
         voter: true,
@@ -199,8 +201,8 @@ fn survey(nodes: &str) -> Survey {
             _ => Health::Healthy,
         }
         .into(),
-        program_version: (state != 'o').then(|| "0.2.0".into()),
-        cluster_version_max: Some(if state == 'o' { 1 } else { 2 }),
+        program_version: Some("1.2.3".into()),
+        cluster_version_max: Some(SERVED),
         ..Member::default()
     };
     let mut survey = Survey::default();
@@ -210,14 +212,9 @@ fn survey(nodes: &str) -> Survey {
         let health = if is_led { member((me, state)).health } else { Health::NoLeader.into() };
         let mut status =
             ClusterStatus { me, leader: is_led.then_some(1), applied: 7, ..Default::default() };
-        if state == 'o' {
-            let bare = |it: &Member| Member { node: it.node, voter: true, ..Member::default() };
-            status.members = members.iter().map(bare).collect();
-        } else {
-            status.cluster_version = if nodes().any(|(_, it)| it == 'o') { 1 } else { 2 };
-            (status.health, status.members) = (health, members.clone());
-            status.groups = vec![GroupStatus { health, members, ..GroupStatus::default() }];
-        }
+        status.cluster_version = SERVED;
+        (status.health, status.members) = (health, members.clone());
+        status.groups = vec![GroupStatus { health, members, ..GroupStatus::default() }];
         match state {
             'd' | 'f' => drop(survey.errors.insert(me, "refused".into())),
             _ => drop(survey.statuses.insert(me, status)),
@@ -233,15 +230,10 @@ fn quorums() {
         ("hhh", Fine, "survives 1 failure"),
         ("hff", Fine, "3 of 3"),
         ("hhhhd", Fine, "survives 1 failure"),
-        ("ooo", Fine, "3 of 3"),
-        ("oho", Fine, "3 of 3"),
         ("hhhh", Warning, "4 voters survive no more failures than 3"),
         ("hhd", Warning, "one more failure"),
         ("hhp", Warning, "one more failure"),
-        ("oop", Warning, "one more failure"),
-        ("off", Skipped, "does not report"),
         ("hdd", Failure, "1 of 3 voters responded, and it takes 2"),
-        ("odd", Failure, "no quorum"),
         ("ppp", Failure, "peer port"),
     ] {
         expect(cluster::quorum(&survey(nodes)), status, words);
@@ -262,12 +254,10 @@ fn quorums() {
 fn the_last_member() {
     for (nodes, status, words, is_settled) in [
         ("hhh", Fine, "healthy", true),
-        ("hho", Fine, "healthy", true),
         ("hhf", Skipped, "peers report it healthy", false),
         ("hhc", Warning, "catching up", false),
         ("ddh", Warning, "Leave it running", false),
         ("hhd", Failure, "down or unreachable: refused", true),
-        ("ood", Warning, "does not report whether it is up", false),
         ("hhp", Failure, "no contact with the leader", false),
         ("hhs", Failure, "do not reach it", false),
     ] {
@@ -279,17 +269,38 @@ fn the_last_member() {
 
 #[test]
 fn versions() {
-    expect(cluster::versions(&survey("hhd")), Fine, "0.2.0 on nodes 1, 2, 3; cluster version 2");
-    expect(cluster::versions(&survey("hoo")), Warning, "an older release on nodes 2, 3");
-    expect(cluster::versions(&survey("ood")), Skipped, "release of node 3 is unknown");
-    let mut not_raised = survey("hhh");
-    not_raised.statuses.values_mut().for_each(|status| status.cluster_version = 1);
-    expect(cluster::versions(&not_raised), Warning, "cluster upgrade");
-    for status in not_raised.statuses.values_mut() {
-        status.members[0].cluster_version_max = Some(3);
-    }
-    not_raised.statuses.values_mut().for_each(|status| status.cluster_version = 2);
-    expect(cluster::versions(&not_raised), Warning, "0.2.0 (up to cluster version 3) on node 1");
+    let fine = format!("1.2.3 on nodes 1, 2, 3; cluster version {SERVED}");
+    expect(cluster::versions(&survey("hhd")), Fine, &fine);
+    let changed = |nodes: &str, count: usize, change: fn(&mut Member)| {
+        let mut survey = survey(nodes);
+        for status in survey.statuses.values_mut() {
+            status.members.iter_mut().take(count).for_each(change);
+        }
+        cluster::versions(&survey)
+    };
+    let rolling = changed("hhh", 1, |it| it.program_version = Some("1.3.0".into()));
+    expect(rolling, Warning, "1.2.3 on nodes 2, 3; 1.3.0 on node 1");
+    expect(changed("dhh", 1, |it| it.program_version = None), Skipped, "node 1 is unknown");
+    let raise = |member: &mut Member| member.cluster_version_max = Some(SERVED + 1);
+    expect(changed("hhh", 3, raise), Warning, "cluster upgrade");
+    let between = format!("1.2.3 (up to cluster version {}) on node 1", SERVED + 1);
+    expect(changed("hhh", 1, raise), Warning, &between);
+}
+
+#[test]
+fn a_cluster_below_the_oldest_served_version_fails() {
+    let below = |nodes| {
+        let mut survey = survey(nodes);
+        survey.statuses.values_mut().for_each(|status| status.cluster_version = SERVED - 1);
+        survey
+    };
+    let found = cluster::versions(&below("hhh"));
+    assert_eq!(found.len(), 1);
+    expect(found, Failure, "serve nothing until it is upgraded | Run `bessemer cluster upgrade`");
+    assert!(!below("hdd").needs_upgrade());
+    let mut lagging = survey("hhc");
+    lagging.statuses.get_mut(&3).unwrap().cluster_version = SERVED - 1;
+    assert!(!lagging.needs_upgrade());
 }
 
 #[test]
@@ -482,7 +493,7 @@ fn smoke_tasks() {
     for (trial, status, words) in [
         (trial(Complete, "", Some("a")), Fine, "runner a: ran"),
         (Trial { has_output: false, ..trial(Complete, "", Some("a")) }, Failure, "payload"),
-        (trial(Complete, "", Some("b")), Skipped, "Upgrade"),
+        (trial(Complete, "", Some("b")), Skipped, "gave its task to b"),
         (trial(Error, "No sh. Install it", Some("a")), Failure, "No sh | Install it"),
         (trial(Preparing, "Fetching image x", Some("a")), Skipped, "--smoke-timeout-secs"),
         (trial(Preparing, "No image", Some("a")), Failure, "did not start: No image"),

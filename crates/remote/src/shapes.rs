@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_POOLS_MAX};
+use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
     Architecture, Capabilities, CodeSettings, End, Event, GraceDefaults, Grant, HeldTask, Job,
     JobProblem, Login, LossCause, Offer, Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive,
@@ -155,7 +155,7 @@ pub fn grant_of(Grant { incarnation, lease, egress }: Grant) -> v1::RunnerJoinRe
 
 pub fn grant(joined: v1::RunnerJoinResponse) -> Result<Grant, Unreadable> {
     let v1::RunnerJoinResponse { incarnation, lease_ms, egress, .. } = joined;
-    let lease = if lease_ms == 0 { RUNNER_LEASE } else { Millis(lease_ms) };
+    let lease = Millis(lease_ms);
     Ok(Grant { incarnation, lease, egress: egress.map(egress::plan).transpose()?.map(Arc::new) })
 }
 
@@ -346,7 +346,8 @@ fn task_result(result: v1::AttemptResult) -> Result<TaskResult, Unreadable> {
     })
 }
 
-/// A runner only compares permissions, and one of 0.3.0 reads no other form than `ACTION:PATTERN`.
+/// A runner only compares permissions, to decide which tasks share a process. So all nodes must
+/// write the same form, also during a rolling upgrade.
 fn permission_of(one: &Permission) -> String {
     format!("{}:{}{}", one.action.name(), if one.is_application { r"\@" } else { "" }, one.pattern)
 }

@@ -16,8 +16,6 @@ use crate::backend::{NoPlace, Package};
 use crate::runner::Shared;
 
 const PERIOD: Duration = Duration::from_secs(2);
-/// The period doubles up to this while there is no answer, as with nodes of an older release.
-const PERIOD_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct PlanFollower {
     shared: Arc<Shared>,
@@ -53,20 +51,15 @@ impl PlanFollower {
     /// Runs until it is dropped. Starts in flight end when the backend stops.
     pub async fn run(self: Arc<Self>) {
         let Shared { offer, runtime, backend, dispatcher, .. } = &*self.shared;
-        let mut period = PERIOD;
         loop {
-            runtime.sleep(period).await;
+            runtime.sleep(PERIOD).await;
             if !self.has_lease() {
                 continue;
             }
             let mut versions = backend.warm_versions();
             versions.truncate(WARM_VERSIONS_MAX);
-            match dispatcher.warm_plan(offer.runner.clone(), versions).await {
-                Some(plan) => {
-                    period = PERIOD;
-                    self.follow(plan);
-                }
-                None => period = (period * 2).min(PERIOD_MAX),
+            if let Some(plan) = dispatcher.warm_plan(offer.runner.clone(), versions).await {
+                self.follow(plan);
             }
         }
     }

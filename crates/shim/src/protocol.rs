@@ -19,10 +19,8 @@ pub enum Order {
     Start {
         dir: PathBuf,
         until_ms: u64,
-        #[serde(default)]
         private: Private,
         /// The attempt that an instance is started for.
-        #[serde(default)]
         first: Option<Box<Invocation>>,
     },
     /// To an instance that is ready and idle. A shared attempt may also join others.
@@ -57,36 +55,27 @@ pub struct Spec {
     /// Holds `task`, where it runs, `payload`, and `config` and `headers` if the task has them.
     pub home: PathBuf,
     /// What it sees instead of the machine's own root.
-    #[serde(default)]
     pub root: Option<PathBuf>,
     /// The container in which it is: there its files are at their place, and its environment has what the image
     /// says.
-    #[serde(default)]
     pub container: Option<String>,
     /// The container whose network that shares, for runners.
-    #[serde(default)]
     pub network: Option<String>,
     /// Other workers may have its container when it has ended.
-    #[serde(default)]
     pub reuses: bool,
     /// It begins where its package is, and not where its image wants.
-    #[serde(default = "yes")]
     pub in_package: bool,
     /// Gets what it writes to its outputs.
     pub log: PathBuf,
     /// At least one word.
     pub program: Vec<String>,
     /// If `program` hands a command without shell syntax to `sh`: the words of that command.
-    #[serde(default)]
     pub plain: Option<Vec<String>>,
     /// The home directory that its image names. It becomes `HOME` if the worker can read it.
-    #[serde(default)]
     pub user_home: Option<PathBuf>,
     /// The host directory that receives writes to its container's root. Counts as disk use.
-    #[serde(default)]
     pub writable_layer: Option<PathBuf>,
     /// The schedule that created the task.
-    #[serde(default)]
     pub schedule: Option<String>,
     /// Whether it is also told by flags what the environment says. Source: ironworker-v2.md section 7.
     pub old_flags: bool,
@@ -98,7 +87,6 @@ pub struct Spec {
     /// Between the request to end and the end.
     pub grace_ms: u64,
     /// How long it may continue after `Order::Until`. An instance uses those of its invocations.
-    #[serde(default)]
     pub disconnect_grace_ms: u64,
     /// It goes on when its runner is gone, for as long as it was let run.
     pub lasts: bool,
@@ -114,23 +102,17 @@ pub struct Spec {
     pub disk_bytes: u64,
     /// Variables that name a file in `home`, as variable and file name. `env` and the image take
     /// precedence.
-    #[serde(default)]
     pub env_files: Vec<(String, String)>,
     /// If set, the worker runs isolated or not at all.
-    #[serde(default)]
     pub isolation: Option<Isolation>,
     /// If set, the worker has a `/tmp` of its own or does not run.
-    #[serde(default)]
     pub private_tmp: bool,
     /// If set, `task`, `attempt` and `timeout_ms` come with each invocation instead.
-    #[serde(default)]
     pub warm: Option<Warm>,
     /// For `bessemer worker`: the application's directory. The process starts there, and inherits
     /// the environment, the limits and the umask of its guard.
-    #[serde(default)]
     pub application: Option<PathBuf>,
     /// Its package.
-    #[serde(default)]
     pub layers: Layers,
 }
 
@@ -177,19 +159,12 @@ pub struct Isolation {
     pub hidden: Vec<PathBuf>,
 }
 
-/// Of guards that know of no images.
-fn yes() -> bool {
-    true
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Said {
     /// It has met the first process of its container, which may be moved to its place now.
     Met,
     /// The first message of an init that a preloaded application has forked.
     Forked(Forked),
-    /// A guard of 0.3.0, which a runner may adopt, sends this instead of `RunsFrom`.
-    Started,
     /// The `boot_time` just before the worker was spawned, and again before an instance's first
     /// event. The two can arrive in either order.
     RunsFrom(Duration),

@@ -65,10 +65,10 @@ pub fn refused(error: &Error) -> anyhow::Error {
                 format!("cannot connect to the cluster: {}", error.detail),
             );
         }
-        // Release 0.3.0 says this to every project token.
+        // A node that predates workers sends this to every project token.
         "Forbidden" if error.detail == "This operation requires a runner token" => {
-            let why = "workers need cluster version 4, and this node runs an older release. \
-                       Upgrade every node, then run `bessemer cluster upgrade`";
+            let why = "this node is too old for workers. Upgrade every node, then run \
+                       `bessemer cluster upgrade`";
             return ended(Exit::Failure, why);
         }
         "Forbidden" => Exit::Forbidden,

@@ -69,8 +69,8 @@ pub async fn describe(
         }
         Some(End::Exited(status)) if status.success() && must_stay => {
             let why = format!(
-                "--preload needs version 0.5 or later of the Python SDK. Upgrade the package \
-                 bessemer for {program}, or remove --preload"
+                "the Python SDK is too old for --preload. Upgrade the package bessemer for \
+                 {program}, or remove --preload"
             );
             return Err(ended(Exit::Usage, why));
         }

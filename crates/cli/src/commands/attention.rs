@@ -3,9 +3,7 @@
 use bessemer_connection::access::Access;
 use bessemer_connection::exit::{Exit, ended, has_code};
 use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{
-    AttentionKind, GetProjectRequest, ListAttentionRequest, ListCodeStatsRequest,
-};
+use bessemer_wire_core::v1::{AttentionKind, GetProjectRequest, ListAttentionRequest};
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use crate::cli::examples;
@@ -13,7 +11,7 @@ use crate::cli::examples;
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples(&["attention", "attention --project shop --json"]))]
 pub struct AttentionArgs {
-    /// Exit with 1 if anything needs attention. From cluster version 4, `tasks_failing` is ignored.
+    /// Exit with 1 if anything needs attention. `tasks_failing` is ignored.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -46,10 +44,7 @@ pub async fn run(AttentionArgs { check, access }: AttentionArgs) -> anyhow::Resu
         eprintln!("this scoped token sees only part of the project; the whole list needs `read:*`");
     }
     if check && !found.items.is_empty() {
-        // Like `tasks_failed`, the statistics of the last hour need cluster version 4.
-        let is_ignored = found.items.iter().all(|item| item.kind() == AttentionKind::TasksFailing)
-            && session.call(ListCodeStatsRequest::default()).await.is_ok();
-        if !is_ignored {
+        if found.items.iter().any(|item| item.kind() != AttentionKind::TasksFailing) {
             return Err(ended(Exit::Failure, "the project needs attention"));
         }
         eprintln!("--check ignores tasks_failing, which also counts tries that were retried");

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bessemer_connection::access::{Access, Target};
 use bessemer_connection::exit::{Exit, code_of, ended, has_code};
 use bessemer_connection::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
+use bessemer_model::ClusterVersion;
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -249,19 +250,21 @@ async fn status(session: &mut Session, json: bool) -> anyhow::Result<()> {
     for warning in warnings {
         eprintln!("warning: {warning}");
     }
+    let version = ClusterVersion(status.cluster_version);
+    if !version.is_served() {
+        eprintln!(
+            "warning: the cluster is at version {version}, where nodes of this release serve \
+             nothing until you run `bessemer cluster upgrade`"
+        );
+    }
     Ok(())
 }
 
 fn is_healthy(status: &ClusterStatus) -> bool {
-    match status.health() {
-        // Older nodes do not report their health.
-        Health::Unspecified => status.leader.is_some(),
-        health => health == Health::Healthy,
-    }
+    status.health() == Health::Healthy
 }
 
 fn status_text(status: &ClusterStatus) -> String {
-    let is_reported = status.health() != Health::Unspecified;
     let lines = [
         row!["me", status.me],
         row!["leader", or_dash(status.leader)],
@@ -271,9 +274,9 @@ fn status_text(status: &ClusterStatus) -> String {
         row!["chain", status.chain],
         row!["log_time_ms", status.log_time_ms],
         row!["disk_low", status.disk_low],
-        row!["health", dash_if_empty(status.health().word())],
-        row!["cluster_version", or_dash(is_reported.then_some(status.cluster_version))],
-        row!["log_time_offset_ms", or_dash(is_reported.then_some(status.log_time_offset_ms))],
+        row!["health", status.health().word()],
+        row!["cluster_version", status.cluster_version],
+        row!["log_time_offset_ms", status.log_time_offset_ms],
         row!["tasks_paused", status.tasks_paused],
         row!["pushes_paused", status.pushes_paused],
     ];

@@ -311,7 +311,7 @@ async fn delete(
     code: String,
     json: bool,
 ) -> anyhow::Result<()> {
-    // Deleting must also work on an older node, and with a token that may not read.
+    // Deleting must also work with a token that may not read.
     let request = ListCodeDependentsRequest { code: code.clone(), ..Default::default() };
     let listed = session.call(request).await;
     if let Ok(all) = &listed {

@@ -275,7 +275,6 @@ impl Search {
         while left > 0 {
             request.per_page = left.min(PER_PAGE_MAX);
             let page = self.session.call(request.clone()).await?;
-            anyhow::ensure!(page.examined.is_some(), "this node cannot search tasks; upgrade it");
             for task in page.tasks {
                 left = left.saturating_sub(1);
                 let found = Match::by_id("task", &task.code, &task.id, task.state().word());

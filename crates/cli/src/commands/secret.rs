@@ -73,10 +73,9 @@ pub async fn run(command: SecretCommand, access: &Access) -> anyhow::Result<()> 
             check_secret_name(&secret).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let mut session = target.session()?;
             let request = PutSecretRequest { secret, value: read_value()?, ..Default::default() };
-            // Not taken from the response, because a node of 0.2.0 returns none.
-            let warnings = secret_value::warnings(&request.value);
-            show(json, &session.call(request).await?, "stored");
-            warnings.iter().for_each(|warning| warn(warning));
+            let stored = session.call(request).await?;
+            show(json, &stored, "stored");
+            stored.warnings.iter().for_each(|warning| warn(warning));
         }
         SecretCommand::List => {
             let all = target.session()?.call(ListSecretsRequest::default()).await?;
@@ -133,9 +132,9 @@ async fn set_from_file(
             continue;
         }
         env_file::warn_if_ambiguous(&parsed, &name);
-        let warnings = secret_value::warnings(&value);
         let request = PutSecretRequest { secret: name.clone(), value, ..Default::default() };
-        session.call(request).await.with_context(|| format!("cannot store {name}"))?;
+        let warnings =
+            session.call(request).await.with_context(|| format!("cannot store {name}"))?.warnings;
         if !json {
             print(format!("stored {name}"));
         }

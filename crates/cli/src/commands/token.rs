@@ -149,8 +149,12 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
 
 /// What a worker needs to register any application and to run it.
 pub fn worker_permissions() -> Vec<Permission> {
-    let actions = ScopedAction::ALL.into_iter().filter(|action| !action.needs_version_5());
-    actions.map(Permission::all).collect()
+    let omitted = [ScopedAction::Erase, ScopedAction::Limit];
+    ScopedAction::ALL
+        .into_iter()
+        .filter(|action| !omitted.contains(action))
+        .map(Permission::all)
+        .collect()
 }
 
 /// Parses `--allow`. A list or a stray space would be a valid pattern, but never the intended one.

@@ -288,7 +288,6 @@ impl Worker {
             Some(Said::Draining) => self.is_draining = true,
             Some(Said::Rests) => self.rests = true,
             Some(Said::Hint(hint)) => self.hint = Some(hint),
-            Some(Said::Started) => {}
             Some(Said::RunsFrom(at)) => {
                 // In this order, a delay between the two readings cannot shorten the run.
                 let startup = startup(self.since.elapsed(), boot_time(), at);

@@ -19,11 +19,9 @@ pub struct Warm {
     pub start_ms_max: u64,
     pub result_bytes_max: usize,
     /// Above 1, as `AWS_LAMBDA_MAX_CONCURRENCY`: several requests may wait for an event.
-    #[serde(default)]
     pub concurrency: u32,
     /// It is a command that `bessemer worker` supervises, which owns its process. It announces its
     /// functions, and all its attempts are shared ones, so that frames can interrupt them.
-    #[serde(default)]
     pub is_command: bool,
 }
 
@@ -58,7 +56,6 @@ pub struct Invocation {
     /// As `Order::Until`.
     pub until_ms: u64,
     /// As in `Spec`.
-    #[serde(default)]
     pub disconnect_grace_ms: u64,
     /// Text is JSON.
     pub event: Body,
@@ -67,15 +64,12 @@ pub struct Invocation {
     /// The `custom` map of the client context.
     pub context: BTreeMap<String, String>,
     /// The names in `context` that belong to the function, not to the attempt.
-    #[serde(default)]
     pub exported: Vec<String>,
     /// Masked in the log; empty for none.
     pub token: String,
     /// Other values of `context` that are masked.
-    #[serde(default)]
     pub secrets: Vec<String>,
     /// Above 1, the attempt is shared: others may run beside it, all with the same `secrets`.
-    #[serde(default)]
     pub concurrency: u32,
 }
 

@@ -11,7 +11,7 @@ use bessemer_connection::session::Session;
 use bessemer_connection::terminal::{escaped, warn};
 use bessemer_deploy::app::{Id, Kind, Spec};
 use bessemer_deploy::apply::Applier;
-use bessemer_deploy::live::Live;
+use bessemer_deploy::live::{Live, applications};
 use bessemer_deploy::lock::Lock;
 use bessemer_deploy::plan::{CELERY_HANDLER, Plan, Step};
 use bessemer_wire_core::v1;
@@ -41,13 +41,11 @@ struct Planned {
     plan: Plan,
     /// Whether this version of the application was registered before.
     is_known: bool,
-    cluster_version: u32,
 }
 
 impl Registration {
     /// Waits for the cluster and the application's lock without a limit. Reports to standard error.
     pub async fn register(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        bessemer_deploy::app::adapt_to_version_4(&mut self.app, session).await;
         let mut has_waited = false;
         loop {
             let started = Instant::now();
@@ -69,7 +67,7 @@ impl Registration {
     }
 
     async fn attempt(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let Planned { mut plan, is_known, .. } = self.plan(session).await?;
+        let Planned { mut plan, is_known } = self.plan(session).await?;
         if !is_known || !plan.is_empty() {
             let lock = Lock::take(session.clone(), &self.app, Duration::ZERO).await?;
             let result = tokio::select! {
@@ -95,13 +93,10 @@ impl Registration {
     }
 
     async fn apply(&self, mut session: Session, mut lock: Lock) -> anyhow::Result<Plan> {
-        let Planned { plan, cluster_version, .. } = self.plan(&mut session).await?;
-        // Nodes of 0.4.0 refuse a report that names a version, and they can be members until
-        // cluster version 5, before which the name is not recorded anyway.
-        let version = if cluster_version < 5 { "" } else { self.version.id.name() };
+        let plan = self.plan(&mut session).await?.plan;
         let mut applier =
             Applier::new(session, lock.clone(), &self.app, self.version.git_commit.to_string());
-        applier.worker_version = Some(version.to_owned());
+        applier.worker_version = Some(self.version.id.name().to_owned());
         applier.run(&plan, |step| eprintln!("{}", escaped(&step.line()))).await?;
         lock.record_registration(self.digest.clone()).await?;
         Ok(plan)
@@ -125,9 +120,8 @@ impl Registration {
 
     async fn plan(&self, session: &mut Session) -> anyhow::Result<Planned> {
         // Before the resources, which then include all that this registration wrote.
-        let v1::ListApplicationsResponse { applications, cluster_version, .. } =
-            session.call(v1::ListApplicationsRequest::default()).await?;
-        let is_known = applications
+        let is_known = applications(session)
+            .await?
             .iter()
             .any(|it| it.name == self.app.name && it.registrations.contains(&self.digest));
         let live = self.read_live(session).await?;
@@ -137,7 +131,7 @@ impl Registration {
         }
         let switches = live.environment.as_ref().is_some_and(|it| *it != self.app.environment);
         if self.applies || switches || !is_known {
-            return Ok(Planned { plan: planned?, is_known, cluster_version });
+            return Ok(Planned { plan: planned?, is_known });
         }
         let is_missing = |id: &Id| {
             let found = live.resources.get(id);
@@ -162,7 +156,7 @@ impl Registration {
                 differences.join("; ")
             ));
         }
-        Ok(Planned { plan, is_known, cluster_version })
+        Ok(Planned { plan, is_known })
     }
 
     /// A token that may only work is enough if all functions are registered.

@@ -262,7 +262,10 @@ async fn membership(config: &NodeConfig) -> Vec<Finding> {
     let survey = Survey { statuses: [(status.me, status)].into(), ..Survey::default() };
     let clock = checks.into_iter().flat_map(|it| it.findings).find(|it| it.check == Check::CLOCK.0);
     let clock = clock.unwrap_or_else(|| Check::CLOCK.unknown("the node did not report it", fix));
-    vec![cluster::own_quorum(&survey), clock]
+    [cluster::own_quorum(&survey), clock]
+        .into_iter()
+        .chain(cluster::missing_upgrade(&survey))
+        .collect()
 }
 
 /// With the node itself, as the bearer of its admin token.

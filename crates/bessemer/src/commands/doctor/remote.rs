@@ -34,8 +34,6 @@ const SETTLE_TIME: Duration = Duration::from_secs(4);
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);
 const MEMBERS_MAX: usize = 64;
 
-const UPGRADE: &str = "Upgrade it: see docs/upgrades.md";
-
 /// Sends a request once.
 pub async fn ask<O: Routed<Response: Object>>(
     session: &Session,
@@ -45,11 +43,6 @@ pub async fn ask<O: Routed<Response: Object>>(
     let mut session = session.clone().without_retries();
     let late = || ended(Exit::Unreachable, format!("no response within {} s", limit.as_secs()));
     timeout(limit, session.call(request)).await.unwrap_or_else(|_| Err(late()))
-}
-
-/// Whether the node predates the operation.
-fn is_too_old(error: &anyhow::Error) -> bool {
-    has_code(error, "RouteMissing") || has_code(error, "MethodNotAllowed")
 }
 
 fn reason(error: &anyhow::Error) -> String {
@@ -149,6 +142,9 @@ pub async fn examine(target: &Target, smoke: Option<Duration>) -> anyhow::Result
     }
     // Before the nodes' checks, which then see the images that it pulled.
     match smoke.zip(survey.reference()) {
+        Some(_) if survey.needs_upgrade() => {
+            report.add(Scope::Cluster, Check::OF_SMOKE.map(needs_upgrade))
+        }
         Some((wait, status)) if survey.has_quorum() => {
             let found = super::smoke::run(nodes.healthy_session(), status, wait).await?;
             report.add(Scope::Cluster, found);
@@ -228,7 +224,9 @@ async fn node_checks(node: u64, session: Option<&Session>) -> Vec<Finding> {
     let checks = match ask(session, CheckNodeRequest {}, CHECKS_TIMEOUT).await {
         Ok(checks) if checks.node == node => checks,
         Ok(_) => return skipped("only a load balancer leads to it", locally),
-        Err(error) if is_too_old(&error) => return skipped("it runs an older release", UPGRADE),
+        Err(error) if has_code(&error, "UpgradeRequired") => {
+            return vec![needs_upgrade(Check::NODE)];
+        }
         Err(error) => return skipped(&reason(&error), locally),
     };
     let mut findings = checks.findings;
@@ -257,9 +255,6 @@ async fn backup(sessions: Vec<&Session>, survey: &Survey) -> Vec<Finding> {
 async fn egress(session: &Session, survey: &Survey) -> Vec<Finding> {
     if !survey.has_quorum() {
         return vec![needs_quorum(Check::EGRESS)];
-    }
-    if survey.statuses.values().all(|status| status.cluster_version < 2) {
-        return vec![Check::EGRESS.unused("egress needs cluster version 2")];
     }
     let deadline = Instant::now() + CHECKS_TIMEOUT;
     let list = match ask(session, ListEgressRequest::default(), CHECKS_TIMEOUT).await {
@@ -309,11 +304,16 @@ fn needs_quorum(check: Check) -> Finding {
     check.unknown("cannot be checked without a quorum", "Restore the quorum")
 }
 
+fn needs_upgrade(check: Check) -> Finding {
+    check.unknown(
+        "cannot be checked until the cluster is upgraded",
+        "Run `bessemer cluster upgrade`",
+    )
+}
+
 fn not_read(check: Check, error: &anyhow::Error) -> Finding {
-    match is_too_old(error) {
-        true => {
-            check.unknown("the nodes run an older release", "Upgrade them: see docs/upgrades.md")
-        }
+    match has_code(error, "UpgradeRequired") {
+        true => needs_upgrade(check),
         false => check.unknown(reason(error), "Run the command again"),
     }
 }

@@ -9,10 +9,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_connection::access::{Access, Target};
-use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::session::Session;
 use bessemer_connection::terminal::{escaped, escaped_json, warn};
-use bessemer_deploy::app::{App, Id, Kind, Spec, adapt_to_version_4};
+use bessemer_deploy::app::{App, Id, Kind, Spec};
 use bessemer_deploy::apply::{self, Applier};
 use bessemer_deploy::document::Node;
 use bessemer_deploy::live::Live;
@@ -122,12 +121,8 @@ pub fn sources(args: &DeployArgs) -> anyhow::Result<Vec<build::Source>> {
 pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed> {
     let (manifest, target) = (args.manifest()?, access.target()?);
     let mut session = target.session()?;
-    let mut app = App::build(&manifest, &args.manifest_path(), args.environment())?;
+    let app = App::build(&manifest, &args.manifest_path(), args.environment())?;
     let live = Live::read(&mut session, &app, args.prune).await?;
-    if live.history.is_none() {
-        adapt_to_version_3(&mut app, args)?;
-    }
-    adapt_to_version_4(&mut app, &mut session).await;
     let mut moved = 0;
     let mut plan = Plan::new(&app, &live, args.options())?;
     let notifications = NotificationPlan::read(&mut session, &manifest, args.prune).await?;
@@ -182,30 +177,6 @@ fn new_revisions(plan: &Plan) -> BTreeMap<&str, bool> {
         }
     }
     all
-}
-
-/// Neither `revision = "latest"`, which `init` writes, nor the architecture of native dependencies
-/// may keep an application from being deployed.
-fn adapt_to_version_3(app: &mut App, args: &DeployArgs) -> anyhow::Result<()> {
-    if args.move_waiting {
-        let why = "--move-waiting needs cluster version 4; finalize the upgrade, or omit it";
-        return Err(ended(Exit::Failure, why));
-    }
-    let mut is_changed = false;
-    for resource in app.resources.values_mut() {
-        if let Spec::Code(code) = &mut resource.spec
-            && let Some(settings) = &mut code.settings
-        {
-            is_changed |= std::mem::take(&mut settings.revision_policy) != 0;
-            settings.architecture.clear();
-        }
-    }
-    if is_changed {
-        warn(
-            "revision = \"latest\" needs cluster version 4; until then, tasks keep their revision",
-        );
-    }
-    Ok(())
 }
 
 /// Plans again, since another deploy may have run meanwhile, and applies that plan. Also returns

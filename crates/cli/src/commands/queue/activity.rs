@@ -31,7 +31,7 @@ pub async fn history(session: &mut Session, args: HistoryArgs, json: bool) -> an
     show(json, &history, summary(&history, windows));
     if !json && history.recorded_since_ms.is_some() {
         let since = moment(history.recorded_since_ms);
-        eprintln!("counted only since the upgrade to cluster version 3 at {since}");
+        eprintln!("counted only since the cluster was upgraded at {since}");
     }
     Ok(())
 }

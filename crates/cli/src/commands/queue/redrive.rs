@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use bessemer_connection::exit::{Exit, code_of, ended, has_code};
+use bessemer_connection::exit::{Exit, code_of, ended};
 use bessemer_connection::session::Session;
 use bessemer_connection::terminal::{escaped, escaped_json};
 use bessemer_model::MessageRef;
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
-    ListMovesRequest, MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
+    MessageIds, RedriveRequest, RedriveResponse, RedriveResult, StartMoveRequest,
 };
 use serde::Serialize;
 
@@ -98,15 +98,6 @@ pub(super) async fn run(
         let request = StartMoveRequest { queue, source, to, rate_per_s, ..Default::default() };
         return super::moves::start(session, request, json).await;
     }
-    if source.is_some() {
-        // Fails on a node of 0.2.0, which would ignore `source` and move every message.
-        let probe = ListMovesRequest { queue: queue.clone(), ..Default::default() };
-        if let Err(error) = session.call(probe).await
-            && !has_code(&error, "Forbidden")
-        {
-            return Err(error);
-        }
-    }
     let mut summary = Summary { dry_run: args.dry_run, ..Summary::default() };
     let mut progress = Progress::new();
     let result = all_pages(session, args, &mut summary, &mut progress).await;
@@ -150,10 +141,6 @@ async fn all_pages(
             progress.report(summary.seen(), ids.len() as u64);
         }
         return Ok(());
-    }
-    if request.source.is_some() {
-        // The first page. A node of 0.2.0 refuses it, if the client fails over to one.
-        request.cursor = "s".into();
     }
     let mut total = None;
     loop {

@@ -8,7 +8,6 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
 use bessemer_connection::access::Target;
-use bessemer_connection::exit::{Exit, code_of, has_code};
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
 use bessemer_model::work::failure;
@@ -18,9 +17,7 @@ use bessemer_wire_core::v1::{
     GetTaskRequest, ListTasksRequest, RetryTaskRequest, Task, TaskState,
 };
 
-use super::search::{
-    Content, EndTimes, Filters, hint_missing_code, last_try, matching, require_filters,
-};
+use super::search::{Content, EndTimes, Filters, hint_missing_code, last_try};
 use crate::commands::output::{moment, print, show};
 
 /// Tasks per request, and so per audit record.
@@ -145,8 +142,7 @@ pub async fn retry_failed(
     };
     let (paging, mut groups) = (Paging::ALL, BTreeSet::new());
     let found = paging.fetch(async |previous, per_page| {
-        let page =
-            matching(session, ListTasksRequest { previous, per_page, ..request.clone() }).await?;
+        let page = session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
         let wanted = page.tasks.into_iter().filter(&wanted);
         let wanted = wanted.inspect(|task| groups.extend(task.group.clone()));
         Ok(Page { entries: wanted.map(|task| task.id).collect(), next: page.next })
@@ -322,34 +318,20 @@ impl Bulk {
     async fn send(
         &self,
         session: &mut Session,
-        mut tasks: Vec<String>,
+        tasks: Vec<String>,
     ) -> anyhow::Result<BulkTasksResponse> {
-        let (pool, keep_due, fresh) = match *self {
-            Bulk::Retry { ref pool, keep_due, fresh } => (pool.clone(), keep_due, fresh),
+        match *self {
+            Bulk::Retry { ref pool, keep_due, fresh } => {
+                let pool = pool.clone();
+                let request =
+                    BulkRetryTasksRequest { tasks, pool, keep_due, fresh, ..Default::default() };
+                session.call(request).await
+            }
             Bulk::Cancel { keep_running } => {
                 let request = BulkCancelTasksRequest { tasks, keep_running, ..Default::default() };
-                return session.call(request).await;
+                session.call(request).await
             }
-        };
-        let all = BulkRetryTasksRequest {
-            tasks: tasks.clone(),
-            pool: pool.clone(),
-            keep_due,
-            fresh,
-            ..Default::default()
-        };
-        match session.call(all).await {
-            // A node of release 0.2.0 retries only single tasks.
-            Err(error) if has_code(&error, "RouteMissing") => {}
-            response => return response,
         }
-        let first =
-            RetryTaskRequest { task: tasks.remove(0), pool, keep_due, fresh, ..Default::default() };
-        let changed = match session.call(first).await {
-            Err(error) if code_of(&error) == Exit::NotFound => 0,
-            response => u32::from(!response?.existed),
-        };
-        Ok(BulkTasksResponse { changed, skipped: 1 - changed, remaining: tasks, early: 0 })
     }
 }
 
@@ -371,7 +353,7 @@ async fn hint_redrive(
     request: ListTasksRequest,
     is_wanted: impl Fn(&Task) -> bool,
 ) {
-    let page = matching(session, ListTasksRequest { not_retried: false, ..request }).await;
+    let page = session.call(ListTasksRequest { not_retried: false, ..request }).await;
     let is_hidden = |task: &Task| task.message_id.is_some() && is_wanted(task);
     if page.is_ok_and(|page| page.tasks.iter().any(is_hidden)) {
         eprintln!(
@@ -402,11 +384,10 @@ pub(super) async fn all_matches(
     session: &mut Session,
     request: ListTasksRequest,
 ) -> anyhow::Result<Matches> {
-    require_filters(session, &request).await?;
     let (paging, mut not_due, mut groups) = (Paging::ALL, 0, BTreeSet::new());
     let found = paging.fetch(async |previous, per_page| {
         let request = ListTasksRequest { previous, per_page, ..request.clone() };
-        let page = matching(session, request).await?;
+        let page = session.call(request).await?;
         not_due += page.tasks.iter().filter(|task| is_not_due(task)).count();
         groups.extend(page.tasks.iter().filter_map(|task| task.group.clone()));
         Ok(Page { entries: page.tasks.into_iter().map(|task| task.id).collect(), next: page.next })

@@ -161,20 +161,6 @@ impl Filters {
     }
 }
 
-/// A node of an older release ignores the filters that it does not know, and would return tasks
-/// that do not match. It also lacks ListTaskFailures.
-pub(super) async fn require_filters(
-    session: &mut Session,
-    request: &ListTasksRequest,
-) -> anyhow::Result<()> {
-    if request.not_retried || !request.cause.is_empty() || !request.schedule.is_empty() {
-        let code = request.code.clone();
-        let nothing = ListTaskFailuresRequest { code, previous: "0".into(), ..Default::default() };
-        session.call(nothing).await?;
-    }
-    Ok(())
-}
-
 /// For a `--code` that selected nothing. It is no error, because tasks outlive their code package.
 pub(super) async fn hint_missing_code(session: &mut Session, code: &str) {
     if code.is_empty() {
@@ -186,32 +172,11 @@ pub(super) async fn hint_missing_code(session: &mut Session, code: &str) {
     }
 }
 
-fn has_end_times(request: &ListTasksRequest) -> bool {
-    request.ended_from_ms.or(request.ended_to_ms).is_some()
-}
-
-/// One response. Each is checked for ignored filters: during an upgrade any node may send it.
-pub(super) async fn matching(
-    session: &mut Session,
-    request: ListTasksRequest,
-) -> anyhow::Result<ListTasksResponse> {
-    let is_counted = request.preview || !request.search.is_empty() || has_end_times(&request);
-    let (key, version) = (request.key.clone(), request.version.clone());
-    let mut found = session.call(request).await?;
-    if is_counted && found.examined.is_none() {
-        let flags = "--search, --preview, --ended-since and --ended-until";
-        return Err(ended(Exit::Failure, format!("the node is too old for {flags}; upgrade it")));
-    }
-    found.tasks.retain(|task| key.is_empty() || task.key == key);
-    found.tasks.retain(|task| version.is_empty() || task.version == version);
-    Ok(found)
-}
-
 /// The next `per_page` matches after `previous`, however many tasks lie between them.
 async fn fill(session: &mut Session, mut request: ListTasksRequest) -> anyhow::Result<Page<Task>> {
     let mut entries = Vec::new();
     loop {
-        let found = matching(session, request.clone()).await?;
+        let found = session.call(request.clone()).await?;
         request.per_page = request.per_page.saturating_sub(found.tasks.len() as u32);
         entries.extend(found.tasks);
         match found.next {
@@ -225,7 +190,6 @@ pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::
     let request = args.filters.request(args.state, args.cause);
     let mut request = args.content.narrow(args.end_times.narrow(request));
     (request.not_retried, request.preview) = (args.not_retried, args.preview);
-    require_filters(session, &request).await?;
     let page = args.paging.fetch(async |previous, per_page| {
         fill(session, ListTasksRequest { previous, per_page, ..request.clone() }).await
     });
@@ -263,10 +227,6 @@ fn content_of(task: &Task) -> String {
 
 pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> anyhow::Result<()> {
     let filters = args.end_times.narrow(args.filters.request(Vec::new(), None));
-    if has_end_times(&filters) {
-        // Only a list shows whether the node knows these filters.
-        matching(session, ListTasksRequest { examine_max: 1, ..filters.clone() }).await?;
-    }
     let ListTasksRequest { code, label, pool, schedule, from_ms, version, .. } = filters;
     let mut request = ListTaskFailuresRequest {
         code,

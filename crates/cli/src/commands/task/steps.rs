@@ -1,6 +1,6 @@
 //! `bessemer task steps` and `signal`, and how other task commands show a journal or a wait.
 
-use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -59,11 +59,7 @@ pub async fn list(session: &mut Session, task: String, json: bool) -> anyhow::Re
 
 /// The latest steps as a paragraph to append; empty if there are none.
 pub async fn explained(session: &mut Session, task: String) -> anyhow::Result<String> {
-    let steps = match journal(session, task.clone(), true).await {
-        // An older node or cluster has no steps.
-        Err(e) if has_code(&e, "RouteMissing") || has_code(&e, "UpgradeRequired") => Vec::new(),
-        found => found?.steps,
-    };
+    let steps = journal(session, task.clone(), true).await?.steps;
     let omitted = steps.len().saturating_sub(EXPLAINED_MAX);
     let table = as_table(&steps[omitted..]);
     Ok(match omitted {
