@@ -6,9 +6,8 @@
 import json
 import re
 
-import grpc
-
 import data_sample
+import grpc
 from testkit import ADMIN_TOKEN, ClusterTest, Failed, bessemer, binary, execute, wait_until
 from testkit.beanstalkd import Connection
 from testkit.cluster import Cluster
@@ -119,7 +118,8 @@ class UnservedVersions(ClusterTest):
     def test_dev_upgrades_to_the_newest_version(self):
         self.create_nodes(1)
         dev = Cluster(binary(), self.directory / "dev", nodes=1)
-        dev.extra_arguments = ["--restore", str(data_sample.TESTS / "compat/backup-1/sample.backup")]
+        backup = data_sample.TESTS / "compat/backup-1/sample.backup"
+        dev.extra_arguments = ["--restore", str(backup)]
         self.addCleanup(dev.stop)
         dev.start()
         status = bessemer("cluster", "status", "--dir", dev.directory, "--json")
