@@ -17,7 +17,7 @@ class OldCluster(ActionTest):
         sample = data_sample.TESTS / "compat/format-1/data.tar.gz"
         execute("tar", "-xzf", sample, "-C", node.directory)
         node.start()
-        wait_until("the node is ready", 60, node.is_ready)
+        wait_until("the node awaits its upgrade", 60, node.awaits_upgrade)
         self.other_origins = (f"{node.url}/",)
         page = self.new_page()
         page.goto(f"{node.url}/ui/#token={ADMIN_TOKEN}")
@@ -28,3 +28,4 @@ class OldCluster(ActionTest):
             expect(command).to_be_visible()
         page.goto(f"{node.url}/ui/cluster")
         expect(self.stat("Cluster version")).to_have_text("1")
+        expect(command).to_be_visible()

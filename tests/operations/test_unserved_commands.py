@@ -23,14 +23,14 @@ class UnservedCommands(ClusterTest):
         data_sample.set_keys(node, record["encryption_key"])
         execute("tar", "-xzf", sample / "data.tar.gz", "-C", node.directory)
         node.start()
-        wait_until("the node is ready", 60, node.is_ready)
+        wait_until("the node awaits its upgrade", 60, node.awaits_upgrade)
         manifest = self.directory / "bessemer.app.toml"
         manifest.write_text(MANIFEST)
         deploy = "deploy", "--project", "active", "--file", manifest
 
         status = self.cli("cluster", "status", status=0)
         self.assertRegex(status.stdout, r"cluster_version +4\n")
-        self.assertIn(f"serve nothing until you run {UPGRADE}", status.stderr)
+        self.assertIn(f"only from version 5. Run {UPGRADE}", status.stderr)
         for flags in [], ["--smoke"], ["--config", str(node.write_config())]:
             [failure] = [it for it in self.failures(*flags) if it["check"] == "versions"]
             self.assertIn("serve nothing", failure["message"])

@@ -5,6 +5,7 @@
 
 import json
 import re
+import shutil
 
 import data_sample
 import grpc
@@ -38,7 +39,7 @@ class UnservedVersions(ClusterTest):
 
     def start(self):
         self.node.start()
-        wait_until("the node is ready", 60, self.node.is_ready)
+        wait_until("the node awaits its upgrade", 60, self.node.awaits_upgrade)
 
     def check_config(self, status):
         return bessemer("config", "check", "--config", self.node.write_config(), status=status)
@@ -49,6 +50,7 @@ class UnservedVersions(ClusterTest):
         self.node.config |= {"beanstalkd_listen": tube_address, "beanstalkd_project": "active"}
         self.start()
 
+        self.assertFalse(self.node.is_ready())
         paths = self.node.call("GET", "/v1/openapi.json").body["paths"]
         routes = {f"{method.upper()} {path}" for path in paths for method in paths[path]}
         self.assertLess(ANY_VERSION, routes)
@@ -80,7 +82,7 @@ class UnservedVersions(ClusterTest):
         wait_until("the log names the command", 30, lambda: "cluster upgrade" in self.node.log())
 
         self.cli("cluster", "upgrade", status=0)
-        self.ok(self.node.call("GET", "/v1/projects"))
+        self.wait_ready()
         wait_until("the runner joins", 30, lambda: "runner joined the cluster" in self.node.log())
 
     def test_config_check_fails_on_each_unserved_sample_and_changes_nothing(self):
@@ -106,6 +108,20 @@ class UnservedVersions(ClusterTest):
         self.node.kill()
         self.assertNotIn("not checked", self.check_config(0).stderr)
 
+    def test_doctor_fails_on_the_data_of_a_stopped_node(self):
+        self.unpack(4)
+        report = bessemer("doctor", "--config", self.node.write_config(), status=1)
+        self.assertIn("is at cluster version 4,", " ".join(report.stdout.split()))
+
+    def test_a_printed_configuration_with_a_token_file_passes_the_check(self):
+        [self.node] = self.create_nodes(1)
+        token, printed = self.directory / "admin.token", self.directory / "printed.toml"
+        token.write_text(self.node.config.pop("admin_token"))
+        self.node.config["admin_token_file"] = str(token)
+        printed.write_text(bessemer("config", "print", "--config", self.node.write_config()).stdout)
+        self.assertNotIn(ADMIN_TOKEN, printed.read_text())
+        bessemer("config", "check", "--config", printed)
+
     def test_a_recovery_serves_without_an_upgrade(self):
         self.unpack(1)
         config = self.node.write_config()
@@ -124,3 +140,18 @@ class UnservedVersions(ClusterTest):
         dev.start()
         status = bessemer("cluster", "status", "--dir", dev.directory, "--json")
         self.assertEqual(json.loads(status.stdout)["cluster_version"], data_sample.NEWEST_VERSION)
+        log = (dev.directory / "supervisor.log").read_text()
+        self.assertIn("raised the cluster version", log)
+
+    def test_dev_resumes_a_directory_below_the_oldest_served_version(self):
+        self.create_nodes(1)
+        dev = Cluster(binary(), self.directory / "dev", nodes=1)
+        self.addCleanup(dev.stop)
+        dev.start().stop()
+        shutil.rmtree(dev.directory / "node-1/data")
+        sample = data_sample.TESTS / "compat/format-1/data.tar.gz"
+        execute("tar", "-xzf", sample, "-C", dev.directory / "node-1")
+        plan = dev.directory / "dev.json"
+        plan.write_text(json.dumps(json.loads(plan.read_text()) | {"cluster_id": "sample"}))
+        dev.start()
+        self.assertIn("frozen", bessemer("project", "list", "--dir", dev.directory).stdout)

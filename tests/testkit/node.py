@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import re
 import signal
 import struct
 import urllib.error
@@ -93,6 +94,11 @@ class Node:
 
     def is_ready(self):
         return self.ops_get("/readyz")[0] == 200
+
+    def awaits_upgrade(self) -> bool:
+        """Whether only its old cluster version keeps it from being ready."""
+        failed = re.findall(r"^\[-\] (.*)", self.ops_get("/readyz")[1], re.MULTILINE)
+        return len(failed) == 1 and bool(re.match("cluster_version: [1-9]", failed[0]))
 
     def metric(self, name):
         """Sum of the samples whose name and labels start with `name`; None without one."""

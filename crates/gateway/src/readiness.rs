@@ -2,6 +2,7 @@
 //!
 //! Not here: how it is told; the ops port and gRPC each have their way.
 
+use bessemer_model::ClusterVersion;
 use bessemer_seam::consensus::ClusterStatus;
 use bessemer_seam::health::LogTimeOffset;
 use bessemer_service::Service;
@@ -45,6 +46,7 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
     let lag = statuses.iter().map(lag).max().unwrap_or(0);
     let disk_low = worst(|status| status.disk_low).disk_low;
     let draining = service.draining();
+    let version = service.cluster_version();
     let alone = "this node is the leader, but cannot reach a majority";
     let (ok, low) = (
         "ok",
@@ -63,6 +65,15 @@ pub(crate) fn checks(service: &Service) -> Vec<Check> {
             ok: health.is_healthy(),
             fatal: true,
             detail: health.to_string(),
+        },
+        Check {
+            name: "cluster_version",
+            ok: version.is_served(),
+            fatal: true,
+            detail: format!(
+                "{version}; the oldest served one is {}",
+                ClusterVersion::OLDEST_SERVED
+            ),
         },
         Check {
             name: "log_time",

@@ -580,7 +580,8 @@ impl fmt::Display for Rejection {
             Rejection::UpgradeRequired { required, current } if !current.is_served() => write!(
                 f,
                 "The cluster is at version {current}, and this release serves requests only from \
-                 version {required}. Run `bessemer cluster upgrade`"
+                 version {required}. Run `bessemer cluster upgrade`. If other nodes still run an \
+                 older release, avoid downtime by running release 0.{required}.0 on all nodes first"
             ),
             Rejection::UpgradeRequired { required, current } => write!(
                 f,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_model::{AuditClass, ClusterVersion, NodeId};
+use bessemer_model::{AuditClass, ClusterVersion, NodeId, Rejection};
 use bessemer_seam::consensus::{ClusterStatus, Member, MembershipChange, MembershipError};
 use bessemer_seam::health::{GroupReport, Health, LogTimeOffset, MemberReport};
 
@@ -90,7 +90,11 @@ impl ClusterView {
         };
         let tasks = paused(self.paused.tasks, "task starts", "--tasks");
         let pushes = paused(self.paused.pushes, "push deliveries", "--pushes");
-        [unhealthy, offset, keys, tasks, pushes]
+        let (required, current) = (ClusterVersion::OLDEST_SERVED, self.version());
+        // A new cluster has no version until its first entry is applied.
+        let unserved = (current != ClusterVersion::default() && !current.is_served())
+            .then(|| Rejection::UpgradeRequired { required, current }.to_string());
+        [unhealthy, unserved, offset, keys, tasks, pushes]
             .into_iter()
             .flatten()
             .chain(self.peer_warnings.clone())

@@ -51,6 +51,10 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
         files.and_then(|files| files.check_usage()).map_err(|why| ended(Exit::Usage, why))?;
         loaded.warnings.extend(check_data(&loaded.config)?);
     }
+    // The token came from that file, and a configuration with both keys is invalid.
+    if !loaded.config.admin_token_file.as_os_str().is_empty() {
+        loaded.config.admin_token.clear();
+    }
     for warning in &loaded.warnings {
         eprintln!("warning: {warning}");
     }
@@ -72,7 +76,7 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
 
 /// Fails if this release would stop the service of the node's cluster. Returns a warning if the data
 /// cannot be read, because a configuration is often checked by another user than the node's.
-fn check_data(config: &NodeConfig) -> anyhow::Result<Option<String>> {
+pub(super) fn check_data(config: &NodeConfig) -> anyhow::Result<Option<String>> {
     let (dir, oldest) = (config.data_dir.display(), ClusterVersion::OLDEST_SERVED);
     match unserved_version(config) {
         Ok(None) => Ok(None),

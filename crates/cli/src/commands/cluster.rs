@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use bessemer_connection::access::{Access, Target};
 use bessemer_connection::exit::{Exit, code_of, ended, has_code};
 use bessemer_connection::session::{NO_QUORUM, RETRY_WINDOW, Session, TLS_FAILED};
-use bessemer_model::ClusterVersion;
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
@@ -249,13 +248,6 @@ async fn status(session: &mut Session, json: bool) -> anyhow::Result<()> {
     }
     for warning in warnings {
         eprintln!("warning: {warning}");
-    }
-    let version = ClusterVersion(status.cluster_version);
-    if !version.is_served() {
-        eprintln!(
-            "warning: the cluster is at version {version}, where nodes of this release serve \
-             nothing until you run `bessemer cluster upgrade`"
-        );
     }
     Ok(())
 }

@@ -158,7 +158,11 @@ fn compat_messages_of_all_versions_read_as_they_did() {
         }
         let (group, message) = decode(&bytes).unwrap();
         assert_eq!(meaning(&message), means);
-        assert_eq!(message.encode(group), bytes, "nodes of the last release read what this one sends");
+        assert_eq!(
+            message.encode(group),
+            bytes,
+            "nodes of the last release read what this one sends"
+        );
         kinds.insert(bytes[3]);
     }
     let missing: Vec<u8> = (0..=u8::MAX).filter(|k| is_known(*k) && !kinds.contains(k)).collect();

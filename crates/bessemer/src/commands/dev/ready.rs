@@ -90,7 +90,14 @@ async fn upgrade(mut admin: Session, waiting: &mut Waiting) -> anyhow::Result<()
     match ask_until(&mut admin, UpgradeRequest::default(), waiting).await {
         // A node is down. The cluster works without it if its version is served.
         Err(error) if has_code(&error, "UpgradeBlocked") => tracing::warn!("{error:#}"),
-        result => drop(result?),
+        Err(error) => return Err(error),
+        Ok(done) if done.previous_cluster_version < done.cluster_version => tracing::warn!(
+            "raised the cluster version from {} to {}, so earlier releases cannot open this \
+             directory any more",
+            done.previous_cluster_version,
+            done.cluster_version
+        ),
+        Ok(_) => {}
     }
     Ok(())
 }
@@ -104,6 +111,8 @@ async fn wait_ready(plan: &Plan, spared: usize, waiting: &mut Waiting) -> anyhow
         for node in &plan.nodes {
             match http.send(&node.ops(), request.clone(), &Default::default(), PROBE_WAIT).await {
                 Ok(reply) if reply.status() == StatusCode::OK => {}
+                // `upgrade` comes next, so a node may still fail that one check.
+                Ok(reply) if fails_only_version(reply.body()) => {}
                 Ok(reply) => {
                     let body = String::from_utf8_lossy(reply.body());
                     let why = format!("it responds with {}: {}", reply.status(), body.trim());
@@ -125,6 +134,14 @@ async fn wait_ready(plan: &Plan, spared: usize, waiting: &mut Waiting) -> anyhow
             ));
         }
     }
+}
+
+/// Whether a response of `/readyz` has no other failed check than that of an old cluster version.
+/// A new cluster has version 0 until its first entry is applied, and needs no upgrade.
+fn fails_only_version(body: &[u8]) -> bool {
+    let body = String::from_utf8_lossy(body);
+    let failed: Vec<&str> = body.lines().filter_map(|line| line.strip_prefix("[-] ")).collect();
+    matches!(failed[..], [one] if one.strip_prefix("cluster_version: ").is_some_and(|it| !it.starts_with('0')))
 }
 
 /// Whether the project of an earlier run is there; writes to the log if it is, by setting its

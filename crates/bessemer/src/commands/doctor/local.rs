@@ -106,7 +106,10 @@ fn read(file: &Path) -> anyhow::Result<Result<(Subject, Process), String>> {
             true => {
                 config::load_runner(file, variables, &RunnerFlags::default()).map(|it| it.warnings)
             }
-            false => config::load(file, variables, &NodeFlags::default()).map(|it| it.warnings),
+            false => config::load(file, variables, &NodeFlags::default()).and_then(|mut it| {
+                it.warnings.extend(crate::commands::config::check_data(&it.config)?);
+                Ok(it.warnings)
+            }),
         };
         Reloaded { loaded: loaded.map_err(|error| format!("{error:#}")), pending: Vec::new() }
     });
