@@ -87,7 +87,7 @@ impl Packages {
     }
 
     fn path(&self, digest: &[u8]) -> PathBuf {
-        let name = HEXLOWER.encode(&digest[..]);
+        let name = HEXLOWER.encode(digest);
         self.0.join(name)
     }
 }
