@@ -11,6 +11,8 @@ import grpc
 
 JOIN = "/bessemer.v1.RunnerService/Join"
 PERIOD_S = 0.15
+# A node refuses a runner whose release is too old.
+RELEASE = "0.6.0"
 VERIFIED_AT_MS = 1_700_000_000_000
 
 
@@ -99,6 +101,7 @@ class FakeRunner:
     def _join_all(self) -> None:
         for group, plan in enumerate(self._plans):
             capabilities = field(1, self.containers) + field(3, self._report(plan))
+            capabilities += field(4, RELEASE)
             response = self._join(group, fixed64(3, 1) + field(4, 4) + field(6, capabilities))
             if 3 in response:
                 self._plans[group] = decode(response[3][0])
