@@ -27,6 +27,14 @@ class Mistakes(WorkerTest):
     def launch(cls, owner):
         return cls.launch_dev({})
 
+    def test_a_delete_refuses_a_query_parameter_that_it_would_ignore(self):
+        queue = f"/v1/projects/{self.project}/queues/kept"
+        self.ok(self.call("POST", f"{queue}/messages", {"messages": [{"body": "a"}]}))
+        refused = self.call("DELETE", f"{queue}?dry_run=true")
+        self.assertEqual(refused.status, 400)
+        self.assertIn("dry_run", refused.body["detail"])
+        self.assertEqual(self.ok(self.call("GET", queue))["size"], 1)
+
     def test_no_error_shows_a_token_that_is_part_of_another_value(self):
         programs = [
             [binary(), "task", "list"],
