@@ -190,7 +190,7 @@ class CreateTest(BackupTest):
         subprocess.run(["tar", "-xzf", archive, "-C", node.directory], check=True)
         node.config |= {"backup_target": str(self.directory / "auto"), "runner_slots": 0}
         node.start()
-        wait_until("the node is ready", 60, node.is_ready)
+        wait_until("the node awaits its upgrade", 60, node.awaits_upgrade)
         self.assertEqual(self.backup("create", self.directory / "old")["cluster_version"], 1)
         scheduled = self.backup("verify", self.wait_newer(node)["location"])
         self.assertEqual((scheduled["cluster_version"], scheduled["scheduled"]), (1, True))

@@ -205,7 +205,7 @@ class Upgrade(Base):
         with tarfile.open(COMPAT / "v0.1.0" / "data.tar.gz") as archive:
             archive.extractall(node.directory)
         node.start()
-        wait_until("the node is ready", 60, node.is_ready)
+        wait_until("the node awaits its upgrade", 60, node.awaits_upgrade)
         self.assertEqual(self.status(node)["cluster_version"], 1)
         self.assertEqual(node.metric("bessemer_cluster_version "), 1)
         self.assertEqual(node.metric("bessemer_cluster_version_supported"), NEWEST)
@@ -229,7 +229,7 @@ class Upgrade(Base):
         # The restart ends the join that is still waiting.
         node.kill()
         node.start()
-        wait_until("the node is ready", 60, node.is_ready)
+        wait_until("the node awaits its upgrade", 60, node.awaits_upgrade)
         self.assertEqual(self.cli("cluster", "leave", "2").returncode, 0)
         raised = self.cli("cluster", "upgrade")
         self.assertEqual(raised.stdout, f"raised the cluster version from 1 to {NEWEST}\n", raised)
