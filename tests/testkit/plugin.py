@@ -16,8 +16,8 @@ from xdist.scheduler import LoadScopeScheduling
 
 from testkit import ROOT, durations, execute, skips
 
-# Tests fork only to start programs. gRPC would restart its threads in such a child, where they abort
-# it when its descriptors are closed.
+# Tests fork only to start programs. gRPC would restart its threads in such a child, where they
+# abort it when its descriptors are closed.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
