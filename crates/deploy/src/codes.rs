@@ -103,10 +103,10 @@ pub fn add(
         let owner = package_owner(root, own);
         let package = owner.map(|owner| package(app, root, owner, manifest)).transpose()?;
         let start = start(&node, package, problems)?;
-        if !start.warm && own.count("warm_min").is_some_and(|count| count > 0) {
+        if !start.program.warm && own.count("warm_min").is_some_and(|count| count > 0) {
             problems.forbid(own, &["warm_min"], "requires handler or warm");
         }
-        if !start.warm {
+        if !start.program.warm {
             problems.forbid(own, &["instance_concurrency"], "requires handler or warm");
         }
         let checksum = package.map(|package| package.checksum.clone()).unwrap_or_default();
@@ -198,11 +198,14 @@ pub fn add_functions(
         }
         let (handler, runtime) = (handler.into(), runtime.as_str().into());
         let start = work::CodeSettings {
-            handler,
-            runtime,
-            warm: true,
-            on_workers,
-            architecture,
+            program: work::Program {
+                handler,
+                runtime,
+                warm: true,
+                on_workers,
+                ..Default::default()
+            },
+            scheduling: work::Scheduling { architecture, ..Default::default() },
             ..Default::default()
         };
         let resource = resource(node, start, checksum.clone(), problems);
@@ -389,14 +392,20 @@ fn start(
     problems: &mut Problems,
 ) -> anyhow::Result<work::CodeSettings> {
     let mut start = work::CodeSettings {
-        command: node.text("command").into(),
-        file_name: node.text("file").into(),
-        handler: node.text("handler").into(),
-        runtime: node.text("runtime").into(),
-        image: node.text("image").into(),
-        stack: node.text("stack").into(),
-        architecture: package.and_then(|package| package.architecture),
-        warm: node.flag("warm"),
+        program: work::Program {
+            command: node.text("command").into(),
+            file_name: node.text("file").into(),
+            handler: node.text("handler").into(),
+            runtime: node.text("runtime").into(),
+            image: node.text("image").into(),
+            stack: node.text("stack").into(),
+            warm: node.flag("warm"),
+            ..Default::default()
+        },
+        scheduling: work::Scheduling {
+            architecture: package.and_then(|package| package.architecture),
+            ..Default::default()
+        },
         ..Default::default()
     };
     if let Some(file) = node.optional("file") {
@@ -404,15 +413,18 @@ fn start(
         match package.map(|package| package.source.dir.join(&file)).filter(|path| path.exists()) {
             None => problems.add(node.place("file"), format!("the package has no file {file}")),
             Some(path) if node.has("runtime") || has_shebang(&path) => {}
-            Some(_) => start.runtime = runtimes::of_extension(&file).unwrap_or("binary").into(),
+            Some(_) => {
+                start.program.runtime = runtimes::of_extension(&file).unwrap_or("binary").into()
+            }
         }
     }
     if start.implies_warm() {
-        let entry = package.map(|package| Entry::find(&package.zip, &start.handler)).transpose()?;
+        let entry =
+            package.map(|package| Entry::find(&package.zip, &start.program.handler)).transpose()?;
         if let Err(why) = Entry::complete(entry, &mut start) {
             problems.add(node.place("handler"), why);
         }
-    } else if start.command.is_empty() && !node.has("file") && !node.has("image") {
+    } else if start.program.command.is_empty() && !node.has("file") && !node.has("image") {
         problems.add(&node.at, "nothing to run; set command, file, handler or image");
     }
     if let Some(Package { source, files, .. }) = package {
@@ -442,14 +454,14 @@ fn resource(
     references.extend(Reference::of(Kind::Code, &node, "on_abort"));
     let (retry_delay_ms, retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);
     let settings = v1::CodeSettings {
-        command: start.command.into(),
-        file_name: start.file_name.into(),
-        handler: start.handler.into(),
-        runtime: start.runtime.into(),
-        warm: start.warm,
+        command: start.program.command.into(),
+        file_name: start.program.file_name.into(),
+        handler: start.program.handler.into(),
+        runtime: start.program.runtime.into(),
+        warm: start.program.warm,
         lambda_compat: node.flag("lambda_compat"),
-        on_workers: start.on_workers,
-        architecture: start.architecture.map(|it| it.to_string()).unwrap_or_default(),
+        on_workers: start.program.on_workers,
+        architecture: start.scheduling.architecture.map(|it| it.to_string()).unwrap_or_default(),
         at_most_once: node.flag("at_most_once"),
         disconnect_grace_ms: node.ms("disconnect_grace"),
         // Responses omit `pinned`, and the plan compares with them.
@@ -458,8 +470,8 @@ fn resource(
             _ => v1::RevisionPolicy::Unspecified,
         }),
         on_abort: node.text("on_abort"),
-        warm_min: node.count("warm_min").filter(|_| start.warm).unwrap_or(0),
-        instance_concurrency: node.count("instance_concurrency").filter(|_| start.warm),
+        warm_min: node.count("warm_min").filter(|_| start.program.warm).unwrap_or(0),
+        instance_concurrency: node.count("instance_concurrency").filter(|_| start.program.warm),
         image: node.text("image"),
         stack: node.text("stack"),
         config: node.text("config"),

@@ -35,9 +35,6 @@ use crate::served::require_version;
 use crate::spans::add_trace;
 use crate::task_tokens::TaskTokens;
 
-/// Tells a task that its result may carry a successor.
-const SUCCESSOR_VARIABLE: &str = "BESSEMER_SUCCESSOR";
-
 /// One group's desk on one node.
 #[derive(Clone)]
 pub struct Desk {
@@ -91,15 +88,9 @@ impl Desk {
         add_trace(rows, attempt, self.exports_spans, &mut job)?;
         add_secrets(&self.keyring, rows, &project, &mut job)?;
         let token = tokens.issue(rows, attempt)?;
-        let for_iron = !job.settings.allow.is_empty();
+        let for_iron = !job.program.allow.is_empty();
         job.credential =
             token.map(|token| TaskCredential { project, token: Sensitive(token.into()), for_iron });
-        if job.settings.on_workers
-            && job.settings.on_abort.is_some()
-            && let Some(warm) = &mut job.warm
-        {
-            warm.variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
-        }
         Ok(Some(job))
     }
 

@@ -16,7 +16,7 @@ pub(crate) fn add_secrets(
     job: &mut Job,
 ) -> Result<(), Fault> {
     let mut secrets = Vec::new();
-    for name in &job.settings.secrets {
+    for name in &job.program.secrets {
         let Some(row) = read_security::secret(rows, job.project, name)? else {
             job.problem = Some(JobProblem::Task(format!(
                 "Secret {name} was deleted. Set it again with `bessemer secret set {name}`, or \
@@ -41,10 +41,10 @@ pub(crate) fn add_login(
     project: &ProjectId,
     job: &mut Job,
 ) -> Result<(), Fault> {
-    if job.settings.image.is_empty() {
+    if job.program.image.is_empty() {
         return Ok(());
     }
-    let registry = registry_of(&job.settings.image);
+    let registry = registry_of(&job.program.image);
     let Some(login) = read_logins::login(rows, job.project, registry)? else { return Ok(()) };
     job.login = keyring.decrypt_login(project, &login);
     if job.login.is_none() {

@@ -38,8 +38,8 @@ pub(crate) fn add_trace(
     job: &mut Job,
 ) -> Result<(), Fault> {
     let Some(trace) = read_traces::trace(rows, attempt.task)? else { return Ok(()) };
-    let env = job.settings.env.iter().map(|(name, _)| name);
-    if job.settings.secrets.iter().chain(env).any(|name| VARIABLES.contains(&&**name)) {
+    let env = job.program.env.iter().map(|(name, _)| name);
+    if job.program.secrets.iter().chain(env).any(|name| VARIABLES.contains(&&**name)) {
         return Ok(());
     }
     let run = (exports_spans && trace.is_sampled())

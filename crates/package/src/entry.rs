@@ -4,8 +4,8 @@ use std::io::{Read, Seek};
 use std::path::Path;
 
 use bessemer_model::runtimes;
-use bessemer_model::work::CodeSettings;
 use bessemer_model::work::warm::HANDLER_BYTES_MAX;
+use bessemer_model::work::{CodeSettings, Program};
 
 use crate::Error;
 use crate::archive::Archive;
@@ -74,24 +74,24 @@ impl Entry {
     /// Completes and normalizes the settings of a warm code. `entry` is `None` without a new
     /// package. Fails, with a sentence for the user, if no runner could start them.
     pub fn complete(entry: Option<Entry>, settings: &mut CodeSettings) -> Result<(), String> {
-        let is_open = match settings.uses_loader() {
-            true => runtimes::loader_of(&settings.runtime).is_none(),
-            false => settings.command.is_empty() && settings.file_name.is_empty(),
+        let is_open = match settings.program.uses_loader() {
+            true => runtimes::loader_of(&settings.program.runtime).is_none(),
+            false => settings.program.command.is_empty() && settings.program.file_name.is_empty(),
         };
         match entry.filter(|_| is_open) {
-            Some(Entry::Module(runtime)) if settings.runtime.is_empty() => {
-                settings.runtime = runtime.into();
+            Some(Entry::Module(runtime)) if settings.program.runtime.is_empty() => {
+                settings.program.runtime = runtime.into();
             }
             Some(Entry::Bootstrap) => {
-                (settings.command, settings.file_name) =
+                (settings.program.command, settings.program.file_name) =
                     (format!("./{BOOTSTRAP}").into(), "".into());
             }
             _ => {}
         }
         settings.normalize_warm();
         settings.check_warm_limits()?;
-        let CodeSettings { command, file_name, image, .. } = &*settings;
-        if settings.uses_loader() {
+        let Program { command, file_name, image, .. } = &settings.program;
+        if settings.program.uses_loader() {
             check_loader(entry, settings)
         } else if command.is_empty() && file_name.is_empty() && image.is_empty() {
             Err(format!(
@@ -105,7 +105,7 @@ impl Entry {
 }
 
 fn check_loader(entry: Option<Entry>, settings: &CodeSettings) -> Result<(), String> {
-    let CodeSettings { handler, runtime, .. } = settings;
+    let Program { handler, runtime, .. } = &settings.program;
     let (module, function) = handler.rsplit_once('.').unwrap_or_default();
     if module.is_empty() || function.is_empty() || function.contains([':', '/']) {
         Err(format!("The handler {handler} is not MODULE.FUNCTION, such as job.handler"))
@@ -129,10 +129,12 @@ mod tests {
     use super::*;
 
     fn completed(handler: &str, files: &[&str]) -> Result<String, String> {
-        let mut settings =
-            CodeSettings { warm: true, handler: handler.into(), ..Default::default() };
+        let mut settings = CodeSettings {
+            program: Program { warm: true, handler: handler.into(), ..Default::default() },
+            ..Default::default()
+        };
         Entry::complete(Some(Entry::of(handler, |path| files.contains(&path))), &mut settings)?;
-        Ok(format!("{}{}", settings.runtime, settings.command))
+        Ok(format!("{}{}", settings.program.runtime, settings.program.command))
     }
 
     #[test]

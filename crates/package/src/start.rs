@@ -3,7 +3,7 @@
 //! File managers zip a folder with the folder itself as the only top-level entry. It is dropped
 //! only if the code starts a file that is found in no other way.
 
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::Program;
 
 use crate::entry::Entry;
 use crate::tree::{Id, Leads, ROOT, Tree};
@@ -34,8 +34,8 @@ pub(crate) fn top_folder(tree: &Tree) -> Option<Id> {
 }
 
 impl Start {
-    pub fn of(settings: &CodeSettings) -> Start {
-        let CodeSettings { command, file_name, env, config, .. } = settings;
+    pub fn of(settings: &Program) -> Start {
+        let Program { command, file_name, env, config, .. } = settings;
         let values = env.iter().map(|(_, value)| value).chain([config]).cloned().collect();
         let handler = match &*settings.handler {
             "" if settings.warm => command.rsplit(' ').next().unwrap_or_default().into(),

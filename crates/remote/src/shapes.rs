@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Architecture, Capabilities, CodeSettings, End, Event, GraceDefaults, Grant, HeldTask, Job,
-    JobProblem, Login, LossCause, Offer, Priority, Ran, Report, RetryHint, RunnerMemory, Sensitive,
-    SharedSlot, TaskCredential, TaskDefaults, TaskLimits, TaskResult, Terms, Took,
+    Architecture, Capabilities, End, Event, GraceDefaults, Grant, HeldTask, Job, JobProblem, Login,
+    LossCause, Offer, Program, Ran, Report, RetryHint, RunnerMemory, Sensitive, SharedSlot,
+    TaskCredential, TaskLimits, TaskResult, Terms, Took,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -191,7 +191,10 @@ pub fn job_of(job: Job) -> v1::Job {
         task: TaskId(task),
         code,
         revision,
-        settings,
+        program,
+        terms: _,
+        at_most_once,
+        warm_min,
         package_digest,
         payload,
         timeout,
@@ -217,7 +220,7 @@ pub fn job_of(job: Job) -> v1::Job {
         task,
         code: code.to_string(),
         revision,
-        settings: Some(settings_of(settings)),
+        settings: Some(v1::JobSettings { at_most_once, warm_min, ..settings_of(program) }),
         package_digest: package_digest.map(Vec::from).unwrap_or_default().into(),
         payload: payload.into(),
         timeout_ms: timeout.0,
@@ -270,12 +273,16 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         user: user.into(),
         password: password.into(),
     });
+    let given = given.ok_or(Unreadable("settings"))?;
     Ok(Job {
         project,
         task: TaskId(task),
         code: CodeName::new(code),
         revision,
-        settings: settings(given.ok_or(Unreadable("settings"))?)?,
+        terms: Terms::default(),
+        at_most_once: given.at_most_once,
+        warm_min: given.warm_min,
+        program: program(given)?,
         package_digest: package_digest[..].try_into().ok(),
         payload: payload.into(),
         timeout: Millis(timeout_ms),
@@ -352,8 +359,9 @@ fn permission_of(one: &Permission) -> String {
     format!("{}:{}{}", one.action.name(), if one.is_application { r"\@" } else { "" }, one.pattern)
 }
 
-fn settings_of(settings: CodeSettings) -> v1::JobSettings {
-    let CodeSettings {
+fn settings_of(program: Program) -> v1::JobSettings {
+    // The job has the values of the secrets.
+    let Program {
         image,
         command,
         runtime,
@@ -362,40 +370,18 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         package,
         config,
         env,
-        concurrency_max,
-        retries,
-        retry_delay,
-        priority,
         reuse,
         stack,
         writable_root,
         warm,
         handler,
-        warm_min,
         lambda_compat,
         on_workers,
-        at_most_once,
         instance_concurrency,
+        memory_mib,
         allow,
-        defaults,
-        // The job has their values.
         secrets: _,
-        // The cluster hands over.
-        on_success: _,
-        on_failure: _,
-        on_abort: _,
-        limits: _,
-        // The cluster schedules retries.
-        retry_delay_max: _,
-        git_commit: _,
-        runs_latest: _,
-        moves_waiting: _,
-        policy: _,
-        // Only placement needs it.
-        architecture: _,
-        // Each attempt has its own.
-        disconnect_grace: _,
-    } = settings;
+    } = program;
     v1::JobSettings {
         image: image.into(),
         command: command.into(),
@@ -405,26 +391,21 @@ fn settings_of(settings: CodeSettings) -> v1::JobSettings {
         package: package.map(|package| package.0),
         config: config.into(),
         env: env.into_iter().map(variable_of).collect(),
-        concurrency_max,
-        retries,
-        retry_delay_ms: retry_delay.0,
-        priority: priority as u32,
         reuse,
         stack: stack.into(),
         writable_root,
         warm,
         handler: handler.into(),
-        warm_min,
         lambda_compat,
         on_workers,
-        at_most_once,
         instance_concurrency,
-        memory_mib: defaults.memory_mib,
+        memory_mib,
         allow: allow.iter().filter(|_| warm).map(permission_of).collect(),
+        ..Default::default()
     }
 }
 
-fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
+fn program(settings: v1::JobSettings) -> Result<Program, Unreadable> {
     let v1::JobSettings {
         image,
         command,
@@ -434,26 +415,20 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         package,
         config,
         env,
-        concurrency_max,
-        retries,
-        retry_delay_ms,
-        priority,
         reuse,
         stack,
         writable_root,
         warm,
         handler,
-        warm_min,
         lambda_compat,
         on_workers,
-        at_most_once,
         instance_concurrency,
         memory_mib,
         allow,
+        ..
     } = settings;
     let allow = allow.iter().map(|text| text.parse().map_err(|_| Unreadable("allow")));
-    let priority = Priority::ALL.get(priority as usize).ok_or(Unreadable("priority"))?;
-    Ok(CodeSettings {
+    Ok(Program {
         image: image.into(),
         command: command.into(),
         runtime: runtime.into(),
@@ -462,34 +437,17 @@ fn settings(settings: v1::JobSettings) -> Result<CodeSettings, Unreadable> {
         package: package.map(PackageId),
         config: config.into(),
         env: env.into_iter().map(variable).collect(),
-        concurrency_max,
-        retries,
-        retry_delay: Millis(retry_delay_ms),
-        retry_delay_max: Millis::ZERO,
-        git_commit: Box::default(),
-        architecture: None,
-        priority: *priority,
         reuse,
         stack: stack.into(),
         writable_root,
         warm,
         handler: handler.into(),
-        warm_min,
         lambda_compat,
         on_workers,
-        at_most_once,
         instance_concurrency,
-        disconnect_grace: None,
-        defaults: TaskDefaults { memory_mib, ..TaskDefaults::NONE },
-        secrets: Vec::new(),
+        memory_mib,
         allow: allow.collect::<Result<_, _>>()?,
-        on_success: None,
-        on_failure: None,
-        on_abort: None,
-        runs_latest: false,
-        moves_waiting: false,
-        policy: Default::default(),
-        limits: Default::default(),
+        secrets: Vec::new(),
     })
 }
 

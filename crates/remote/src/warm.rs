@@ -44,7 +44,7 @@ pub(crate) fn plan(
 
 #[cfg(test)]
 mod tests {
-    use bessemer_model::work::{CodeSettings, Job};
+    use bessemer_model::work::{Job, Program};
     use bessemer_model::{CodeName, Millis, TaskId};
 
     use super::*;
@@ -52,10 +52,10 @@ mod tests {
     #[test]
     fn a_plan_reads_back_with_the_permissions_of_its_jobs() {
         let (handler, allow) = ("a.f".into(), ["post:a".parse().unwrap()].into());
-        let settings =
-            CodeSettings { warm: true, handler, warm_min: 2, allow, ..Default::default() };
+        let program = Program { warm: true, handler, allow, ..Default::default() };
         let version = WarmVersion { code: CodeId(3), stamp: 4 };
-        let mut job = Job::new(TaskId(0), CodeName::new("a"), settings, Millis(1));
+        let mut job = Job::new(TaskId(0), CodeName::new("a"), program, Millis(1));
+        job.warm_min = 2;
         job.warm = Some(Box::new(WarmJob { version, variables: vec![("A".into(), "b".into())] }));
         let given = WarmPlan { stale: vec![version], standby: vec![job] };
         assert_eq!(plan(plan_of(given.clone())), given);

@@ -89,7 +89,7 @@ impl Attempt {
         else {
             return self.pass_on().await;
         };
-        job.settings.disconnect_grace = Some(self.held.terms.grace);
+        job.terms = self.held.terms;
         self.reporter.set_job(&job);
         self.concurrency = job.shared.map_or(1, |slot| slot.concurrency);
         let deferral =
@@ -182,7 +182,7 @@ impl Attempt {
     /// started unreported, and `Lost` alone would let an `at_most_once` task run again.
     pub async fn report_missing(self) {
         let job = self.shared.dispatcher.job(self.held.task, self.held.attempt).await;
-        if !self.held.terms.confirms_start && job.is_none_or(|job| job.settings.at_most_once) {
+        if !self.held.terms.confirms_start && job.is_none_or(|job| job.at_most_once) {
             self.reporter.defer_start(Took::default());
         }
         self.tell_lost().await;
@@ -249,9 +249,9 @@ impl Attempt {
             Some(JobProblem::Node(why)) => return (Took::default(), Err(NoPlace::Machine(why))),
             None => {}
         }
-        let package = job.settings.package.map(|id| Package {
+        let package = job.program.package.map(|id| Package {
             file: Box::pin(self.fetch(id)),
-            start: bessemer_package::Start::of(&job.settings),
+            start: bessemer_package::Start::of(&job.program),
         });
         let prepared = self.shared.backend.prepare(self.held.attempt, job, package);
         let place = match select(prepared, pin!(self.tell_what_it_awaits())).await {

@@ -77,10 +77,10 @@ impl PlanFollower {
 
     /// At most `warm_min` starts, so that instances that exit at once cause no start loop.
     async fn warm_up(self: Arc<Self>, version: WarmVersion, job: Job) {
-        for _ in 0..job.settings.warm_min {
-            let package = job.settings.package.map(|id| Package {
+        for _ in 0..job.warm_min {
+            let package = job.program.package.map(|id| Package {
                 file: Box::pin(self.fetch(id)),
-                start: bessemer_package::Start::of(&job.settings),
+                start: bessemer_package::Start::of(&job.program),
             });
             let is_wanted = self.has_lease() && self.state().wanted.contains(&version);
             if !is_wanted || !self.shared.backend.warm_up(&job, package).await {

@@ -8,7 +8,9 @@ use bessemer_model::permission::pool_resource;
 use bessemer_model::push::Destination;
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::step::StepAction;
-use bessemer_model::work::{CodeRef, CodeSettings, LimitCommand, LimitScope, NewTask, PolicyPatch};
+use bessemer_model::work::{
+    CodeRef, CodeSettings, LimitCommand, LimitScope, NewTask, PolicyPatch, Upload,
+};
 use bessemer_model::{
     CodeName, Command, DeadLetterPatch, Handle, Permission, PoolName, ProjectId, QueueCommand,
     QueueName, QueuePatch, Rejection, Role, RoutingCommand, ScheduleId, ScopedAction,
@@ -69,9 +71,9 @@ impl Service {
             WorkCommand::BeginPackage { .. } | WorkCommand::AppendPackage { .. } => {
                 return caller.check(Deploy, project, None, Freshness::Current);
             }
-            WorkCommand::PutCode { name, settings, .. } => {
-                may_join(caller, project, &settings.policy)?;
-                return self.may_deploy(caller, project, name, settings).await;
+            WorkCommand::PutCode { name, settings, upload } => {
+                may_join(caller, project, &upload.policy)?;
+                return self.may_deploy(caller, project, name, settings, upload).await;
             }
             WorkCommand::MoveWaitingTasks { code } => {
                 return self.may_move(caller, project, code).await;
@@ -231,18 +233,21 @@ impl Service {
         project: &ProjectId,
         name: &CodeName,
         settings: &CodeSettings,
+        upload: &Upload,
     ) -> Result<(), ServiceError> {
         caller.may_do(Deploy, project, name.as_str())?;
-        if let Some(lacking) = settings.allow.iter().find(|one| !caller.holds_in(project, one)) {
+        if let Some(lacking) =
+            settings.program.allow.iter().find(|one| !caller.holds_in(project, one))
+        {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
-        self.may_move_by_upload(caller, project, name, settings).await?;
-        let has_destination = settings.on_success.is_some()
-            || settings.on_failure.is_some()
-            || settings.on_abort.is_some();
-        let pool = settings.defaults.pool.as_ref();
+        self.may_move_by_upload(caller, project, name, settings, upload).await?;
+        let has_destination = settings.scheduling.on_success.is_some()
+            || settings.scheduling.on_failure.is_some()
+            || settings.scheduling.on_abort.is_some();
+        let pool = settings.scheduling.defaults.pool.as_ref();
         if caller.permissions().is_none()
-            || (settings.secrets.is_empty() && !has_destination && pool.is_none())
+            || (settings.program.secrets.is_empty() && !has_destination && pool.is_none())
         {
             return Ok(());
         }
@@ -250,21 +255,24 @@ impl Service {
         let code = CodeRef::Name(name.clone());
         let newest = self.look(project, |rows| read_work::code(rows, project, &code))?;
         let before = newest.map(|code| code.settings);
-        for to in settings.changed_destinations(before.as_ref()) {
+        for to in settings.scheduling.changed_destinations(before.as_ref().map(|it| &it.scheduling))
+        {
             may_send(caller, project, to)?;
         }
-        if let Some(hook) = &settings.on_abort
-            && before.as_ref().is_none_or(|before| before.on_abort != settings.on_abort)
+        if let Some(hook) = &settings.scheduling.on_abort
+            && before
+                .as_ref()
+                .is_none_or(|before| before.scheduling.on_abort != settings.scheduling.on_abort)
         {
             caller.may_do(Invoke, project, hook.as_str())?;
         }
-        if pool != before.as_ref().and_then(|before| before.defaults.pool.as_ref())
+        if pool != before.as_ref().and_then(|before| before.scheduling.defaults.pool.as_ref())
             && let Some(resource) = pool.and_then(|pool| pool_resource(pool.as_str()))
         {
             caller.may_do(Invoke, project, &resource)?;
         }
-        let attached = before.map(|settings| settings.secrets).unwrap_or_default();
-        let mut added = settings.secrets.iter().filter(|secret| !attached.contains(secret));
+        let attached = before.map(|settings| settings.program.secrets).unwrap_or_default();
+        let mut added = settings.program.secrets.iter().filter(|secret| !attached.contains(secret));
         added.try_for_each(|secret| caller.may_do(Deploy, project, secret))
     }
 }

@@ -216,7 +216,7 @@ impl Dispatcher for Printing {
         Box::pin(async move {
             let job = self.inner.job(task, attempt).await?;
             let (function, printer) = (job.code.to_string(), self.printer.clone());
-            let at_most_once = job.settings.at_most_once;
+            let at_most_once = job.at_most_once;
             let entry = Attempt {
                 function,
                 task: task.to_string(),

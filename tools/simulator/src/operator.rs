@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, RUNNER_LEASE_MIN, SCHEDULE_EVERY_V3_MIN};
-use bessemer_model::work::{CatchUp, CodeSettings, NewSchedule, NewTask, Overlap, Timetable};
+use bessemer_model::work::{
+    CatchUp, CodeSettings, NewSchedule, NewTask, Overlap, Program, Timetable,
+};
 use bessemer_model::{
     ClusterCommand, CodeName, Command, Handle, Millis, NewMessage, Outcome, ProjectId, QueueName,
     Quota, QuotaPatch, Request, RetryKey, WorkCommand, WorkOutcome,
@@ -104,8 +106,11 @@ async fn operate_schedule(workload: &Workload, rng: &mut Rng) {
         propose(workload, rng, project(), Command::Work(command), None).await
     };
     let (name, stack) = (CodeName::new("imaged"), "stack".into());
-    let settings = Box::new(CodeSettings { image: "app".into(), stack, ..CodeSettings::default() });
-    work(rng, WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false }).await;
+    let settings = Box::new(CodeSettings {
+        program: Program { image: "app".into(), stack, ..Program::default() },
+        ..CodeSettings::default()
+    });
+    work(rng, WorkCommand::PutCode { name: name.clone(), settings, upload: Box::default() }).await;
     let task = NewTask {
         code: name,
         payload: Vec::new(),

@@ -7,7 +7,7 @@ use bessemer_engine::Engine;
 use bessemer_engine::entry::{encode_batch, encode_part};
 use bessemer_model::limits::{PACKAGE_BYTES_DEFAULT, PACKAGE_WAIT, PACKAGES_PER_QUOTA};
 use bessemer_model::route::{EventFormat, Route, RouteAuth, RouteKey, RouteTarget};
-use bessemer_model::work::{CodeRef, CodeSettings, NewTask};
+use bessemer_model::work::{CodeRef, CodeSettings, NewTask, Program};
 use bessemer_model::{
     BootCount, CodeName, Command, GroupId, LogIndex, Millis, NodeId, Outcome, ProjectId,
     QuotaPatch, Request, RoutingCommand, WorkCommand, WorkOutcome,
@@ -63,9 +63,12 @@ async fn fill_storage(workload: &Workload, rng: &mut Rng) -> Option<()> {
     let Outcome::Work(WorkOutcome::PackageBegun { id }) = begun else { return None };
     work(rng, WorkCommand::AppendPackage { package: id, part: 0, bytes: vec![2; 3] }).await?;
     for package in [Some(id), None] {
-        let settings = Box::new(CodeSettings { package, ..CodeSettings::default() });
+        let settings = Box::new(CodeSettings {
+            program: Program { package, ..Program::default() },
+            ..CodeSettings::default()
+        });
         let name = CodeName::new("reclaimed");
-        work(rng, WorkCommand::PutCode { name, settings, keeps_package: false }).await?;
+        work(rng, WorkCommand::PutCode { name, settings, upload: Box::default() }).await?;
     }
     for number in 0..PACKAGES_PER_QUOTA as u8 {
         // The two zips of `deploy_and_run` still fit.
@@ -101,8 +104,12 @@ pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
     let Outcome::Work(WorkOutcome::PackageBegun { id }) = begun else { return None };
     work(rng, WorkCommand::AppendPackage { package: id, part: 0, bytes: vec![content] }).await?;
     let name = CodeName::new(*rng.pick(&["first", "second"]));
-    let settings = Box::new(CodeSettings { package: Some(id), ..CodeSettings::default() });
-    work(rng, WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false }).await?;
+    let settings = Box::new(CodeSettings {
+        program: Program { package: Some(id), ..Program::default() },
+        ..CodeSettings::default()
+    });
+    work(rng, WorkCommand::PutCode { name: name.clone(), settings, upload: Box::default() })
+        .await?;
     if rng.chance(200_000) {
         let command = put_route(rng, name.clone());
         propose(workload, rng, project(), command, None).await;
@@ -114,7 +121,8 @@ pub async fn deploy_and_run(workload: &Workload, rng: &mut Rng) -> Option<()> {
 
     // Simulated runners have no packages. These tasks are no errands, so they fail or are cancelled.
     let (code, settings) = (CodeName::new("failing"), Box::default());
-    work(rng, WorkCommand::PutCode { name: code.clone(), settings, keeps_package: false }).await?;
+    work(rng, WorkCommand::PutCode { name: code.clone(), settings, upload: Box::default() })
+        .await?;
     let task = NewTask {
         code,
         payload: Vec::new(),

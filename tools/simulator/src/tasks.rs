@@ -12,8 +12,8 @@ use bessemer_history::event::{Tenant, Uid};
 use bessemer_history::work::{CodeNumber, CodeRules, Look, Loss, Schedule};
 use bessemer_model::limits::LOG_BYTES_MAX;
 use bessemer_model::work::{
-    CatchUp, CodeSettings, Headers, NewSchedule, NewTask, Overlap, PoolSettings, Priority,
-    Reserved, Share, TaskState, Timetable,
+    CatchUp, CodeSettings, Headers, NewSchedule, NewTask, Overlap, PoolSettings, Priority, Program,
+    Reserved, Scheduling, Share, TaskState, Timetable,
 };
 use bessemer_model::{CodeName, Millis, NotDone, Permission, PoolName, Rejection, TaskId};
 use bessemer_seam::BoxFuture;
@@ -232,12 +232,18 @@ pub async fn put_codes(
 ) {
     for (code, max) in LIMITS.into_iter().enumerate() {
         let settings = CodeSettings {
-            command: "an errand".into(),
-            concurrency_max: max.map(|max| max as u32),
-            secrets: secrets.to_vec(),
-            allow: allow.into(),
-            disconnect_grace: (tenant == 0).then_some(GRACE),
-            at_most_once: tenant as usize * LIMITS.len() + code == AT_MOST_ONCE,
+            program: Program {
+                command: "an errand".into(),
+                secrets: secrets.to_vec(),
+                allow: allow.into(),
+                ..Program::default()
+            },
+            scheduling: Scheduling {
+                concurrency_max: max.map(|max| max as u32),
+                disconnect_grace: (tenant == 0).then_some(GRACE),
+                at_most_once: tenant as usize * LIMITS.len() + code == AT_MOST_ONCE,
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         };
         let put = |service: Arc<Service>| -> BoxFuture<'static, Result<(), ServiceError>> {

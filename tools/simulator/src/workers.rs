@@ -169,7 +169,7 @@ impl Backend for Workers {
                 ended_ns: u64::MAX,
                 completed: false,
             };
-            let hold = Hold::find(job.warm.as_ref().map_or(&job.settings.env, |it| &it.variables));
+            let hold = Hold::find(job.warm.as_ref().map_or(&job.program.env, |it| &it.variables));
             let tenant = tasks::tenant_of(errand.code);
             let poster = Poster::of(&job, (tenant, attempt), &self.doors, &self.record.security);
             let worker = Arc::new(Worker {
@@ -184,7 +184,7 @@ impl Backend for Workers {
                 result,
                 is_cold_start: is_cold == Some(true),
                 timeout: Duration::from_millis(job.timeout.0),
-                grace: Duration::from_millis(job.settings.disconnect_grace.unwrap_or_default().0),
+                grace: Duration::from_millis(job.terms.grace.0),
                 run,
                 orders: Mutex::default(),
                 ordered: Signal::default(),

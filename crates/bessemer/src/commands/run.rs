@@ -81,36 +81,39 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let (code, timeout) = (CodeName::new("run"), Millis::from_secs(args.timeout_secs));
     let Packed { mut settings, package, .. } = args.what.pack(None)?;
     let secrets = args.secrets.read()?;
-    settings.secrets = secrets.iter().map(|(name, _)| name.clone()).collect();
-    if let Some((name, _)) = settings.env.iter().find(|(name, _)| settings.secrets.contains(name)) {
+    settings.program.secrets = secrets.iter().map(|(name, _)| name.clone()).collect();
+    if let Some((name, _)) =
+        settings.program.env.iter().find(|(name, _)| settings.program.secrets.contains(name))
+    {
         return Err(ended(
             Exit::Usage,
             format!("{name} is both a secret and in --env; remove one"),
         ));
     }
     let is_warm = settings.implies_warm();
-    if settings.uses_loader() && package.is_none() && settings.runtime.is_empty() {
+    if settings.program.uses_loader() && package.is_none() && settings.program.runtime.is_empty() {
         let why = format!(
             "give the file or directory that has the handler, as in `bessemer run . --handler {}`. \
              If an image has it, give --runtime python or node",
-            settings.handler
+            settings.program.handler
         );
         return Err(ended(Exit::Usage, why));
     }
     if is_warm {
-        let entry = package.as_ref().map(|zip| Entry::find(zip, &settings.handler)).transpose()?;
+        let entry =
+            package.as_ref().map(|zip| Entry::find(zip, &settings.program.handler)).transpose()?;
         Entry::complete(entry, &mut settings).map_err(|why| ended(Exit::Usage, why))?;
     }
     let package = package.map(|file| Package {
         file: Box::pin(ready(Ok(Box::new(file) as _))),
-        start: bessemer_package::Start::of(&settings),
+        start: bessemer_package::Start::of(&settings.program),
     });
     // Without a login: what the engine lacks, its user fetches.
-    let job = Job::new(TaskId::default(), code, settings, timeout);
+    let job = Job::new(TaskId::default(), code, settings.program, timeout);
     let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
     let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, secrets, ..job };
     for name in ["TASK_RETRY", "TASK_RETRIES_LEFT"] {
-        if job.settings.env.iter().all(|(own, _)| **own != *name) {
+        if job.program.env.iter().all(|(own, _)| **own != *name) {
             job.task_variables().push((name.into(), "0".into()));
         }
     }

@@ -428,26 +428,31 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
     ];
     let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
     let settings = CodeSettings {
-        image: what.image.to_string(),
-        command: what.command.to_string(),
-        file_name: what.file_name.to_string(),
-        runtime: what.runtime.to_string(),
-        config: what.config.to_string(),
-        env: what.env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        image: what.program.image.to_string(),
+        command: what.program.command.to_string(),
+        file_name: what.program.file_name.to_string(),
+        runtime: what.program.runtime.to_string(),
+        config: what.program.config.to_string(),
+        env: what
+            .program
+            .env
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect(),
         concurrency_max: args.max_concurrency,
         retries: args.retries.unwrap_or(0),
         retry_delay_ms: ms(args.retries_delay_secs).unwrap_or(0),
         retry_delay_max_ms: ms(args.retries_delay_max_secs).unwrap_or(0),
         priority: Priority::number(args.priority),
         reuse: args.reuse,
-        stack: what.stack.to_string(),
-        writable_root: what.writable_root,
+        stack: what.program.stack.to_string(),
+        writable_root: what.program.writable_root,
         secrets: args.secrets.clone(),
         allow: super::token::texts(&args.allow),
         on_success: args.destinations.on_success(),
         on_failure: args.destinations.on_failure(),
-        warm: what.warm,
-        lambda_compat: what.lambda_compat,
+        warm: what.program.warm,
+        lambda_compat: what.program.lambda_compat,
         architecture: args.architecture.map(|it| it.to_string()).unwrap_or_default(),
         on_workers: false,
         at_most_once: args.at_most_once,
@@ -458,7 +463,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
             Some(RevisionPolicy::Latest) => v1::RevisionPolicy::Latest,
         }),
         on_abort: args.on_abort.clone().unwrap_or_default(),
-        handler: what.handler.to_string(),
+        handler: what.program.handler.to_string(),
         warm_min: args.warm_min.unwrap_or(0),
         instance_concurrency: args.instance_concurrency,
         pool: args.pool.clone().unwrap_or_default(),

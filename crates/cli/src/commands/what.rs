@@ -8,7 +8,7 @@ use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::terminal::warn;
 use bessemer_deploy::packing::{has_shebang, pack_error};
 use bessemer_model::runtimes;
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::{CodeSettings, Program};
 use bessemer_package::{Entry, pack, pack_contents};
 use clap::builder::NonEmptyStringValueParser;
 
@@ -98,7 +98,7 @@ impl What {
         let handler = handler.map_or("", String::as_str);
         let has_entry = |folder: &Path| Entry::in_folder(folder, handler) != Entry::Missing;
         match self.files.first() {
-            _ if !settings.command.is_empty() || keeps_command => {}
+            _ if !settings.program.command.is_empty() || keeps_command => {}
             None if previous.is_some() || self.image.is_some() || !handler.is_empty() => {}
             None => return Err(ended(Exit::Usage, "give files, --command, `-- words` or --image")),
             // `Entry::complete` finds what to run in the package.
@@ -149,7 +149,7 @@ impl What {
             None => String::new(),
         };
         let text = |option: &Option<String>| option.as_deref().unwrap_or_default().into();
-        Ok(CodeSettings {
+        let program = Program {
             command: self.command.clone().unwrap_or_else(|| joined(&self.words)).into(),
             runtime: text(&self.runtime),
             stack: text(&self.stack),
@@ -160,8 +160,9 @@ impl What {
             handler: text(&self.handler),
             env,
             config: config.into(),
-            ..CodeSettings::default()
-        })
+            ..Program::default()
+        };
+        Ok(CodeSettings { program, ..CodeSettings::default() })
     }
 
     /// Sets the file to run and its runtime. Returns a folder to pack without its own name, and
@@ -190,12 +191,13 @@ impl What {
             (first.to_owned(), own_name)
         };
         let why = || ended(Exit::Usage, format!("the name of {} is not UTF-8", path.display()));
-        settings.file_name = name.to_str().ok_or_else(why)?.into();
-        let kept =
-            kept.filter(|kept| kept.file_name == *settings.file_name && !kept.runtime.is_empty());
+        settings.program.file_name = name.to_str().ok_or_else(why)?.into();
+        let kept = kept.filter(|kept| {
+            kept.file_name == *settings.program.file_name && !kept.runtime.is_empty()
+        });
         let by_shebang = self.runtime.is_none() && has_shebang(&path);
         if self.runtime.is_none() && kept.is_none() && !by_shebang {
-            settings.runtime = runtime_of(&path).unwrap_or("binary").into();
+            settings.program.runtime = runtime_of(&path).unwrap_or("binary").into();
         }
         let was_inferred =
             kept.is_some_and(|kept| runtimes::is_implied(&kept.runtime, &kept.file_name));

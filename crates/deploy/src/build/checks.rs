@@ -92,8 +92,8 @@ fn has_private_key(text: &str) -> bool {
 /// Why the handler or the file of a `[code]` table would fail to start.
 pub fn start_warnings(source: &Source, files: &Files, start: &CodeSettings) -> Vec<String> {
     let mut warnings = Vec::new();
-    let mut program = start.file_name.to_string();
-    if start.uses_loader()
+    let mut program = start.program.file_name.to_string();
+    if start.program.uses_loader()
         && let Some((name, path, function)) = find_handler(files, start)
     {
         let fault = match has_extension(Path::new(&name), "py") {
@@ -101,7 +101,7 @@ pub fn start_warnings(source: &Source, files: &Files, start: &CodeSettings) -> V
             false => (read(path).is_ok_and(|text| !may_export(&text, function)))
                 .then(|| format!("does not export {function}")),
         };
-        let handler = &start.handler;
+        let handler = &start.program.handler;
         warnings
             .extend(fault.map(|why| format!("the handler {handler} cannot start: {name} {why}")));
         program = name;
@@ -117,9 +117,9 @@ fn find_handler<'a>(
     files: &'a Files,
     start: &'a CodeSettings,
 ) -> Option<(String, &'a Path, &'a str)> {
-    let handler = start.handler.trim_start_matches("./");
+    let handler = start.program.handler.trim_start_matches("./");
     let mut candidates = Vec::new();
-    if start.runtime.starts_with("python") {
+    if start.program.runtime.starts_with("python") {
         let (module, function) = handler.rsplit_once('.')?;
         for module in ["", "src/"].map(|top| format!("{top}{}", module.replace('.', "/"))) {
             candidates.extend(["/__init__", ""].map(|end| (format!("{module}{end}.py"), function)));

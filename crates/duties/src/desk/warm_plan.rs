@@ -6,7 +6,7 @@
 use bessemer_engine::{Fault, read_pools, read_warm, read_work};
 use bessemer_model::work::warm::WARM_VERSIONS_MAX;
 use bessemer_model::work::{
-    CodeSettings, Job, Requirements, RunnerMemory, Sensitive, TaskCredential, WarmPlan, WarmVersion,
+    Job, Program, Requirements, RunnerMemory, Sensitive, TaskCredential, WarmPlan, WarmVersion,
 };
 use bessemer_model::{ClusterState, PackageId, PoolName, RunnerId};
 use bessemer_seam::kv::KvRead;
@@ -34,7 +34,7 @@ impl Desk {
             let Some(project) = self.tokens.project_id(rows, job.project)? else { continue };
             add_login(&self.keyring, rows, &project, &mut job)?;
             add_secrets(&self.keyring, rows, &project, &mut job)?;
-            let for_iron = !job.settings.allow.is_empty();
+            let for_iron = !job.program.allow.is_empty();
             job.credential =
                 Some(TaskCredential { project, token: Sensitive("".into()), for_iron });
             if let (None, Some(left)) = (&job.problem, bytes_left.checked_sub(bytes_of(&job))) {
@@ -53,7 +53,7 @@ impl Desk {
         package: PackageId,
     ) -> Result<bool, Fault> {
         let jobs = standby_jobs(rows, cluster, runner)?;
-        Ok(jobs.iter().any(|job| job.settings.package == Some(package)))
+        Ok(jobs.iter().any(|job| job.program.package == Some(package)))
     }
 }
 
@@ -74,7 +74,7 @@ fn stale(
     let mut stale = Vec::new();
     for version in versions {
         let newest = match read_warm::newest_job(rows, version.code, runner)? {
-            Some(job) if any_admits(rows, &own.pools, job.project)? => job.warm,
+            Some((job, _)) if any_admits(rows, &own.pools, job.project)? => job.warm,
             Some(_) | None => None,
         };
         if newest.is_none_or(|newest| newest.version != *version) {
@@ -105,20 +105,22 @@ fn standby_jobs(
     let memory = RunnerMemory::of(own.capabilities.as_ref());
     let policy = ImagePolicy::new(&runners, cluster);
     for code in codes {
-        let Some(mut job) = read_warm::newest_job(rows, code, runner)? else { continue };
-        let pool = job.settings.defaults.pool_for(PoolName::inherited());
+        let Some((mut job, settings)) = read_warm::newest_job(rows, code, runner)? else {
+            continue;
+        };
+        let pool = settings.scheduling.defaults.pool_for(PoolName::inherited());
         if !read_pools::admits(rows, &pool, job.project)? {
             continue;
         }
-        if let Some(mib) = job.settings.defaults.memory_mib
+        if let Some(mib) = job.program.memory_mib
             && mib > memory.largest_mib(read_pools::limits(rows, &pool)?.memory_mib)
         {
             continue;
         }
-        let eligible = policy.eligible(&pool, &Requirements::of(&job.settings));
+        let eligible = policy.eligible(&pool, &Requirements::of(&settings));
         if eligible.iter().any(|(id, _)| *id == runner) {
             if let Some(image) = read_work::pinned_image(rows, code, job.revision)? {
-                job.settings.image = image;
+                job.program.image = image;
             }
             jobs.push(job);
         }
@@ -130,7 +132,7 @@ fn standby_jobs(
 fn bytes_of(job: &Job) -> usize {
     const FIXED_BYTES: usize = 1_024;
     const FRAMING_BYTES: usize = 8;
-    let CodeSettings { image, command, runtime, file_name, config, env, allow, .. } = &job.settings;
+    let Program { image, command, runtime, file_name, config, env, allow, .. } = &job.program;
     let texts = [image, command, runtime, file_name, config]
         .into_iter()
         .chain(env.iter().flat_map(|(name, value)| [name, value]))

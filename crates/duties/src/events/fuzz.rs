@@ -6,7 +6,7 @@ use bessemer_model::ids::MESSAGE_ID_MIN;
 use bessemer_model::limits::RESPONSE_HEADERS_BYTES_MAX;
 use bessemer_model::route::{EventFormat, QUERY_VARIABLE};
 use bessemer_model::work::response::HEADERS;
-use bessemer_model::work::{CodeSettings, Job, TaskResult, Variables};
+use bessemer_model::work::{Job, Program, TaskResult, Variables};
 use bessemer_model::{CodeName, MessageId, Millis, ProjectId, TaskId};
 
 use super::{REGION, http, queue};
@@ -17,7 +17,7 @@ use crate::sqs::Account;
 /// The handler can recover the query and the body from the event.
 pub fn route_event(bytes: &[u8]) -> Option<u8> {
     let query = String::from_utf8_lossy(bytes).into_owned();
-    let mut job = Job::new(TaskId(1), CodeName::new("c"), CodeSettings::default(), Millis(1));
+    let mut job = Job::new(TaskId(1), CodeName::new("c"), Program::default(), Millis(1));
     job.payload = bytes.to_vec();
     let variables: Variables = vec![(QUERY_VARIABLE.into(), query.as_str().into())];
     let account = Account { region: REGION, number: 1 };

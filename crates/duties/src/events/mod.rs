@@ -32,7 +32,7 @@ pub(crate) fn add_event(
     project: &ProjectId,
     job: &mut Job,
 ) -> Result<(), Fault> {
-    let (is_warm, is_empty) = (job.settings.warm, job.payload.is_empty());
+    let (is_warm, is_empty) = (job.program.warm, job.payload.is_empty());
     // A fresh process gets only a batch as an event, and a batch has no payload.
     if !is_warm && !is_empty {
         return Ok(());

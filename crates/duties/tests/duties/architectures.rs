@@ -1,7 +1,7 @@
 //! Placement of tasks with native code.
 
 use bessemer_model::work::Architecture::{self, Aarch64, X86_64};
-use bessemer_model::work::{Capabilities, CodeSettings, NewTask, Offer};
+use bessemer_model::work::{Capabilities, CodeSettings, NewTask, Offer, Scheduling};
 use bessemer_model::{CodeName, PoolName, RunnerId, TaskId, WorkCommand, WorkOutcome};
 use bessemer_seam::dispatcher::Dispatcher;
 
@@ -9,8 +9,11 @@ use crate::duties::World;
 
 /// Submits tasks of a new revision, and returns the first.
 fn submit(world: &World, code: &str, architecture: Option<Architecture>, count: usize) -> TaskId {
-    let settings = Box::new(CodeSettings { architecture, ..CodeSettings::default() });
-    world.ask(WorkCommand::PutCode { name: CodeName::new(code), settings, keeps_package: false });
+    let settings = Box::new(CodeSettings {
+        scheduling: Scheduling { architecture, ..Scheduling::default() },
+        ..CodeSettings::default()
+    });
+    world.ask(WorkCommand::PutCode { name: CodeName::new(code), settings, upload: Box::default() });
     let tasks = vec![NewTask { code: CodeName::new(code), ..World::task() }; count];
     match world.ask(WorkCommand::SubmitTasks { tasks }) {
         WorkOutcome::Submitted { ids } => ids[0],

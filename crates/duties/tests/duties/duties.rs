@@ -13,7 +13,7 @@ use bessemer_model::egress::{
 use bessemer_model::limits::{RUNNER_LEASE, RUNNER_MARGIN};
 use bessemer_model::work::{
     Capabilities, CatchUp, CodeSettings, End, Event, HeldTask, Login, NewSchedule, NewTask, Offer,
-    Overlap, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
+    Overlap, Program, Ran, Report, Share, TaskResult, Timetable, Took, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     ClusterCommand, ClusterVersion, CodeName, Command, EgressCommand, Millis, Outcome, PoolName,
@@ -45,11 +45,14 @@ impl World {
             node,
             project,
         };
-        let settings = Box::new(CodeSettings { image: "any".into(), ..CodeSettings::default() });
+        let settings = Box::new(CodeSettings {
+            program: Program { image: "any".into(), ..Program::default() },
+            ..CodeSettings::default()
+        });
         world.ask(WorkCommand::PutCode {
             name: CodeName::new("hello"),
             settings,
-            keeps_package: false,
+            upload: Box::default(),
         });
         world
     }
@@ -209,8 +212,11 @@ async fn codes_that_one_look_does_not_reach_are_looked_at_in_the_same_go() {
     let world = World::start();
     let named = |number: u32| CodeName::new(format!("code-{number}"));
     for number in 0..300 {
-        let settings = Box::new(CodeSettings { image: "any".into(), ..CodeSettings::default() });
-        world.ask(WorkCommand::PutCode { name: named(number), settings, keeps_package: false });
+        let settings = Box::new(CodeSettings {
+            program: Program { image: "any".into(), ..Program::default() },
+            ..CodeSettings::default()
+        });
+        world.ask(WorkCommand::PutCode { name: named(number), settings, upload: Box::default() });
         // Nobody serves the first 299.
         let pool = PoolName::new(if number < 299 { "other" } else { "default" });
         let task = NewTask { code: named(number), pool, ..World::task() };
@@ -302,9 +308,12 @@ async fn long_lists_that_can_do_nothing_are_not_looked_at_for_ever() {
     world.share(Some(1));
     for number in 0..300 {
         let code = CodeName::new(format!("code-{number}"));
-        let settings = Box::new(CodeSettings { image: "any".into(), ..CodeSettings::default() });
-        let (name, keeps_package) = (code.clone(), false);
-        world.ask(WorkCommand::PutCode { name, settings, keeps_package });
+        let settings = Box::new(CodeSettings {
+            program: Program { image: "any".into(), ..Program::default() },
+            ..CodeSettings::default()
+        });
+        let (name, upload) = (code.clone(), Box::default());
+        world.ask(WorkCommand::PutCode { name, settings, upload });
         let tasks = vec![NewTask { code, ..World::task() }];
         world.ask(WorkCommand::SubmitTasks { tasks });
     }
@@ -480,9 +489,12 @@ async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
 async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_ignore() {
     let world = World::start();
     let upload = |writable_root| {
-        let settings = CodeSettings { image: "any".into(), writable_root, ..Default::default() };
+        let settings = CodeSettings {
+            program: Program { image: "any".into(), writable_root, ..Program::default() },
+            ..Default::default()
+        };
         let (name, settings) = (CodeName::new("hello"), Box::new(settings));
-        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+        world.ask(WorkCommand::PutCode { name, settings, upload: Box::default() });
     };
     upload(true);
     let demanding = world.submit(1);
@@ -589,7 +601,7 @@ async fn a_project_without_a_holder_does_not_hold_up_others() {
     world.restrict();
     let put = |world: &World, name| {
         let settings = Box::default();
-        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+        world.ask(WorkCommand::PutCode { name, settings, upload: Box::default() });
     };
     // More tasks, codes and queues than the placer reads at once, and all older than the other's.
     world.submit(900);
@@ -631,9 +643,12 @@ async fn tasks_in_a_pool_without_a_holder_do_not_hold_up_those_of_their_code_in_
 async fn tasks_of_a_warm_code_package_follow_the_first_and_others_spread() {
     for (warm, on_a) in [(true, 2), (false, 1)] {
         let world = World::start();
-        let settings = Box::new(CodeSettings { command: "any".into(), warm, ..Default::default() });
+        let settings = Box::new(CodeSettings {
+            program: Program { command: "any".into(), warm, ..Program::default() },
+            ..Default::default()
+        });
         let name = CodeName::new("hello");
-        world.ask(WorkCommand::PutCode { name, settings, keeps_package: false });
+        world.ask(WorkCommand::PutCode { name, settings, upload: Box::default() });
         for runner in ["a", "b"].map(RunnerId::new) {
             let capabilities = Some(Capabilities { handlers: true, ..Default::default() });
             let pools = vec![PoolName::new("default")];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bessemer_duties::{Desk, EncryptionKey, Keyring, Owner, Secrets, TaskToken};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::work::{
-    CodeSettings, Job, JobProblem, Login, NewTask, SealedLogin, WorkCommand, WorkOutcome,
+    CodeSettings, Job, JobProblem, Login, NewTask, Program, SealedLogin, WorkCommand, WorkOutcome,
 };
 use bessemer_model::{
     AttemptId, CodeName, Command, Millis, Outcome, Permission, PoolName, ProjectId, Quota, Request,
@@ -47,8 +47,10 @@ impl World {
     /// A task of a new revision.
     fn submit(&self, secrets: &[&str], allow: &[Permission]) -> TaskId {
         let (secrets, allow) = (secrets.iter().map(|&name| name.into()).collect(), allow.into());
-        let settings =
-            CodeSettings { image: "r.io/app".into(), secrets, allow, ..Default::default() };
+        let settings = CodeSettings {
+            program: Program { image: "r.io/app".into(), secrets, allow, ..Program::default() },
+            ..Default::default()
+        };
         let (name, settings) = (CodeName::new("hello"), Box::new(settings));
         let task = NewTask {
             code: name.clone(),
@@ -61,7 +63,7 @@ impl World {
             trace: None,
             options: Default::default(),
         };
-        self.apply(Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false }));
+        self.apply(Command::Work(WorkCommand::PutCode { name, settings, upload: Box::default() }));
         match self.apply(Command::Work(WorkCommand::SubmitTasks { tasks: vec![task] })) {
             Outcome::Work(WorkOutcome::Submitted { ids }) => ids[0],
             other => panic!("{other:?}"),

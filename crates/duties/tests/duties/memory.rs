@@ -1,7 +1,7 @@
 //! Placement of tasks that declare memory.
 
 use bessemer_model::work::{
-    Capabilities, CodeSettings, Event, NewTask, Offer, Report, RunnerMemory, TaskDefaults,
+    Capabilities, CodeSettings, Event, NewTask, Offer, Program, Report, RunnerMemory,
 };
 use bessemer_model::{
     CodeName, Command, PoolName, Request, RunnerId, TaskId, WorkCommand, WorkOutcome,
@@ -12,9 +12,11 @@ use crate::duties::World;
 
 /// Submits tasks of a new revision that declares `mib`, and returns the first.
 fn submit(world: &World, code: &str, mib: u32, count: usize) -> TaskId {
-    let defaults = TaskDefaults { memory_mib: Some(mib), ..TaskDefaults::NONE };
-    let settings = Box::new(CodeSettings { defaults, ..CodeSettings::default() });
-    world.ask(WorkCommand::PutCode { name: CodeName::new(code), settings, keeps_package: false });
+    let settings = Box::new(CodeSettings {
+        program: Program { memory_mib: Some(mib), ..Program::default() },
+        ..CodeSettings::default()
+    });
+    world.ask(WorkCommand::PutCode { name: CodeName::new(code), settings, upload: Box::default() });
     let tasks = vec![NewTask { code: CodeName::new(code), ..World::task() }; count];
     match world.ask(WorkCommand::SubmitTasks { tasks }) {
         WorkOutcome::Submitted { ids } => ids[0],

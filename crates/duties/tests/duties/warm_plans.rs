@@ -7,8 +7,8 @@ use bessemer_duties::{Desk, Keyring};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{EgressOwner, EgressSource};
 use bessemer_model::work::{
-    Architecture, Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, RunnerMemory, WarmPlan,
-    WarmVersion,
+    Architecture, Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, Program, RunnerMemory,
+    Scheduling, WarmPlan, WarmVersion,
 };
 use bessemer_model::{
     CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
@@ -22,10 +22,13 @@ struct World {
 }
 
 fn upload() -> Command {
-    let settings =
-        CodeSettings { image: "app".into(), warm: true, warm_min: 1, ..Default::default() };
+    let settings = CodeSettings {
+        program: Program { image: "app".into(), warm: true, ..Program::default() },
+        scheduling: Scheduling { warm_min: 1, ..Scheduling::default() },
+        ..Default::default()
+    };
     let (name, settings) = (CodeName::new("job"), Box::new(settings));
-    Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false })
+    Command::Work(WorkCommand::PutCode { name, settings, upload: Box::default() })
 }
 
 fn capable() -> Capabilities {
@@ -115,8 +118,8 @@ async fn standby_instances_follow_the_default_pool_and_the_declared_memory() {
     let (world, _) = World::start().await;
     let mut command = upload();
     if let Command::Work(WorkCommand::PutCode { settings, .. }) = &mut command {
-        settings.defaults.pool = Some(PoolName::new("gpu"));
-        settings.defaults.memory_mib = Some(64);
+        settings.scheduling.defaults.pool = Some(PoolName::new("gpu"));
+        settings.program.memory_mib = Some(64);
     }
     world.apply(command);
     for (pool, total_mib, limit) in
@@ -134,7 +137,7 @@ async fn standby_instances_follow_the_architecture() {
     let (world, _) = World::start().await;
     let (mut command, architecture) = (upload(), Some(Architecture::Aarch64));
     if let Command::Work(WorkCommand::PutCode { settings, .. }) = &mut command {
-        settings.architecture = architecture;
+        settings.scheduling.architecture = architecture;
     }
     world.apply(command);
     world.join("arm", 1, "default", Capabilities { architecture, ..capable() }).await;

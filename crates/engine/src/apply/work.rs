@@ -41,8 +41,8 @@ pub(crate) fn apply(
         WorkCommand::AppendPackage { package, part, bytes } => {
             return package::append::apply(state, project, package, part, bytes);
         }
-        WorkCommand::PutCode { name, settings, keeps_package } => {
-            code::put::apply(state, project, name, *settings, keeps_package)?
+        WorkCommand::PutCode { name, settings, upload } => {
+            code::put::apply(state, project, name, *settings, &upload)?
         }
         WorkCommand::PauseCode { code, paused } => {
             code::pause::apply(state, project, &code, paused)?

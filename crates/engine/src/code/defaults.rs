@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::TASK_TIMEOUT_MIN;
 use bessemer_model::rejection::{Counted, Timed};
-use bessemer_model::work::TaskDefaults;
+use bessemer_model::work::{CodeSettings, TaskDefaults};
 use bessemer_model::{Millis, PoolName, Quota, Rejection};
 
 use crate::apply::work::check_pool;
@@ -12,10 +12,11 @@ use crate::queue::check_time;
 use crate::state::State;
 use crate::tables::code::RevisionRow;
 
-pub(crate) fn check(defaults: &TaskDefaults, quota: &Quota) -> Result<(), Rejection> {
+pub(crate) fn check(settings: &CodeSettings, quota: &Quota) -> Result<(), Rejection> {
+    let defaults = &settings.scheduling.defaults;
     defaults.pool.iter().try_for_each(check_pool)?;
     defaults.timeout.map_or(Ok(()), |timeout| check_timeout(timeout, quota))?;
-    check_mib(Counted::MemoryMib, defaults.memory_mib)
+    check_mib(Counted::MemoryMib, settings.program.memory_mib)
 }
 
 fn check_timeout(timeout: Millis, quota: &Quota) -> Result<(), Rejection> {
@@ -37,7 +38,7 @@ pub(crate) fn timeout(
     revision: &RevisionRow,
     given: Millis,
 ) -> Result<Millis, Fault> {
-    let defaults = &revision.settings.defaults;
+    let defaults = &revision.settings.scheduling.defaults;
     let timeout = defaults.timeout_for(given);
     let project = match &revision.project {
         Some(id) if given.is_inherited() && defaults.timeout.is_some() => state.find_project(id)?,

@@ -69,7 +69,7 @@ pub(crate) fn forget_revision(state: &mut State, code: CodeId, revision: u32) ->
     let key = code::revision_key(code, revision);
     let row = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
     let row = row.ok_or_else(|| Fault::corrupt("a revision is missing", &key))?;
-    if let Some(package) = row.settings.package {
+    if let Some(package) = row.settings.program.package {
         package::life::let_go(state, package)?;
     }
     state.rows.delete(Table::Row, key);

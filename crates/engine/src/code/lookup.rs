@@ -136,5 +136,9 @@ pub(crate) fn revision_to_run(
         return Ok(code.revision);
     }
     let own = read(view, Table::Row, &code::revision_key(id, revision), RevisionRow::decode)?;
-    Ok(if own.is_some_and(|own| own.settings.on_workers) { code.revision } else { revision })
+    Ok(if own.is_some_and(|own| own.settings.program.on_workers) {
+        code.revision
+    } else {
+        revision
+    })
 }

@@ -80,9 +80,9 @@ fn to_newest(code: &OpenCode, newest: &RevisionRow, timeout: Millis) -> Move {
         revision: code.row.revision,
         tasks: 0,
         timeout,
-        memory_mib: newest.settings.defaults.memory_mib.unwrap_or(0),
-        retries: newest.settings.retries,
-        retry_delay: newest.settings.retry_delay,
+        memory_mib: newest.settings.program.memory_mib.unwrap_or(0),
+        retries: newest.settings.scheduling.retries,
+        retry_delay: newest.settings.scheduling.retry_delay,
     }
 }
 

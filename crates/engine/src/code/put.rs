@@ -11,9 +11,9 @@ use bessemer_model::limits::{
     WORK_TEXT_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum};
-use bessemer_model::work::CodeSettings;
 use bessemer_model::work::application::check_identifier;
 use bessemer_model::work::grace::check_grace;
+use bessemer_model::work::{CodeSettings, Program, Upload};
 use bessemer_model::{
     ClusterVersion, CodeId, CodeName, PackageId, ProjectId, Quota, Rejection, WorkOutcome,
 };
@@ -41,22 +41,24 @@ pub(crate) fn apply(
     project: &ProjectId,
     name: CodeName,
     mut settings: CodeSettings,
-    keeps_package: bool,
+    upload: &Upload,
 ) -> Result<WorkOutcome, Refusal> {
     let quota = state.quota(&state.project(project)?);
-    let has_destination = settings.on_success.is_some()
-        || settings.on_failure.is_some()
-        || settings.on_abort.is_some();
-    let id = (has_destination || settings.defaults.timeout.is_some()).then(|| project.clone());
-    let (project, known) = check(state, project, &name, &settings)?;
-    if keeps_package
-        && !settings.on_workers
+    let has_destination = settings.scheduling.on_success.is_some()
+        || settings.scheduling.on_failure.is_some()
+        || settings.scheduling.on_abort.is_some();
+    let id = (has_destination || settings.scheduling.defaults.timeout.is_some())
+        .then(|| project.clone());
+    let (project, known) = check(state, project, &name, &settings, upload)?;
+    if upload.keeps_package
+        && !settings.program.on_workers
         && let Some(code) = &known
     {
-        settings.package = settings.package.or(newest(state, code)?.settings.package);
+        settings.program.package =
+            settings.program.package.or(newest(state, code)?.settings.program.package);
     }
     let revision = RevisionRow { created_at: state.now(), settings, project: id };
-    let code = change(state, project, &quota, known, name, revision)?;
+    let code = change(state, project, &quota, known, name, revision, upload)?;
     Ok(tell(&code))
 }
 
@@ -66,24 +68,25 @@ fn check(
     project: &ProjectId,
     name: &CodeName,
     settings: &CodeSettings,
+    upload: &Upload,
 ) -> Result<(u64, Option<OpenCode>), Refusal> {
     let project = state.project(project)?;
     let number = project.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     check_settings(settings)?;
-    settings.limits.check().map_err(Rejection::setting)?;
+    upload.limits.check().map_err(Rejection::setting)?;
     backoff::check(state, settings)?;
     settings.check_warm_limits().map_err(Rejection::setting)?;
-    defaults::check(&settings.defaults, &state.quota(&project))?;
-    check_permissions(&settings.allow)?;
-    check_no_work(&settings.allow)?;
-    settings.check_on_workers()?;
-    settings.disconnect_grace.map_or(Ok(()), check_grace)?;
-    secrets::check_used(state, number, &settings.secrets)?;
+    defaults::check(settings, &state.quota(&project))?;
+    check_permissions(&settings.program.allow)?;
+    check_no_work(&settings.program.allow)?;
+    settings.program.check_on_workers()?;
+    settings.scheduling.disconnect_grace.map_or(Ok(()), check_grace)?;
+    secrets::check_used(state, number, &settings.program.secrets)?;
     chain::check(state, &project, name, settings)?;
     let known = state.named_code(number, name)?;
-    policy::check(state, number, known.as_ref(), &settings.policy)?;
-    if let Some(package) = settings.package
+    policy::check(state, number, known.as_ref(), &upload.policy)?;
+    if let Some(package) = settings.program.package
         && !is_reused(state, known.as_ref(), package)?
     {
         package::life::check_free(state, number, package)?;
@@ -91,7 +94,7 @@ fn check(
     let (what, limit, is_full) = match &known {
         None => (Quotum::Codes, CODES_MAX, state.work_usage(number)?.codes >= CODES_MAX),
         Some(code) => {
-            (Quotum::Revisions, u64::from(REVISIONS_MAX), is_full(state, code, settings)?)
+            (Quotum::Revisions, u64::from(REVISIONS_MAX), is_full(state, code, settings, upload)?)
         }
     };
     if is_full {
@@ -101,12 +104,17 @@ fn check(
 }
 
 /// Whether the code has `REVISIONS_MAX` revisions, and the upload could delete none of them.
-fn is_full(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
+fn is_full(
+    state: &State,
+    code: &OpenCode,
+    settings: &CodeSettings,
+    upload: &Upload,
+) -> Result<bool, Fault> {
     let kept = revisions_kept(&state.rows, code.id)?;
     if kept.len() < REVISIONS_MAX as usize || replaces_newest(state, code, settings)? {
         return Ok(false);
     }
-    if moves_waiting(state, code, settings)? {
+    if moves_waiting(state, code, settings, upload)? {
         let pins = pins(&state.rows, code.id, &code.row)?;
         return Ok(pins.values().filter(|pins| pins.running > 0).count() == kept.len());
     }
@@ -115,16 +123,21 @@ fn is_full(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bo
 }
 
 /// An upload that ends `runs_latest` moves too, since it may be the rollback of a bad one.
-fn moves_waiting(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
-    Ok(settings.moves_waiting
-        || settings.runs_latest
-        || (code.row.moved.is_some() && newest(state, code)?.settings.runs_latest))
+fn moves_waiting(
+    state: &State,
+    code: &OpenCode,
+    settings: &CodeSettings,
+    upload: &Upload,
+) -> Result<bool, Fault> {
+    Ok(upload.moves_waiting
+        || settings.scheduling.runs_latest
+        || (code.row.moved.is_some() && newest(state, code)?.settings.scheduling.runs_latest))
 }
 
 /// Whether a registration overwrites the newest revision, because unfinished tasks keep too many.
 /// They start with the newest settings in any case. One place stays free for a deploy.
 fn replaces_newest(state: &State, code: &OpenCode, settings: &CodeSettings) -> Result<bool, Fault> {
-    if !(code.row.on_workers && settings.on_workers) {
+    if !(code.row.on_workers && settings.program.on_workers) {
         return Ok(false);
     }
     let kept = revisions_kept(&state.rows, code.id)?;
@@ -144,7 +157,7 @@ fn is_reused(state: &State, code: Option<&OpenCode>, package: PackageId) -> Resu
     for revision in revisions_kept(&state.rows, code.id)? {
         let key = code::revision_key(code.id, revision);
         let row = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
-        if row.is_some_and(|row| row.settings.package == Some(package)) {
+        if row.is_some_and(|row| row.settings.program.package == Some(package)) {
             return Ok(true);
         }
     }
@@ -164,20 +177,21 @@ fn old(state: &State, code: &OpenCode, kept: &[u32], count: u32) -> Result<Vec<u
 }
 
 fn check_settings(settings: &CodeSettings) -> Result<(), Rejection> {
-    let env: usize = settings.env.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
-    let CodeSettings { image, command, runtime, file_name, config, .. } = settings;
+    let env: usize =
+        settings.program.env.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
+    let Program { image, command, runtime, file_name, config, .. } = &settings.program;
     check_text(Named::Config, config.len(), WORK_TEXT_BYTES_MAX)?;
     let texts = [image, command, runtime, file_name].map(|text| text.len());
     check_text(Named::Command, texts.iter().sum(), WORK_TEXT_BYTES_MAX)?;
     check_text(Named::Environment, env, WORK_TEXT_BYTES_MAX)?;
-    check_text(Named::Stack, settings.stack.len(), STACK_NAME_BYTES_MAX)?;
-    if let Some(name) = &settings.on_abort {
+    check_text(Named::Stack, settings.program.stack.len(), STACK_NAME_BYTES_MAX)?;
+    if let Some(name) = &settings.scheduling.on_abort {
         check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
     }
     if !settings.git_commit.is_empty() {
         check_identifier("git commit", &settings.git_commit)?;
     }
-    if settings.concurrency_max == Some(0) {
+    if settings.scheduling.concurrency_max == Some(0) {
         let (what, count_max) = (Counted::Concurrency, u64::from(u32::MAX));
         return Err(Rejection::CountOutOfRange { what, count: 0, count_max });
     }
@@ -197,6 +211,7 @@ fn change(
     known: Option<OpenCode>,
     name: CodeName,
     revision: RevisionRow,
+    upload: &Upload,
 ) -> Result<OpenCode, Fault> {
     let (now, settings) = (state.now(), &revision.settings);
     let mut code = match known {
@@ -205,18 +220,22 @@ fn change(
     };
     let was_unknown = code.row.revision == 0 && code.row.registration == Registration::Adopting;
     let is_replaced = replaces_newest(state, &code, settings)?;
-    let moves = moves_waiting(state, &code, settings)?;
+    let moves = moves_waiting(state, &code, settings, upload)?;
     code.row.revision += u32::from(!is_replaced);
-    code.row.on_workers = settings.on_workers;
+    code.row.on_workers = settings.program.on_workers;
     code.row.changed_at = now;
-    if settings.concurrency_max.is_some() || !code.row.flow.keeps_concurrency {
-        code.row.concurrency_max = settings.concurrency_max;
+    if settings.scheduling.concurrency_max.is_some() || !code.row.flow.keeps_concurrency {
+        code.row.concurrency_max = settings.scheduling.concurrency_max;
         code.row.flow.keeps_concurrency = false;
     }
-    limits::change(state, &mut code, &settings.limits);
-    policy::change(state, &mut code, &settings.policy)?;
-    index_standby(state, code.id, settings.warm_min > 0 && !settings.on_workers)?;
-    if let Some(package) = settings.package {
+    limits::change(state, &mut code, &upload.limits);
+    policy::change(state, &mut code, &upload.policy)?;
+    index_standby(
+        state,
+        code.id,
+        settings.scheduling.warm_min > 0 && !settings.program.on_workers,
+    )?;
+    if let Some(package) = settings.program.package {
         package::life::take(state, package)?;
     }
     let key = code::revision_key(code.id, code.row.revision);
@@ -354,6 +373,7 @@ mod tests {
                     settings: CodeSettings::default(),
                     project: None,
                 },
+                &Upload::default(),
             )
             .unwrap();
             code.row.revision + 1 - code.row.oldest

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bessemer_model::limits::CODE_NAME_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{CodeSettings, NewTask};
+use bessemer_model::work::{CodeSettings, NewTask, Program};
 use bessemer_model::{CodeId, CodeName, Millis, PoolName, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -88,7 +88,10 @@ pub(crate) fn open(state: &mut State, project: u64, name: &CodeName) -> Result<O
     let mut code = new_code(state, project, name.clone())?;
     (code.row.revision, code.row.deleted, code.row.on_workers) = (1, true, true);
     code.row.registration = Registration::Unknown;
-    let settings = CodeSettings { on_workers: true, warm: true, ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { on_workers: true, warm: true, ..Program::default() },
+        ..CodeSettings::default()
+    };
     let revision = RevisionRow { created_at: state.now(), settings, project: None };
     state.rows.insert(Table::Row, code::revision_key(code.id, 1), revision.encode());
     let id = code.id.0.to_be_bytes().to_vec();
@@ -126,10 +129,10 @@ pub(crate) fn adopt(
     life::need(state, row, 1)?;
     let settings = &newest(state, code)?.settings;
     if row.flow.inherits_pool {
-        row.pool = settings.defaults.pool_for(PoolName::inherited());
+        row.pool = settings.scheduling.defaults.pool_for(PoolName::inherited());
     }
     if own.inherits_priority {
-        row.priority = settings.priority;
+        row.priority = settings.scheduling.priority;
     }
     expiry::disarm(state, id, row);
     row.flow.expires_at = own.expires_at;

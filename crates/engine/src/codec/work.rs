@@ -3,7 +3,7 @@
 //! Not here: whether it is allowed. Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::work::{
-    Assignment, MessageSlot, MessageTask, Plan, PoolSettings, Reserved, TaskLimits,
+    Assignment, MessageSlot, MessageTask, Plan, PoolSettings, Reserved, TaskLimits, Upload,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -109,11 +109,11 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.var(u64::from(*part));
             writer.slice(bytes);
         }
-        WorkCommand::PutCode { name, settings, keeps_package } => {
+        WorkCommand::PutCode { name, settings, upload } => {
             writer.u8(PUT_CODE);
             writer.text(name.as_str());
             put_settings(writer, settings);
-            writer.u8(u8::from(*keeps_package));
+            writer.u8(u8::from(upload.keeps_package));
         }
         WorkCommand::PauseCode { code, paused } => {
             writer.u8(PAUSE_CODE);
@@ -317,7 +317,8 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         PUT_CODE => {
             let name = CodeName::new(reader.text()?);
             let settings = Box::new(take_settings(reader)?);
-            WorkCommand::PutCode { name, settings, keeps_package: reader.flag()? }
+            let upload = Box::new(Upload { keeps_package: reader.flag()?, ..Upload::default() });
+            WorkCommand::PutCode { name, settings, upload }
         }
         PAUSE_CODE => {
             WorkCommand::PauseCode { code: take_code_ref(reader)?, paused: reader.flag()? }

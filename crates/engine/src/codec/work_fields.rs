@@ -78,11 +78,11 @@ const SLOTS: u8 = 33;
 
 pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
     match command {
-        WorkCommand::PutCode { settings, .. } => {
+        WorkCommand::PutCode { settings, upload, .. } => {
             put_settings_fields(writer, settings);
-            code_limits::put_patch_field(writer, LIMITS, &settings.limits);
-            writer.flag_field(MOVES_WAITING, settings.moves_waiting);
-            policy::put_patch_field(writer, POLICY, &settings.policy);
+            code_limits::put_patch_field(writer, LIMITS, &upload.limits);
+            writer.flag_field(MOVES_WAITING, upload.moves_waiting);
+            policy::put_patch_field(writer, POLICY, &upload.policy);
         }
         WorkCommand::SetCodeLimits { policy, .. } => {
             policy::put_patch_field(writer, POLICY, policy)
@@ -125,11 +125,11 @@ pub(crate) fn take_command_fields(
     command: &mut WorkCommand,
 ) -> Result<(), DecodeError> {
     match command {
-        WorkCommand::PutCode { settings, .. } => {
+        WorkCommand::PutCode { settings, upload, .. } => {
             take_settings_fields(reader, settings)?;
-            settings.limits = code_limits::take_patch_field(reader, LIMITS)?;
-            settings.moves_waiting = reader.flag_field(MOVES_WAITING)?;
-            settings.policy = policy::take_patch_field(reader, POLICY)?;
+            upload.limits = code_limits::take_patch_field(reader, LIMITS)?;
+            upload.moves_waiting = reader.flag_field(MOVES_WAITING)?;
+            upload.policy = policy::take_patch_field(reader, POLICY)?;
         }
         WorkCommand::SetCodeLimits { policy, .. } => {
             *policy = policy::take_patch_field(reader, POLICY)?
@@ -192,60 +192,81 @@ fn take_slots<'a>(
 }
 
 pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) {
-    writer.field(STACK, Some(&*settings.stack).filter(|stack| !stack.is_empty()), Writer::text);
-    writer.flag_field(WRITABLE_ROOT, settings.writable_root);
-    put_list_field(writer, SECRETS, &settings.secrets, |writer, name| writer.text(name));
-    put_permissions(writer, ALLOW, &settings.allow);
-    writer.field(ON_SUCCESS, settings.on_success.as_ref(), put_destination);
-    writer.field(ON_FAILURE, settings.on_failure.as_ref(), put_destination);
-    writer.flag_field(WARM, settings.warm);
-    writer.field(HANDLER, Some(&*settings.handler).filter(|name| !name.is_empty()), Writer::text);
-    writer.number_field(WARM_MIN, settings.warm_min.into(), 0);
-    writer.number_field(RETRY_DELAY_MAX, settings.retry_delay_max.0, 0);
+    writer.field(
+        STACK,
+        Some(&*settings.program.stack).filter(|stack| !stack.is_empty()),
+        Writer::text,
+    );
+    writer.flag_field(WRITABLE_ROOT, settings.program.writable_root);
+    put_list_field(writer, SECRETS, &settings.program.secrets, |writer, name| writer.text(name));
+    put_permissions(writer, ALLOW, &settings.program.allow);
+    writer.field(ON_SUCCESS, settings.scheduling.on_success.as_ref(), put_destination);
+    writer.field(ON_FAILURE, settings.scheduling.on_failure.as_ref(), put_destination);
+    writer.flag_field(WARM, settings.program.warm);
+    writer.field(
+        HANDLER,
+        Some(&*settings.program.handler).filter(|name| !name.is_empty()),
+        Writer::text,
+    );
+    writer.number_field(WARM_MIN, settings.scheduling.warm_min.into(), 0);
+    writer.number_field(RETRY_DELAY_MAX, settings.scheduling.retry_delay_max.0, 0);
     put_text_field(writer, GIT_COMMIT, &settings.git_commit);
-    writer.flag_field(LAMBDA_COMPAT, settings.lambda_compat);
-    writer.flag_field(ON_WORKERS, settings.on_workers);
-    writer.flag_field(AT_MOST_ONCE, settings.at_most_once);
-    writer.field(ON_ABORT, settings.on_abort.as_ref().map(CodeName::as_str), Writer::text);
-    writer.field(INSTANCE_CONCURRENCY, settings.instance_concurrency.map(u64::from), Writer::var);
-    writer.flag_field(RUNS_LATEST, settings.runs_latest);
-    let TaskDefaults { pool, timeout, memory_mib } = &settings.defaults;
+    writer.flag_field(LAMBDA_COMPAT, settings.program.lambda_compat);
+    writer.flag_field(ON_WORKERS, settings.program.on_workers);
+    writer.flag_field(AT_MOST_ONCE, settings.scheduling.at_most_once);
+    writer.field(
+        ON_ABORT,
+        settings.scheduling.on_abort.as_ref().map(CodeName::as_str),
+        Writer::text,
+    );
+    writer.field(
+        INSTANCE_CONCURRENCY,
+        settings.program.instance_concurrency.map(u64::from),
+        Writer::var,
+    );
+    writer.flag_field(RUNS_LATEST, settings.scheduling.runs_latest);
+    let TaskDefaults { pool, timeout } = &settings.scheduling.defaults;
     writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
     writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
-    writer.field(MEMORY_MIB, memory_mib.map(u64::from), Writer::var);
-    writer.field(ARCHITECTURE, settings.architecture, put_architecture);
-    writer.field(DISCONNECT_GRACE, settings.disconnect_grace.map(|grace| grace.0), Writer::var);
+    writer.field(MEMORY_MIB, settings.program.memory_mib.map(u64::from), Writer::var);
+    writer.field(ARCHITECTURE, settings.scheduling.architecture, put_architecture);
+    writer.field(
+        DISCONNECT_GRACE,
+        settings.scheduling.disconnect_grace.map(|grace| grace.0),
+        Writer::var,
+    );
 }
 
 pub(crate) fn take_settings_fields(
     reader: &mut Reader<'_>,
     settings: &mut CodeSettings,
 ) -> Result<(), DecodeError> {
-    settings.stack = take_text_field(reader, STACK)?;
-    settings.writable_root = reader.flag_field(WRITABLE_ROOT)?;
-    settings.secrets = take_list_field(reader, SECRETS, |reader| reader.text().map(Into::into))?;
-    settings.allow = take_permissions(reader, ALLOW)?;
-    settings.on_success = reader.field(ON_SUCCESS, take_destination)?;
-    settings.on_failure = reader.field(ON_FAILURE, take_destination)?;
-    settings.warm = reader.flag_field(WARM)?;
-    settings.handler = take_text_field(reader, HANDLER)?;
-    settings.warm_min =
+    settings.program.stack = take_text_field(reader, STACK)?;
+    settings.program.writable_root = reader.flag_field(WRITABLE_ROOT)?;
+    settings.program.secrets =
+        take_list_field(reader, SECRETS, |reader| reader.text().map(Into::into))?;
+    settings.program.allow = take_permissions(reader, ALLOW)?;
+    settings.scheduling.on_success = reader.field(ON_SUCCESS, take_destination)?;
+    settings.scheduling.on_failure = reader.field(ON_FAILURE, take_destination)?;
+    settings.program.warm = reader.flag_field(WARM)?;
+    settings.program.handler = take_text_field(reader, HANDLER)?;
+    settings.scheduling.warm_min =
         u32::try_from(reader.number_field(WARM_MIN, 0)?).map_err(|_| reader.malformed())?;
-    settings.retry_delay_max = Millis(reader.number_field(RETRY_DELAY_MAX, 0)?);
+    settings.scheduling.retry_delay_max = Millis(reader.number_field(RETRY_DELAY_MAX, 0)?);
     settings.git_commit = take_text_field(reader, GIT_COMMIT)?;
-    settings.lambda_compat = reader.flag_field(LAMBDA_COMPAT)?;
-    settings.on_workers = reader.flag_field(ON_WORKERS)?;
-    settings.at_most_once = reader.flag_field(AT_MOST_ONCE)?;
-    settings.on_abort = reader.field(ON_ABORT, Reader::text)?.map(CodeName::new);
-    settings.instance_concurrency = reader.field(INSTANCE_CONCURRENCY, Reader::var32)?;
-    settings.runs_latest = reader.flag_field(RUNS_LATEST)?;
-    settings.defaults = TaskDefaults {
+    settings.program.lambda_compat = reader.flag_field(LAMBDA_COMPAT)?;
+    settings.program.on_workers = reader.flag_field(ON_WORKERS)?;
+    settings.scheduling.at_most_once = reader.flag_field(AT_MOST_ONCE)?;
+    settings.scheduling.on_abort = reader.field(ON_ABORT, Reader::text)?.map(CodeName::new);
+    settings.program.instance_concurrency = reader.field(INSTANCE_CONCURRENCY, Reader::var32)?;
+    settings.scheduling.runs_latest = reader.flag_field(RUNS_LATEST)?;
+    settings.scheduling.defaults = TaskDefaults {
         pool: reader.field(POOL, Reader::text)?.map(PoolName::new),
         timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),
-        memory_mib: reader.field(MEMORY_MIB, Reader::var32)?,
     };
-    settings.architecture = reader.field(ARCHITECTURE, take_architecture)?;
-    settings.disconnect_grace = reader.field(DISCONNECT_GRACE, Reader::var)?.map(Millis);
+    settings.program.memory_mib = reader.field(MEMORY_MIB, Reader::var32)?;
+    settings.scheduling.architecture = reader.field(ARCHITECTURE, take_architecture)?;
+    settings.scheduling.disconnect_grace = reader.field(DISCONNECT_GRACE, Reader::var)?.map(Millis);
     Ok(())
 }
 

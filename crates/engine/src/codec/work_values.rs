@@ -1,8 +1,8 @@
 //! Encoding of the settings, tasks and schedules that work commands and rows contain.
 
 use bessemer_model::work::{
-    CatchUp, CodeRef, CodeSettings, MessageTask, NewSchedule, NewTask, Overlap, Priority,
-    SealedLogin, Share, Timetable,
+    CatchUp, CodeRef, CodeSettings, MessageTask, NewSchedule, NewTask, Overlap, Priority, Program,
+    Scheduling, SealedLogin, Share, Timetable,
 };
 use bessemer_model::{
     CodeId, CodeName, Held, MessageId, Millis, PackageId, PoolName, ReservationId, TaskId,
@@ -76,25 +76,25 @@ pub(crate) fn take_message_task(reader: &mut Reader<'_>) -> Result<MessageTask, 
 }
 
 pub(crate) fn put_settings(writer: &mut Writer, settings: &CodeSettings) {
-    let CodeSettings { image, command, runtime, file_name, config, .. } = settings;
+    let Program { image, command, runtime, file_name, config, .. } = &settings.program;
     for text in [image, command, runtime, file_name, config] {
         writer.text(text);
     }
-    writer.u8(u8::from(settings.old_flags));
-    writer.option_var(settings.package.map(|package| package.0));
-    writer.list(&settings.env, |writer, (name, value)| {
+    writer.u8(u8::from(settings.program.old_flags));
+    writer.option_var(settings.program.package.map(|package| package.0));
+    writer.list(&settings.program.env, |writer, (name, value)| {
         writer.text(name);
         writer.text(value);
     });
-    writer.option_var(settings.concurrency_max.map(u64::from));
-    writer.var(u64::from(settings.retries));
-    writer.var(settings.retry_delay.0);
-    put_priority(writer, settings.priority);
-    writer.u8(u8::from(settings.reuse));
+    writer.option_var(settings.scheduling.concurrency_max.map(u64::from));
+    writer.var(u64::from(settings.scheduling.retries));
+    writer.var(settings.scheduling.retry_delay.0);
+    put_priority(writer, settings.scheduling.priority);
+    writer.u8(u8::from(settings.program.reuse));
 }
 
 pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<CodeSettings, DecodeError> {
-    Ok(CodeSettings {
+    let mut program = Program {
         image: reader.text()?.into(),
         command: reader.text()?.into(),
         runtime: reader.text()?.into(),
@@ -103,13 +103,17 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<CodeSettings, Dec
         old_flags: reader.flag()?,
         package: reader.option_var()?.map(PackageId),
         env: reader.list(|reader| Ok((reader.text()?.into(), reader.text()?.into())))?,
+        ..Program::default()
+    };
+    let scheduling = Scheduling {
         concurrency_max: reader.option_var32()?,
         retries: reader.var32()?,
         retry_delay: Millis(reader.var()?),
         priority: take_priority(reader)?,
-        reuse: reader.flag()?,
-        ..CodeSettings::default()
-    })
+        ..Scheduling::default()
+    };
+    program.reuse = reader.flag()?;
+    Ok(CodeSettings { program, scheduling, git_commit: Box::default() })
 }
 
 pub(crate) fn put_priority(writer: &mut Writer, priority: Priority) {

@@ -69,9 +69,11 @@ impl Outputs {
     }
 
     pub fn of_code(settings: &CodeSettings) -> Outputs {
-        let success = settings.on_success.iter().map(|to| (Via::Choice, Step::of(to)));
-        let failure = settings.on_failure.iter().map(|to| (Via::OnFailure, Step::of(to)));
-        let abort = settings.on_abort.iter().map(|code| (Via::Copy, Step::Code(code.clone())));
+        let success = settings.scheduling.on_success.iter().map(|to| (Via::Choice, Step::of(to)));
+        let failure =
+            settings.scheduling.on_failure.iter().map(|to| (Via::OnFailure, Step::of(to)));
+        let abort =
+            settings.scheduling.on_abort.iter().map(|code| (Via::Copy, Step::Code(code.clone())));
         Outputs(success.chain(failure).chain(abort).collect())
     }
 

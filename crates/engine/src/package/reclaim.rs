@@ -93,7 +93,7 @@ fn unused(state: &State, project: u64) -> Result<Vec<Unused>, Fault> {
             let value = value.ok_or_else(|| Fault::corrupt("a revision is missing", &key))?;
             bytes += value.len();
             let row = RevisionRow::decode(&value)?;
-            if let Some(package) = row.settings.package
+            if let Some(package) = row.settings.program.package
                 && !is_needed(&state.rows, (id, &open.row), revision)?
             {
                 let first = Unused { package, revisions: Vec::new(), deployed_at: Millis::ZERO };

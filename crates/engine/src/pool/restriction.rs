@@ -31,7 +31,11 @@ pub(crate) fn check_trigger(
         return check(state, project, pool);
     }
     let Some(code) = state.named_code(project, code)? else { return Ok(()) };
-    check(state, project, &newest(state, &code)?.settings.defaults.pool_for(pool.clone()))
+    check(
+        state,
+        project,
+        &newest(state, &code)?.settings.scheduling.defaults.pool_for(pool.clone()),
+    )
 }
 
 pub(crate) fn check_tasks<'a>(

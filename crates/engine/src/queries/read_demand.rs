@@ -457,7 +457,7 @@ impl<'a> Census<'a> {
         let key = code::revision_key(code.id, code.row.revision);
         let newest = read(self.view, Table::Row, &key, RevisionRow::decode)?;
         let newest = newest.ok_or_else(|| Fault::corrupt("a code has no newest revision", key))?;
-        let pool = newest.settings.defaults.pool_for(worker.pool.clone());
+        let pool = newest.settings.scheduling.defaults.pool_for(worker.pool.clone());
         if self.counts(&pool) {
             // Of an ordering key or a FIFO group, only the first message is ready.
             let plain = plain_ready(self.view, &row, self.budget(&pool))?.len();

@@ -110,10 +110,11 @@ impl Dependents {
             let codes = list_codes(view, project, &page)?;
             for one in &codes {
                 self.codes.insert(one.name.clone());
-                if let Some(code) = &one.settings.on_abort {
+                if let Some(code) = &one.settings.scheduling.on_abort {
                     self.add(code, "on_abort", one.name.to_string(), Some(one.name.as_str()));
                 }
-                let (success, failure) = (&one.settings.on_success, &one.settings.on_failure);
+                let (success, failure) =
+                    (&one.settings.scheduling.on_success, &one.settings.scheduling.on_failure);
                 for (kind, to) in [("on_success", success), ("on_failure", failure)] {
                     if let Some(Destination::Code { code, .. }) = to {
                         self.add(code, kind, one.name.to_string(), Some(one.name.as_str()));

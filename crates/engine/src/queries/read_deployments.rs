@@ -8,7 +8,7 @@ use bessemer_model::push::Destination;
 use bessemer_model::work::application::{OwnedResource, ResourceKind};
 use bessemer_model::work::deployment::{ChangeAction, DeploymentKind};
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::work::{CodeRef, CodeSettings, LimitsPatch};
+use bessemer_model::work::{CodeRef, CodeSettings, LimitsPatch, Program, Upload};
 use bessemer_model::{CodeId, CodeName, Millis, ProjectId, Rejection, WorkCommand};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -188,7 +188,7 @@ impl History {
                     continue;
                 }
             };
-            for name in &step.to.settings.secrets {
+            for name in &step.to.settings.program.secrets {
                 let row = secret(view, self.project, name)?;
                 if row.is_some_and(|row| row.changed_at > target.started_at) {
                     plan.left.insert(("secret", name.clone()), LeftReason::SecretChanged);
@@ -217,20 +217,22 @@ impl History {
             return Ok(Err(LeftReason::CodeGone));
         };
         let old = read_work::revision(view, now.id, then.revision)?;
-        let is_on_workers = now.settings.on_workers;
-        let was_on_workers = old.as_ref().map_or(is_on_workers, |old| old.settings.on_workers);
+        let is_on_workers = now.settings.program.on_workers;
+        let was_on_workers =
+            old.as_ref().map_or(is_on_workers, |old| old.settings.program.on_workers);
         if is_on_workers || was_on_workers {
             return Ok(Err(LeftReason::OnWorkers { then: was_on_workers, now: is_on_workers }));
         }
         let Some(old) = old else { return Ok(Err(LeftReason::RevisionGone(then.revision))) };
         // The tag may have moved to the very image that the user is leaving.
-        let image = pinned_image(view, now.id, old.number)?.unwrap_or(old.settings.image);
-        let (settings, mut to) = (CodeSettings { image, ..old.settings }, now.clone());
+        let image = pinned_image(view, now.id, old.number)?.unwrap_or(old.settings.program.image);
+        let program = Program { image, ..old.settings.program };
+        let (settings, mut to) = (CodeSettings { program, ..old.settings }, now.clone());
         let mut present = now.settings.clone();
-        present.concurrency_max = settings.concurrency_max;
+        present.scheduling.concurrency_max = settings.scheduling.concurrency_max;
         present.git_commit.clone_from(&settings.git_commit);
-        if pinned_image(view, now.id, now.revision)?.as_ref() == Some(&settings.image) {
-            present.image.clone_from(&settings.image);
+        if pinned_image(view, now.id, now.revision)?.as_ref() == Some(&settings.program.image) {
+            present.program.image.clone_from(&settings.program.image);
         }
         if present != settings {
             if let Some(reason) = self.missing(view, &settings, &now.settings)? {
@@ -249,12 +251,12 @@ impl History {
         old: &CodeSettings,
         now: &CodeSettings,
     ) -> Result<Option<LeftReason>, Fault> {
-        for name in &old.secrets {
+        for name in &old.program.secrets {
             if secret(view, self.project, name)?.is_none() {
                 return Ok(Some(LeftReason::SecretMissing(name.clone())));
             }
         }
-        for to in old.changed_destinations(Some(now)) {
+        for to in old.scheduling.changed_destinations(Some(&now.scheduling)) {
             if let Destination::Code { code, .. } = to
                 && view.get(Table::Row, &code::name_key(self.project, code))?.is_none()
             {
@@ -292,7 +294,7 @@ impl RollbackStep {
     pub fn command(&self, moves_waiting: bool) -> WorkCommand {
         let CodeView { name, settings, limits, .. } = self.to.clone();
         let patch = LimitsPatch {
-            concurrency_max: Some(settings.concurrency_max),
+            concurrency_max: Some(settings.scheduling.concurrency_max),
             key_concurrency: Some(limits.key_concurrency),
             rate: Some(limits.rate),
             key_rate: Some(limits.key_rate),
@@ -304,13 +306,14 @@ impl RollbackStep {
                 policy: Default::default(),
             };
         }
-        let settings = Box::new(CodeSettings { limits: patch, moves_waiting, ..settings });
-        WorkCommand::PutCode { name, settings, keeps_package: false }
+        let upload = Box::new(Upload { limits: patch, moves_waiting, ..Upload::default() });
+        WorkCommand::PutCode { name, settings: Box::new(settings), upload }
     }
 }
 
 fn with_limits(mut code: CodeView, deployed: &DeployedCode) -> CodeView {
-    (code.settings.concurrency_max, code.limits) = (deployed.concurrency_max, deployed.limits);
+    (code.settings.scheduling.concurrency_max, code.limits) =
+        (deployed.concurrency_max, deployed.limits);
     code
 }
 

@@ -1,7 +1,7 @@
 //! Reads of what a task was given, and of all that its runner needs.
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{Job, SharedSlot};
+use bessemer_model::work::{Job, SharedSlot, Terms};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -14,6 +14,9 @@ use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{self, TaskRow};
 use crate::task::input::{self, Input};
 use crate::task_group::identity::original_id;
+
+/// Tells a task that its result may carry a successor.
+const SUCCESSOR_VARIABLE: &str = "BESSEMER_SUCCESSOR";
 
 /// What the task was given; `None` when it is missing.
 pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
@@ -43,7 +46,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     let Input { payload, headers, mut env, attributes, .. } = input;
     let mut warm = warm_job(view, row.project, (row.code, row.revision), &settings)?;
     // Only a task with permissions can create anything. A variable of the code package wins.
-    let original = (!settings.allow.is_empty()).then(|| original_id(id, &row).into());
+    let original = (!settings.program.allow.is_empty()).then(|| original_id(id, &row).into());
     let group = row.flow.group.as_ref().map(|link| link.name.clone());
     for (name, value) in [
         ("TASK_ORIGINAL_ID", original),
@@ -52,19 +55,22 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         ("TASK_RETRY", Some(row.retry.to_string().into())),
         ("TASK_RETRIES_LEFT", Some(row.retries_left.to_string().into())),
     ] {
-        let value = value.filter(|_| settings.env.iter().all(|(own, _)| **own != *name));
+        let value = value.filter(|_| settings.program.env.iter().all(|(own, _)| **own != *name));
         env.extend(value.map(|value| (name.into(), value)));
     }
-    let variables = warm.as_mut().map_or(&mut settings.env, |warm| &mut warm.variables);
+    let variables = warm.as_mut().map_or(&mut settings.program.env, |warm| &mut warm.variables);
     variables.extend(env);
+    if settings.program.on_workers && settings.scheduling.on_abort.is_some() {
+        variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
+    }
     if let Some(source) = row.only_source() {
         variables.extend(environment(view, source)?);
     }
     if let Some(image) = pinned_image(view, row.code, row.revision)? {
-        settings.image = image;
+        settings.program.image = image;
     }
-    let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.defaults.memory_mib);
-    let limits = if settings.on_workers { Default::default() } else { limits };
+    let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.program.memory_mib);
+    let limits = if settings.program.on_workers { Default::default() } else { limits };
     let shared = shared_slot(view, &row)?;
     let planned_stops = row.suspensions().attempt + task::planned_stops(row.recent_attempts());
     let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
@@ -73,8 +79,11 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         task: id,
         code,
         revision,
-        package_digest: super::read_packages::digest(view, settings.package)?,
-        settings,
+        package_digest: super::read_packages::digest(view, settings.program.package)?,
+        at_most_once: settings.scheduling.at_most_once,
+        warm_min: settings.scheduling.warm_min,
+        terms: Terms::default(),
+        program: settings.program,
         payload,
         timeout,
         planned_stops,

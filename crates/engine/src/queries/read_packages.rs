@@ -24,7 +24,7 @@ pub struct RevisionView {
 pub fn revision(view: &dyn KvRead, id: CodeId, number: u32) -> Result<Option<RevisionView>, Fault> {
     let row = read(view, Table::Row, &code::revision_key(id, number), RevisionRow::decode)?;
     let Some(RevisionRow { created_at, settings, .. }) = row else { return Ok(None) };
-    let package = settings.package.map(|id| package(view, id)).transpose()?.flatten();
+    let package = settings.program.package.map(|id| package(view, id)).transpose()?.flatten();
     let package_bytes = package.map(|package| package.bytes);
     let package_digest = package.map(|package| package.digest);
     Ok(Some(RevisionView { number, created_at, settings, package_bytes, package_digest }))

@@ -155,7 +155,8 @@ pub fn running_attempt(
         let ids = row.sources().iter().map(|source| source.message);
         messages = owner.map(|owner| (owner.queue, ids.collect()));
     }
-    let (allow, group) = (expand(view, row.project, revision.settings.allow)?, row.flow.group);
+    let (allow, group) =
+        (expand(view, row.project, revision.settings.program.allow)?, row.flow.group);
     Ok(Some(RunningAttempt { id, code: row.code_name, allow, messages, group }))
 }
 

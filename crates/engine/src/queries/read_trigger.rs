@@ -73,7 +73,7 @@ pub fn result_kind(view: &dyn KvRead, id: TaskId) -> Result<Option<ResultKind>, 
     if let Some(batch) = &row.batch {
         return Ok(Some(ResultKind::Batch(batch.held.iter().map(|one| one.message).collect())));
     }
-    if revision(view, row.code, row.revision)?.is_some_and(|it| it.settings.warm)
+    if revision(view, row.code, row.revision)?.is_some_and(|it| it.settings.program.warm)
         && let Some(Trigger::Route { variables, .. }) = of_context(view, id, &row)?
     {
         return Ok(Some(ResultKind::Http(EventFormat::of_task(&variables))));

@@ -43,7 +43,9 @@ pub fn warm_revision(view: &dyn KvRead, id: CodeId) -> Result<Option<u32>, Fault
     };
     let key = code::revision_key(id, row.revision);
     let newest = read(view, Table::Row, &key, RevisionRow::decode)?;
-    Ok(newest.filter(|newest| newest.settings.warm && !row.on_workers).map(|_| row.revision))
+    Ok(newest
+        .filter(|newest| newest.settings.program.warm && !row.on_workers)
+        .map(|_| row.revision))
 }
 
 /// Those of `runners` that probably have a warm instance of the code package at log time `now`.

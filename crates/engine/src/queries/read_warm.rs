@@ -19,12 +19,12 @@ pub(crate) fn warm_job(
     (code, revision): (CodeId, u32),
     settings: &CodeSettings,
 ) -> Result<Option<Box<WarmJob>>, Fault> {
-    if !settings.warm {
+    if !settings.program.warm {
         return Ok(None);
     }
     let mut hasher = blake3::Hasher::new();
     hasher.update(&revision.to_be_bytes());
-    for name in &settings.secrets {
+    for name in &settings.program.secrets {
         let secret = read_security::secret(view, project, name)?;
         hasher.update(&secret.map_or(u64::MAX, |row| row.changed_at.0).to_be_bytes());
     }
@@ -42,9 +42,13 @@ pub fn standby_codes(view: &dyn KvRead, count: usize) -> Result<Vec<CodeId>, Fau
 }
 
 /// The job of the code's newest revision in its default pool, without a task, secrets or a pinned
-/// image. `None` if the code is deleted or paused, or its project's egress settings exclude the
-/// runner.
-pub fn newest_job(view: &dyn KvRead, id: CodeId, runner: &RunnerId) -> Result<Option<Job>, Fault> {
+/// image, and that revision's settings. `None` if the code is deleted or paused, or its project's
+/// egress settings exclude the runner.
+pub fn newest_job(
+    view: &dyn KvRead,
+    id: CodeId,
+    runner: &RunnerId,
+) -> Result<Option<(Job, CodeSettings)>, Fault> {
     let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
     let Some(CodeRow { project, name, revision, deleted: false, paused: false, .. }) = row else {
         return Ok(None);
@@ -56,9 +60,10 @@ pub fn newest_job(view: &dyn KvRead, id: CodeId, runner: &RunnerId) -> Result<Op
     let newest = read(view, Table::Row, &code::revision_key(id, revision), RevisionRow::decode)?;
     let Some(RevisionRow { settings, .. }) = newest else { return Ok(None) };
     let warm = warm_job(view, project, (id, revision), &settings)?;
-    let pool = settings.defaults.pool_for(PoolName::inherited());
-    let limits = read_pools::limits(view, &pool)?.with_declared(settings.defaults.memory_mib);
-    let mut job = Job::new(TaskId::default(), name, settings, RUN_TIME_CEILING);
-    job.package_digest = super::read_packages::digest(view, job.settings.package)?;
-    Ok(Some(Job { project, revision, limits, warm, ..job }))
+    let pool = settings.scheduling.defaults.pool_for(PoolName::inherited());
+    let limits = read_pools::limits(view, &pool)?.with_declared(settings.program.memory_mib);
+    let mut job = Job::new(TaskId::default(), name, settings.program.clone(), RUN_TIME_CEILING);
+    job.package_digest = super::read_packages::digest(view, job.program.package)?;
+    let warm_min = settings.scheduling.warm_min;
+    Ok(Some((Job { project, revision, limits, warm, warm_min, ..job }, settings)))
 }

@@ -10,7 +10,7 @@ use bessemer_model::work::step::Wait;
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{
     CodeLimits, CodeRef, CodeSettings, HeldTask, NewSchedule, Priority, Requirements, RetryHint,
-    TaskState, Timetable, Took,
+    Scheduling, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -56,7 +56,7 @@ pub struct CodeView {
     pub paused: bool,
     pub limits: CodeLimits,
     pub policy: bessemer_model::work::Policy,
-    /// `settings.concurrency_max` belongs to the package, like `limits`.
+    /// `settings.scheduling.concurrency_max` belongs to the package, like `limits`.
     pub keeps_concurrency: bool,
     pub settings: CodeSettings,
     pub package_bytes: Option<u64>,
@@ -437,7 +437,7 @@ pub fn needs_package(
         let row = read(view, Table::Row, &task::key(held.task), TaskRow::decode)?;
         let Some(row) = row else { continue };
         let revision = revision(view, row.code, row.revision)?;
-        if revision.is_some_and(|revision| revision.settings.package == Some(package)) {
+        if revision.is_some_and(|revision| revision.settings.program.package == Some(package)) {
             return Ok(true);
         }
     }
@@ -509,7 +509,10 @@ fn code_view(view: &dyn KvRead, id: CodeId, row: CodeRow) -> Result<CodeView, Fa
         limits: row.flow.limits,
         policy: row.policy.settings(),
         keeps_concurrency: row.flow.keeps_concurrency,
-        settings: CodeSettings { concurrency_max: row.concurrency_max, ..settings },
+        settings: CodeSettings {
+            scheduling: Scheduling { concurrency_max: row.concurrency_max, ..settings.scheduling },
+            ..settings
+        },
         package_bytes,
         package_digest,
         waiting: row.delayed + row.waiting,

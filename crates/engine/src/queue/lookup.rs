@@ -164,11 +164,12 @@ fn ready_queue(
     let mut requirements = Requirements::of(&revision.settings);
     // A runner that returns no results could not report the messages that failed.
     requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
-    let pool = revision.settings.defaults.pool_for(worker.pool.clone());
+    let pool = revision.settings.scheduling.defaults.pool_for(worker.pool.clone());
     if !admits(view, &pool, number)? {
         return Ok(None);
     }
-    let ahead_of_keys = unkeyed_ahead(view, id, &of.flow, revision.settings.priority, &pool)?;
+    let ahead_of_keys =
+        unkeyed_ahead(view, id, &of.flow, revision.settings.scheduling.priority, &pool)?;
     Ok(Some(ReadyQueue {
         project,
         queue: name,
@@ -177,8 +178,8 @@ fn ready_queue(
         room: of.room(),
         sharing: Sharing::of(number, (id, of.revision), &revision.settings, &pool),
         pool,
-        memory_mib: revision.settings.defaults.memory_mib.unwrap_or(0),
-        priority: revision.settings.priority,
+        memory_mib: revision.settings.program.memory_mib.unwrap_or(0),
+        priority: revision.settings.scheduling.priority,
         requirements,
         ready,
         ahead_of_keys,

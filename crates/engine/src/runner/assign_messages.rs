@@ -9,7 +9,7 @@ use core::net::Ipv4Addr;
 
 use bessemer_model::limits::{BATCHED_BYTES_MAX, BATCHED_MESSAGES_MAX, PLACES_COUNT_MAX};
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CodeSettings, ImageFit, MessageSlot, MessageTask, NewTask, Sharing};
+use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask, Sharing};
 use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, TraceContext, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -89,7 +89,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         return Ok(None);
     };
     let Ok(address) = egress::admit(state, &slot.runner, &runner, number)? else { return Ok(None) };
-    let CodeSettings { defaults, warm, .. } = &settings;
+    let (warm, defaults) = (&settings.program.warm, &settings.scheduling.defaults);
     // A handler always gets an SQS event. Neither setting exists before cluster version 3.
     let batch = worker.batch.or(warm.then_some(1));
     let worker = QueueWorker { pool: defaults.pool_for(worker.pool), batch, ..worker };
@@ -107,7 +107,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         project: number,
         usage: &usage,
         pool: &worker.pool,
-        memory_mib: defaults.memory_mib.unwrap_or(0),
+        memory_mib: settings.program.memory_mib.unwrap_or(0),
         sharing: Sharing::of(number, (code.id, code.row.revision), &settings, &worker.pool),
         only: slot.slot,
     };

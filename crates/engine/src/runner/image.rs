@@ -18,12 +18,12 @@ pub(crate) fn admit(
     settings: &CodeSettings,
 ) -> Option<ImageFit> {
     let known = runner.capabilities.as_ref();
-    if (settings.warm && !known.is_some_and(|it| it.handlers))
-        || (settings.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
+    if (settings.program.warm && !known.is_some_and(|it| it.handlers))
+        || (settings.program.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
         || settings.required_architecture().is_some_and(|it| it != Architecture::of(known))
     {
         return None;
     }
-    let fit = ImageFit::of(known, &settings.image);
+    let fit = ImageFit::of(known, &settings.program.image);
     fit.is_eligible(state.core.cluster.image_fallback, false).then_some(fit)
 }

@@ -383,7 +383,7 @@ impl Round {
             if !all_fit || has_reserved {
                 return Ok(None);
             }
-            keeps_warm = settings.warm;
+            keeps_warm = settings.program.warm;
         }
         // A project at its limit can only join shared slots, so free slots must not decide.
         let may_open = !state.is_at_least(ClusterVersion::V5)

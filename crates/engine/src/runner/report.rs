@@ -111,10 +111,14 @@ fn pin(state: &mut State, row: &TaskRow, image: &str) -> Result<(), Fault> {
     let key = code::revision_key(row.code, row.revision);
     let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
     let revision = revision.ok_or_else(|| Fault::corrupt("a task has no revision", &key))?;
-    let named =
-        image.strip_prefix(&*revision.settings.image).is_some_and(|rest| rest.starts_with('@'));
+    let named = image
+        .strip_prefix(&*revision.settings.program.image)
+        .is_some_and(|rest| rest.starts_with('@'));
     let key = code::pinned_key(row.code, row.revision);
-    if named && !revision.settings.image.is_empty() && state.rows.get(Table::Row, &key)?.is_none() {
+    if named
+        && !revision.settings.program.image.is_empty()
+        && state.rows.get(Table::Row, &key)?.is_none()
+    {
         state.rows.insert(Table::Row, key, image.into());
     }
     Ok(())

@@ -40,8 +40,10 @@ impl Budget {
 
     /// Charges for reading a code package's name, row and newest revision.
     pub fn charge_code(&self, settings: &CodeSettings) {
-        let texts = settings.command.len() + settings.image.len() + settings.config.len();
-        self.charge(3, texts + bytes_of(&settings.env));
+        let texts = settings.program.command.len()
+            + settings.program.image.len()
+            + settings.program.config.len();
+        self.charge(3, texts + bytes_of(&settings.program.env));
     }
 
     pub fn is_spent(&self) -> bool {

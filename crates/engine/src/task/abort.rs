@@ -64,7 +64,8 @@ pub(super) fn handler(
     }
     let number = if row.flow.is_unpinned { code.row.revision } else { row.revision };
     let revision = state.find_revision(code.id, number)?;
-    let named = revision.and_then(|it| it.settings.on_abort.clone().zip(it.project.clone()));
+    let named =
+        revision.and_then(|it| it.settings.scheduling.on_abort.clone().zip(it.project.clone()));
     let Some((name, project)) = named else { return Ok(None) };
     let project = state.find_project(&project)?.filter(|it| it.row.number == row.project);
     Ok(project.map(|project| (project, name)))

@@ -7,7 +7,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::units::TimeSpan;
-use bessemer_model::work::{CodeSettings, End, Ran, RetryHint};
+use bessemer_model::work::{CodeSettings, End, Ran, RetryHint, Scheduling};
 use bessemer_model::{ClusterVersion, MessageId, Millis, Rejection, TaskId};
 use bessemer_seam::kv::Table;
 
@@ -22,12 +22,12 @@ use crate::tables::task::TaskRow;
 pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Rejection> {
     let is_v3 = state.is_at_least(ClusterVersion::V3);
     let max = if is_v3 { TASK_RETRIES_MAX } else { TASK_RETRIES_V2_MAX };
-    if settings.retries > max {
-        let (count, count_max) = (settings.retries.into(), max.into());
+    if settings.scheduling.retries > max {
+        let (count, count_max) = (settings.scheduling.retries.into(), max.into());
         return Err(Rejection::CountOutOfRange { what: Counted::Retries, count, count_max });
     }
-    check_time(Timed::RetryDelay, settings.retry_delay, Millis::ZERO, DELAY_MAX)?;
-    let (first, max) = (settings.retry_delay, settings.retry_delay_max);
+    check_time(Timed::RetryDelay, settings.scheduling.retry_delay, Millis::ZERO, DELAY_MAX)?;
+    let (first, max) = (settings.scheduling.retry_delay, settings.scheduling.retry_delay_max);
     if max != Millis::ZERO && !(first..=DELAY_MAX).contains(&max) {
         let [first, max, limit] = [first, max, DELAY_MAX].map(TimeSpan);
         return Err(Rejection::setting(format!(
@@ -89,14 +89,14 @@ fn delay(
     if let Some(delay) = hint.and_then(RetryHint::delay) {
         return Ok(Some(delay));
     }
-    let CodeSettings { retries, retry_delay, retry_delay_max: max, .. } = settings_of(state, row)?;
+    let Scheduling { retries, retry_delay, retry_delay_max: max, .. } = settings_of(state, row)?;
     Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
 }
 
-pub(super) fn settings_of(state: &State, row: &TaskRow) -> Result<CodeSettings, Fault> {
+pub(super) fn settings_of(state: &State, row: &TaskRow) -> Result<Scheduling, Fault> {
     let key = code::revision_key(row.code, row.revision);
     let revision = read(&state.rows, Table::Row, &key, RevisionRow::decode)?;
-    Ok(revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings)
+    Ok(revision.ok_or_else(|| Fault::corrupt("a task has no revision", key))?.settings.scheduling)
 }
 
 /// Between `first * 2^step` and twice that. At `max`, the range stays `max / 2..=max`.

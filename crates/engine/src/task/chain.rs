@@ -33,13 +33,19 @@ pub(crate) fn check(
     name: &CodeName,
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
-    settings.on_success.iter().chain(&settings.on_failure).try_for_each(check_destination)?;
+    settings
+        .scheduling
+        .on_success
+        .iter()
+        .chain(&settings.scheduling.on_failure)
+        .try_for_each(check_destination)?;
     let outputs = Outputs::of_code(settings);
     let targets = outputs.targets();
     loops::check(state, project, &Step::Code(name.clone()), outputs, targets)?;
     let known = state.named_code(project.row.number, name)?;
     let before = known.map(|code| newest(state, &code)).transpose()?;
-    for to in settings.changed_destinations(before.as_ref().map(|row| &row.settings)) {
+    let before = before.as_ref().map(|row| &row.settings.scheduling);
+    for to in settings.scheduling.changed_destinations(before) {
         if let Destination::Code { code, .. } = to {
             state.code_meant(project, &CodeRef::Name(code.clone()))?;
         }
@@ -76,8 +82,11 @@ pub(crate) fn hand_over(
         let handed = forward(state, &mut project, to, message, for_task)?;
         Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
     };
-    if let Some(to) =
-        settings.on_success.clone().filter(|_| ran.end == End::Complete && !fate.is_given_up)
+    if let Some(to) = settings
+        .scheduling
+        .on_success
+        .clone()
+        .filter(|_| ran.end == End::Complete && !fate.is_given_up)
     {
         let body = ran.result.as_ref().map(|result| result.body.clone()).unwrap_or_default();
         let message = of_task(row, body, read_input(state, id, row)?.attributes, &fate);
@@ -93,7 +102,7 @@ pub(crate) fn hand_over(
         }
     }
     if let Some(to) =
-        settings.on_failure.clone().filter(|_| !row.cancelled && row.retries_left == 0)
+        settings.scheduling.on_failure.clone().filter(|_| !row.cancelled && row.retries_left == 0)
     {
         let end = if ran.end == End::TimedOut { "timeout" } else { "error" };
         for message in exhausted(state, (id, row), ran, &fate)? {

@@ -95,12 +95,12 @@ pub(crate) fn next_try(
     let revision = newest(state, code)?;
     let mut new = like(state, task, row)?;
     new.flow.steps.has_journal = journal::find(&state.rows, row.run(task))?.is_some();
-    (new.revision, new.retries) = (code.row.revision, revision.settings.retries);
-    new.memory_mib = revision.settings.defaults.memory_mib.unwrap_or(0);
+    (new.revision, new.retries) = (code.row.revision, revision.settings.scheduling.retries);
+    new.memory_mib = revision.settings.program.memory_mib.unwrap_or(0);
     if let Some(pool) = pool {
         (new.pool, new.flow.inherits_pool) = (pool, false);
     } else if new.flow.inherits_pool {
-        new.pool = revision.settings.defaults.pool_for(PoolName::inherited());
+        new.pool = revision.settings.scheduling.defaults.pool_for(PoolName::inherited());
     }
     if new.flow.inherits_timeout {
         new.timeout = defaults::timeout(state, &revision, quota.inherited_timeout())?;

@@ -33,7 +33,7 @@ impl Fixture {
         it.apply(Command::InitGroup { cluster_version: 3, secret: [7; 32] }).unwrap();
         it.apply(Command::CreateProject { name: "p".into(), quota: Quota::default() }).unwrap();
         let (name, settings) = (CodeName::new("job"), Box::<CodeSettings>::default());
-        it.apply(Command::Work(WorkCommand::PutCode { name, settings, keeps_package: false }))
+        it.apply(Command::Work(WorkCommand::PutCode { name, settings, upload: Box::default() }))
             .unwrap();
         it
     }

@@ -53,7 +53,7 @@ pub fn command(words: &[&str]) -> Option<Command> {
         ["commit", name, commit] => WorkCommand::PutCode {
             name: CodeName::new(name),
             settings: Box::new(CodeSettings { git_commit: commit.into(), ..Default::default() }),
-            keeps_package: false,
+            upload: Box::default(),
         },
         ["delete-empty", queue] => {
             return Some(Command::Queue(QueueCommand::DeleteEmpty {

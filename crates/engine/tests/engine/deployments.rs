@@ -70,7 +70,7 @@ fn failed_deploys_evict_neither_the_target_nor_its_revision() {
     }
     let all = list(&world, "shop");
     assert_eq!((all.len(), &*all[0]), (DEPLOYMENTS_KEPT, "1* deploy [1]"));
-    assert_eq!(&*plan(&world, 0).steps[0].to.settings.image, "good");
+    assert_eq!(&*plan(&world, 0).steps[0].to.settings.program.image, "good");
     world.assert_invariants("a full history");
     for number in [2, 41, 42] {
         assert!(history(&world, "shop").unwrap().target(number).is_err());

@@ -51,8 +51,8 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         }
         ["limited", name, rest @ ..] => {
             let mut command = work_words::command(world, &["code", name])?;
-            if let WorkCommand::PutCode { settings, .. } = &mut command {
-                settings.limits = patch(rest);
+            if let WorkCommand::PutCode { upload, .. } = &mut command {
+                upload.limits = patch(rest);
             }
             Some(command)
         }

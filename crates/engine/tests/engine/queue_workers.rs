@@ -7,8 +7,8 @@ use bessemer_engine::read_trigger::{ResultKind, result_kind};
 use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_history::model::{ENDLESS, Model};
 use bessemer_model::work::{
-    Assignment, Capabilities, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, Ran,
-    Report, TaskResult, TaskState, Took,
+    Assignment, Capabilities, CodeRef, CodeSettings, End, Event, MessageSlot, MessageTask, Program,
+    Ran, Report, Scheduling, TaskResult, TaskState, Took,
 };
 use bessemer_model::{
     ClusterVersion, CodeId, CodeName, Command, MessageId, Millis, Outcome, PoolName, ProjectId,
@@ -56,14 +56,20 @@ impl Work {
             0..=5 => WorkCommand::PutCode {
                 name: CodeName::new(self.chance.pick(&CODES)),
                 settings: Box::new(CodeSettings {
-                    warm: self.chance.one_in(4),
-                    command: "run".into(),
-                    concurrency_max: self.chance.pick(&[None, None, Some(2)]),
-                    retries: 3,
-                    retry_delay: Millis(self.chance.pick(&[0, 700])),
+                    program: Program {
+                        warm: self.chance.one_in(4),
+                        command: "run".into(),
+                        ..Program::default()
+                    },
+                    scheduling: Scheduling {
+                        concurrency_max: self.chance.pick(&[None, None, Some(2)]),
+                        retries: 3,
+                        retry_delay: Millis(self.chance.pick(&[0, 700])),
+                        ..Scheduling::default()
+                    },
                     ..CodeSettings::default()
                 }),
-                keeps_package: false,
+                upload: Box::default(),
             },
             6 if !self.codes.is_empty() => {
                 let (code, paused) = (CodeRef::Id(self.chance.pick(&self.codes.clone())), false);

@@ -10,8 +10,8 @@ use bessemer_engine::{read_pools, read_waiting};
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, Capabilities, CatchUp, CodeRef, CodeSettings, End, Event, NewSchedule, NewTask,
-    Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, Standing,
-    TaskLimits, TaskState, Timetable, Took,
+    Overlap, Plan, PoolSettings, Priority, Program, Ran, Report, Reserved, Scheduling, SealedLogin,
+    Share, Standing, TaskLimits, TaskState, Timetable, Took, Upload,
 };
 use bessemer_model::{
     ClusterCommand, CodeId, CodeName, Command, Millis, Outcome, PackageId, PoolName, ProjectId,
@@ -134,18 +134,27 @@ impl Work {
             3..=6 => WorkCommand::PutCode {
                 name: CodeName::new(self.chance.pick(&CODES)),
                 settings: Box::new(CodeSettings {
-                    concurrency_max: self.chance.pick(&[None, Some(1), Some(3)]),
-                    retries: self.chance.below(3) as u32,
-                    image: self.chance.pick(&["", "app"]).into(),
-                    retry_delay: Millis(self.chance.pick(&[0, 700])),
-                    package: if self.chance.one_in(2) {
-                        Some(self.some(|work| &work.packages, (PackageId(0), 0)).0)
-                    } else {
-                        None
+                    program: Program {
+                        image: self.chance.pick(&["", "app"]).into(),
+                        package: if self.chance.one_in(2) {
+                            Some(self.some(|work| &work.packages, (PackageId(0), 0)).0)
+                        } else {
+                            None
+                        },
+                        ..Program::default()
+                    },
+                    scheduling: Scheduling {
+                        concurrency_max: self.chance.pick(&[None, Some(1), Some(3)]),
+                        retries: self.chance.below(3) as u32,
+                        retry_delay: Millis(self.chance.pick(&[0, 700])),
+                        ..Scheduling::default()
                     },
                     ..CodeSettings::default()
                 }),
-                keeps_package: self.chance.one_in(2),
+                upload: Box::new(Upload {
+                    keeps_package: self.chance.one_in(2),
+                    ..Upload::default()
+                }),
             },
             7 => WorkCommand::DeleteCode {
                 code: CodeRef::Id(self.some(|work| &work.codes, CodeId(0))),
@@ -345,7 +354,8 @@ fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
             tasks.iter().filter(|task| task.code == code.id && is(task)).count() as u64
         };
         assert_eq!((code.waiting, code.running), (of(waits), of(is_held)), "{}", code.name);
-        let has_room = code.settings.concurrency_max.is_none_or(|max| code.running < max.into());
+        let has_room =
+            code.settings.scheduling.concurrency_max.is_none_or(|max| code.running < max.into());
         let ready = of(|task| task.state == TaskState::Waiting);
         startable += usize::from(ready > 0 && has_room && !code.paused);
     }

@@ -35,7 +35,7 @@ use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
     Assignment, Capabilities, CatchUp, CodeRef, End, Event, MessageSlot, MessageTask, NewSchedule,
     NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    TaskLimits, TaskOptions, TaskState, Timetable, Took,
+    TaskLimits, TaskOptions, TaskState, Timetable, Took, Upload,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -63,15 +63,14 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             }
             WorkCommand::AppendPackage { package, part: number(part) as u32, bytes }
         }
-        ["code", name, "keep", rest @ ..] => WorkCommand::PutCode {
-            name: CodeName::new(long(name)),
-            settings: Box::new(settings(world, rest)),
-            keeps_package: true,
-        },
         ["code", name, rest @ ..] => WorkCommand::PutCode {
             name: CodeName::new(long(name)),
             settings: Box::new(settings(world, rest)),
-            keeps_package: false,
+            upload: Box::new(Upload {
+                keeps_package: rest.contains(&"keep"),
+                moves_waiting: rest.contains(&"move-waiting"),
+                ..Upload::default()
+            }),
         },
         ["move-waiting", code] => WorkCommand::MoveWaitingTasks { code: meant(world, code) },
         ["pause", code] => WorkCommand::PauseCode { code: meant(world, code), paused: true },
@@ -451,7 +450,7 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
             let is_default =
                 |name: &str, value: &str| name.starts_with("TASK_RETR") && value == "0";
-            let shown = job.settings.env.iter().filter(|(name, value)| !is_default(name, value));
+            let shown = job.program.env.iter().filter(|(name, value)| !is_default(name, value));
             let words = shown.map(|(name, value)| format!("{name} {value}"));
             vec![named(world, words.collect::<Vec<String>>().join(", "))]
         }
@@ -461,14 +460,14 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         }
         ["image", task] => {
             let job = read_work::job(&view, TaskId(world.number_of(task))).unwrap().unwrap();
-            vec![job.settings.image.into()]
+            vec![job.program.image.into()]
         }
         ["input", task] => {
             let task = TaskId(world.number_of(task));
             let job = read_work::job(&view, task).unwrap().unwrap();
             assert_eq!(read_work::payload(&view, task).unwrap().as_ref(), Some(&job.payload));
             let headers = job.headers.iter().map(|(name, value)| format!("{name}: {value}"));
-            let (stack, root) = (&job.settings.stack, job.settings.writable_root);
+            let (stack, root) = (&job.program.stack, job.program.writable_root);
             let settings =
                 (!stack.is_empty()).then(|| format!("stack {stack}, writable root {root}"));
             [short(job.payload.clone())].into_iter().chain(headers).chain(settings).collect()

@@ -70,7 +70,7 @@ fn waiting_tasks_block_neither_registering_nor_a_deploy() {
     world.say("worker a 1 f");
     world.say("place t1@worker/1/a/1");
     let job = read_work::job(world.engine.kv(), TaskId(world.number_of("t1"))).unwrap().unwrap();
-    assert_eq!(&*job.settings.config, "105");
+    assert_eq!(&*job.program.config, "105");
     assert_eq!(world.say("code f"), "c1 revision 100");
     world.assert_invariants("after the deploy");
 }

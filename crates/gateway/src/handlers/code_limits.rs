@@ -69,7 +69,7 @@ pub(super) fn own_burst(rate: Rate) -> Option<u32> {
 
 pub(super) fn shown(CodeView { settings, limits, policy, .. }: &CodeView) -> CodeLimits {
     CodeLimits {
-        concurrency_max: settings.concurrency_max,
+        concurrency_max: settings.scheduling.concurrency_max,
         key_concurrency: limits.key_concurrency,
         rate: limits.rate.map(|rate| rate.to_string()),
         burst: limits.rate.and_then(own_burst),

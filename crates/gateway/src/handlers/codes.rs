@@ -29,38 +29,47 @@ pub(super) fn named(code: &str) -> CodeRef {
 fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
     cx.show_destinations(&mut settings);
     v1::CodeSettings {
-        image: settings.image.into(),
-        command: settings.command.into(),
-        file_name: settings.file_name.into(),
-        runtime: settings.runtime.into(),
-        config: settings.config.into(),
-        env: settings.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
-        concurrency_max: settings.concurrency_max,
-        retries: settings.retries,
-        retry_delay_ms: settings.retry_delay.0,
-        retry_delay_max_ms: settings.retry_delay_max.0,
-        priority: shown_priority(settings.priority),
-        reuse: settings.reuse,
-        stack: settings.stack.into(),
-        writable_root: settings.writable_root,
-        secrets: settings.secrets.into_iter().map(Into::into).collect(),
-        allow: settings.allow.iter().map(ToString::to_string).collect(),
-        on_success: settings.on_success.map(shown_destination),
-        on_failure: settings.on_failure.map(shown_destination),
-        warm: settings.warm,
-        handler: settings.handler.into(),
-        warm_min: settings.warm_min,
-        lambda_compat: settings.lambda_compat,
-        architecture: settings.architecture.map(|it| it.to_string()).unwrap_or_default(),
-        on_workers: settings.on_workers,
-        at_most_once: settings.at_most_once,
-        disconnect_grace_ms: settings.disconnect_grace.map(|grace| grace.0),
-        revision_policy: if settings.runs_latest { v1::RevisionPolicy::Latest.into() } else { 0 },
-        instance_concurrency: settings.instance_concurrency,
-        on_abort: settings.on_abort.map(|code| code.to_string()).unwrap_or_default(),
-        pool: settings.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
-        timeout_ms: settings.defaults.timeout.map(|timeout| timeout.0),
-        memory_mib: settings.defaults.memory_mib,
+        image: settings.program.image.into(),
+        command: settings.program.command.into(),
+        file_name: settings.program.file_name.into(),
+        runtime: settings.program.runtime.into(),
+        config: settings.program.config.into(),
+        env: settings
+            .program
+            .env
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect(),
+        concurrency_max: settings.scheduling.concurrency_max,
+        retries: settings.scheduling.retries,
+        retry_delay_ms: settings.scheduling.retry_delay.0,
+        retry_delay_max_ms: settings.scheduling.retry_delay_max.0,
+        priority: shown_priority(settings.scheduling.priority),
+        reuse: settings.program.reuse,
+        stack: settings.program.stack.into(),
+        writable_root: settings.program.writable_root,
+        secrets: settings.program.secrets.into_iter().map(Into::into).collect(),
+        allow: settings.program.allow.iter().map(ToString::to_string).collect(),
+        on_success: settings.scheduling.on_success.map(shown_destination),
+        on_failure: settings.scheduling.on_failure.map(shown_destination),
+        warm: settings.program.warm,
+        handler: settings.program.handler.into(),
+        warm_min: settings.scheduling.warm_min,
+        lambda_compat: settings.program.lambda_compat,
+        architecture: settings.scheduling.architecture.map(|it| it.to_string()).unwrap_or_default(),
+        on_workers: settings.program.on_workers,
+        at_most_once: settings.scheduling.at_most_once,
+        disconnect_grace_ms: settings.scheduling.disconnect_grace.map(|grace| grace.0),
+        revision_policy: if settings.scheduling.runs_latest {
+            v1::RevisionPolicy::Latest.into()
+        } else {
+            0
+        },
+        instance_concurrency: settings.program.instance_concurrency,
+        on_abort: settings.scheduling.on_abort.map(|code| code.to_string()).unwrap_or_default(),
+        pool: settings.scheduling.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
+        timeout_ms: settings.scheduling.defaults.timeout.map(|timeout| timeout.0),
+        memory_mib: settings.program.memory_mib,
     }
 }
 

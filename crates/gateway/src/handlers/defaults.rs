@@ -23,7 +23,7 @@ impl Context {
 
     /// `show_trigger` for the next steps of a chain.
     pub(super) fn show_destinations(&self, settings: &mut CodeSettings) {
-        for to in [&mut settings.on_success, &mut settings.on_failure] {
+        for to in [&mut settings.scheduling.on_success, &mut settings.scheduling.on_failure] {
             if let Some(Destination::Code { code, pool }) = to {
                 self.show_trigger(code, pool, None);
             }

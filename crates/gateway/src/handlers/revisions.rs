@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
-use bessemer_model::work::{CodeRef, CodeSettings, TaskDefaults};
+use bessemer_model::work::{CodeRef, CodeSettings, Program, Scheduling, TaskDefaults, Upload};
 use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
@@ -32,40 +32,51 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
     }
     let architecture = (!given.architecture.is_empty()).then(|| given.architecture.parse());
     Ok(CodeSettings {
-        image: given.image.into(),
-        command: given.command.into(),
-        runtime: given.runtime.into(),
-        stack: given.stack.into(),
-        file_name: given.file_name.into(),
-        config: given.config.into(),
-        env: given.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
-        concurrency_max: given.concurrency_max,
-        retries: given.retries,
-        retry_delay: Millis(given.retry_delay_ms),
-        retry_delay_max: Millis(given.retry_delay_max_ms),
-        priority: priority(given.priority)?.unwrap_or_default(),
-        reuse: given.reuse,
-        writable_root: given.writable_root,
-        secrets: secrets.into_iter().map(Into::into).collect(),
-        allow: permissions(&given.allow)?,
-        on_success: given.on_success.map(|given| destination("on_success", given)).transpose()?,
-        on_failure: given.on_failure.map(|given| destination("on_failure", given)).transpose()?,
-        warm: given.warm,
-        handler: given.handler.into(),
-        warm_min: given.warm_min,
-        lambda_compat: given.lambda_compat,
-        architecture: architecture.transpose().map_err(Refusal::Bad)?,
-        on_workers: given.on_workers,
-        at_most_once: given.at_most_once,
-        disconnect_grace: given.disconnect_grace_ms.map(Millis),
-        runs_latest: listed("revision_policy", given.revision_policy)?
-            == Some(RevisionPolicy::Latest),
-        instance_concurrency: given.instance_concurrency,
-        on_abort: Some(given.on_abort).filter(|code| !code.is_empty()).map(CodeName::new),
-        defaults: TaskDefaults {
-            pool: Some(pool(&given.pool)).filter(|pool| !pool.is_inherited()),
-            timeout: given.timeout_ms.map(Millis),
+        program: Program {
+            image: given.image.into(),
+            command: given.command.into(),
+            runtime: given.runtime.into(),
+            stack: given.stack.into(),
+            file_name: given.file_name.into(),
+            config: given.config.into(),
+            env: given.env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+            reuse: given.reuse,
+            writable_root: given.writable_root,
+            secrets: secrets.into_iter().map(Into::into).collect(),
+            allow: permissions(&given.allow)?,
+            warm: given.warm,
+            handler: given.handler.into(),
+            lambda_compat: given.lambda_compat,
+            on_workers: given.on_workers,
+            instance_concurrency: given.instance_concurrency,
             memory_mib: given.memory_mib,
+            ..Program::default()
+        },
+        scheduling: Scheduling {
+            concurrency_max: given.concurrency_max,
+            retries: given.retries,
+            retry_delay: Millis(given.retry_delay_ms),
+            retry_delay_max: Millis(given.retry_delay_max_ms),
+            priority: priority(given.priority)?.unwrap_or_default(),
+            on_success: given
+                .on_success
+                .map(|given| destination("on_success", given))
+                .transpose()?,
+            on_failure: given
+                .on_failure
+                .map(|given| destination("on_failure", given))
+                .transpose()?,
+            warm_min: given.warm_min,
+            architecture: architecture.transpose().map_err(Refusal::Bad)?,
+            at_most_once: given.at_most_once,
+            disconnect_grace: given.disconnect_grace_ms.map(Millis),
+            runs_latest: listed("revision_policy", given.revision_policy)?
+                == Some(RevisionPolicy::Latest),
+            on_abort: Some(given.on_abort).filter(|code| !code.is_empty()).map(CodeName::new),
+            defaults: TaskDefaults {
+                pool: Some(pool(&given.pool)).filter(|pool| !pool.is_inherited()),
+                timeout: given.timeout_ms.map(Millis),
+            },
         },
         ..CodeSettings::default()
     })
@@ -88,9 +99,9 @@ pub(super) fn destination(
 
 /// Refuses settings that do not say what to run, or say it twice.
 fn check_start(settings: &CodeSettings) -> Result<(), Refusal> {
-    let why = match (settings.command.is_empty(), settings.file_name.is_empty()) {
+    let why = match (settings.program.command.is_empty(), settings.program.file_name.is_empty()) {
         // The package may say what a warm code runs.
-        (true, true) if settings.image.is_empty() && !settings.implies_warm() => {
+        (true, true) if settings.program.image.is_empty() && !settings.implies_warm() => {
             "Nothing to run. Set command, file_name (with its runtime) or image"
         }
         (false, false) => "Set either command or file_name, not both",
@@ -157,21 +168,21 @@ pub(crate) async fn put(
     if given.revision_policy == i32::from(RevisionPolicy::Pinned) {
         body.drop_settings.push("revision_policy".into());
     }
-    let settings = settings(given)?;
-    let settings = CodeSettings {
+    let settings = CodeSettings { git_commit: body.git_commit.into(), ..settings(given)? };
+    let upload = Upload {
         policy: code_limits::policy(body.limits.as_ref())?,
         limits: code_limits::patch(body.limits)?,
-        git_commit: body.git_commit.into(),
         moves_waiting: body.move_waiting,
-        ..settings
+        ..Upload::default()
     };
     let name = CodeName::new(body.code.as_str());
     let keep = keep(body.keep_settings, body.drop_settings)?;
-    let new = NewRevision { name, settings, package: PackageChange::Keep, keep };
+    let new = NewRevision { name, settings, upload, package: PackageChange::Keep, keep };
     let merged = merged(cx, &new).await?;
     // `/2` stores a file name beside a command, so both may be kept together.
-    let is_kept =
-        new.keep.is_some() && new.settings.command.is_empty() && !merged.command.is_empty();
+    let is_kept = new.keep.is_some()
+        && new.settings.program.command.is_empty()
+        && !merged.program.command.is_empty();
     if !is_kept {
         check_start(&merged)?;
     }
@@ -212,19 +223,22 @@ async fn complete_warm(
     merged: &mut CodeSettings,
     spool: Option<&mut Spool>,
 ) -> Result<(), Refusal> {
-    let handler = merged.handler.clone();
+    let handler = merged.program.handler.clone();
     let entry = match spool {
         Some(spool) => Some(spool.inspect(move |zip| Entry::find(zip, &handler)).await?),
-        None if merged.uses_loader() && merged.runtime.is_empty() => stored_entry(cx, new).await,
+        None if merged.program.uses_loader() && merged.program.runtime.is_empty() => {
+            stored_entry(cx, new).await
+        }
         None => None,
     };
     let (given, before) = (&mut new.settings, merged.clone());
     Entry::complete(entry, merged).map_err(Refusal::Bad)?;
-    if merged.runtime != before.runtime {
-        given.runtime.clone_from(&merged.runtime);
+    if merged.program.runtime != before.program.runtime {
+        given.program.runtime.clone_from(&merged.program.runtime);
     }
-    if merged.command != before.command {
-        (given.command, given.file_name) = (merged.command.clone(), Box::default());
+    if merged.program.command != before.program.command {
+        (given.program.command, given.program.file_name) =
+            (merged.program.command.clone(), Box::default());
     }
     Ok(())
 }
@@ -238,7 +252,7 @@ async fn stored_entry(cx: &Context, new: &NewRevision<'_>) -> Option<Entry> {
     };
     let (code, action) = (CodeRef::Name(name.clone()), ScopedAction::Deploy);
     let found = cx.service.code_for(&cx.caller, action, &cx.project, &code, Freshness::Current);
-    let CodeSettings { package, runtime, .. } = found.await.ok()?.settings;
+    let Program { package, runtime, .. } = found.await.ok()?.settings.program;
     package.and(runtimes::loader_of(&runtime)).map(Entry::Module)
 }
 
@@ -252,13 +266,15 @@ pub(crate) async fn store(
 ) -> Result<(Revised, Vec<String>), Refusal> {
     // A zip ends an `on_workers` that would only be kept.
     let has_zip = spool.is_some() || matches!(new.package, PackageChange::From { .. });
-    merged.on_workers &= new.settings.on_workers || !has_zip;
-    if merged.implies_warm() && !merged.on_workers {
+    merged.program.on_workers &= new.settings.program.on_workers || !has_zip;
+    if merged.implies_warm() && !merged.program.on_workers {
         complete_warm(cx, &mut new, &mut merged, spool.as_mut()).await?;
     }
     let merged = &merged;
     let (package, mut warnings) = match spool {
-        Some(spool) => spool.check(Start::of(merged)).await.map(|(zip, all)| (Some(zip), all))?,
+        Some(spool) => {
+            spool.check(Start::of(&merged.program)).await.map(|(zip, all)| (Some(zip), all))?
+        }
         None => (None, Vec::new()),
     };
     let package = package.as_ref().map_or(new.package, |zip| PackageChange::New(zip));
@@ -277,7 +293,7 @@ pub(crate) async fn store(
 fn exposed_passwords(settings: &CodeSettings) -> Option<String> {
     const WORDS: [&str; 6] = ["PASSWORD", "PASSWD", "SECRET", "TOKEN", "API_KEY", "PRIVATE_KEY"];
     let is_sensitive = |name: &&str| WORDS.iter().any(|word| name.to_uppercase().contains(word));
-    let name = settings.env.iter().map(|(name, _)| &**name).find(is_sensitive)?;
+    let name = settings.program.env.iter().map(|(name, _)| &**name).find(is_sensitive)?;
     Some(format!(
         "Every reader of the project can see the environment variable {name:.64?}. Store a \
          credential with `bessemer secret set`, and pass it with `bessemer code upload --secret`"

@@ -353,7 +353,13 @@ pub(crate) async fn hint(
             let name = &task.code_name;
             format!("The code {name} is paused. Resume it with `bessemer code resume {name}`")
         }
-        Ok(code) if code.settings.concurrency_max.is_some_and(|max| code.running >= max.into()) => {
+        Ok(code)
+            if code
+                .settings
+                .scheduling
+                .concurrency_max
+                .is_some_and(|max| code.running >= max.into()) =>
+        {
             let (name, running) = (&task.code_name, code.running);
             format!("The code {name} is at its concurrency limit, with {running} running")
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::work::{CodeRef, CodeSettings, End, TaskState};
+use bessemer_model::work::{CodeRef, CodeSettings, End, Program, Scheduling, TaskState};
 use bessemer_model::{CodeId, CodeName, Millis};
 use bessemer_service::{
     CodeView, Freshness, Keep, ListTasks, NewRevision, PackageChange, Page, RevisionView, StateSet,
@@ -69,49 +69,31 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
     let (runtime, stack) = (asked.runtime.or_empty(), asked.stack.or_empty());
     let runtime = if stack.starts_with(&*runtime) { stack.clone() } else { runtime };
     let settings = CodeSettings {
-        image: image.into(),
-        command: asked.command.or_empty().into(),
-        runtime: runtime.into(),
-        stack: stack.into(),
-        file_name: asked.file_name.or_empty().into(),
-        old_flags: true,
-        package: None,
-        config: asked.config.or_empty().into(),
-        env: env.map(|(name, value)| (name.into(), value.or_empty().into())).collect(),
-        concurrency_max: asked.max_concurrency.count(),
-        retries: asked.retries.count().unwrap_or(0),
-        retry_delay: asked.retries_delay.seconds().unwrap_or(Millis::ZERO),
-        priority: asked.default_priority.priority().unwrap_or_default(),
-        // The API has no words for these.
-        reuse: false,
-        retry_delay_max: Millis::ZERO,
+        program: Program {
+            image: image.into(),
+            command: asked.command.or_empty().into(),
+            runtime: runtime.into(),
+            stack: stack.into(),
+            file_name: asked.file_name.or_empty().into(),
+            old_flags: true,
+            config: asked.config.or_empty().into(),
+            env: env.map(|(name, value)| (name.into(), value.or_empty().into())).collect(),
+            ..Program::default()
+        },
+        scheduling: Scheduling {
+            concurrency_max: asked.max_concurrency.count(),
+            retries: asked.retries.count().unwrap_or(0),
+            retry_delay: asked.retries_delay.seconds().unwrap_or(Millis::ZERO),
+            priority: asked.default_priority.priority().unwrap_or_default(),
+            ..Scheduling::default()
+        },
         git_commit: Box::default(),
-        writable_root: false,
-        secrets: Vec::new(),
-        allow: Default::default(),
-        on_success: None,
-        on_failure: None,
-        warm: false,
-        handler: "".into(),
-        warm_min: 0,
-        lambda_compat: false,
-        architecture: None,
-        on_workers: false,
-        at_most_once: false,
-        disconnect_grace: None,
-        runs_latest: false,
-        moves_waiting: false,
-        instance_concurrency: None,
-        on_abort: None,
-        defaults: Default::default(),
-        limits: Default::default(),
-        policy: Default::default(),
     };
     let name = CodeName::new(name);
     let package = PackageChange::Remove;
     // An upload by an old client must not silently cut a chain, or stop calling a handler.
     let keep = Some(Keep::for_iron());
-    let new = NewRevision { name, settings, package, keep };
+    let new = NewRevision { name, settings, upload: Default::default(), package, keep };
     let merged = merged(&call, &new).await?;
     let (revised, warnings) = store(&call, new, merged, file).await?;
     let (id, dropped_settings) = (revised.id.to_string(), revised.dropped);
@@ -145,17 +127,22 @@ struct Settings<'a> {
 impl Settings<'_> {
     fn of(settings: &CodeSettings) -> Settings<'_> {
         Settings {
-            image: &settings.image,
-            runtime: &settings.runtime,
-            stack: &settings.stack,
-            command: &settings.command,
-            file_name: &settings.file_name,
-            config: &settings.config,
-            env_vars: settings.env.iter().map(|(name, value)| (&**name, &**value)).collect(),
-            max_concurrency: settings.concurrency_max.map(i64::from),
-            retries: settings.retries,
-            retries_delay: seconds(settings.retry_delay),
-            priority: settings.priority as u8,
+            image: &settings.program.image,
+            runtime: &settings.program.runtime,
+            stack: &settings.program.stack,
+            command: &settings.program.command,
+            file_name: &settings.program.file_name,
+            config: &settings.program.config,
+            env_vars: settings
+                .program
+                .env
+                .iter()
+                .map(|(name, value)| (&**name, &**value))
+                .collect(),
+            max_concurrency: settings.scheduling.concurrency_max.map(i64::from),
+            retries: settings.scheduling.retries,
+            retries_delay: seconds(settings.scheduling.retry_delay),
+            priority: settings.scheduling.priority as u8,
         }
     }
 }

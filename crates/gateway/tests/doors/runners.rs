@@ -2,7 +2,7 @@
 
 use bessemer_duties::place;
 use bessemer_harness::{TestRuntime, World};
-use bessemer_model::work::{CodeSettings, NewTask, TaskState};
+use bessemer_model::work::{CodeSettings, NewTask, Program, TaskState};
 use bessemer_model::{CodeName, Millis, PoolName, TaskId};
 use bessemer_service::{Caller, Freshness, PackageChange, RunnerTokens, TaskView};
 use bessemer_wire_core::v1::queue_service_client::QueueServiceClient;
@@ -29,7 +29,10 @@ pub fn open(world: &World) {
 /// Submits a task of a code of its own, which has this package.
 pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId {
     let (service, project) = (&world.service, &world.project);
-    let settings = CodeSettings { image: "any".into(), ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { image: "any".into(), ..Program::default() },
+        ..CodeSettings::default()
+    };
     let name = CodeName::new(code);
     let package = package.map(<[u8]>::to_vec);
     let package = package.as_ref().map_or(PackageChange::Remove, |zip| PackageChange::New(zip));

@@ -55,6 +55,6 @@ impl fmt::Display for Architecture {
 impl CodeSettings {
     /// What its runner must have. A worker has its own dependencies, so any worker will do.
     pub fn required_architecture(&self) -> Option<Architecture> {
-        self.architecture.filter(|_| !self.on_workers)
+        self.scheduling.architecture.filter(|_| !self.program.on_workers)
     }
 }

@@ -31,11 +31,11 @@ pub struct Capabilities {
     pub stopping: bool,
     /// It is not expected back after a stop. Recorded from cluster version 3.
     pub transient: bool,
-    /// It implements `CodeSettings::lambda_compat`. Recorded from cluster version 4.
+    /// It implements `Program::lambda_compat`. Recorded from cluster version 4.
     pub lambda_compat: bool,
     /// It runs the attempts of a shared slot in one instance. Recorded from cluster version 4.
     pub concurrent_instances: bool,
-    /// A worker's default for `CodeSettings::instance_concurrency`; 0 counts as 1.
+    /// A worker's default for `Program::instance_concurrency`; 0 counts as 1.
     pub threads: u32,
     /// Read it with `Architecture::of`. Recorded from cluster version 4.
     pub architecture: Option<Architecture>,
@@ -127,14 +127,15 @@ pub struct Requirements {
 impl Requirements {
     pub fn of(settings: &CodeSettings) -> Requirements {
         let newer = [
-            ("secrets", !settings.secrets.is_empty()),
-            ("allow", !settings.allow.is_empty()),
-            ("on_success", settings.on_success.is_some()),
-            ("writable_root", settings.writable_root),
+            ("secrets", !settings.program.secrets.is_empty()),
+            ("allow", !settings.program.allow.is_empty()),
+            ("on_success", settings.scheduling.on_success.is_some()),
+            ("writable_root", settings.program.writable_root),
         ];
         let newer_setting = newer.into_iter().find_map(|(name, is_set)| is_set.then_some(name));
-        let (handlers, lambda_compat) = (settings.warm, settings.lambda_compat);
-        let (image, architecture) = (settings.image.clone(), settings.required_architecture());
+        let (handlers, lambda_compat) = (settings.program.warm, settings.program.lambda_compat);
+        let (image, architecture) =
+            (settings.program.image.clone(), settings.required_architecture());
         Requirements { image, newer_setting, handlers, lambda_compat, architecture }
     }
 

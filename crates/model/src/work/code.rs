@@ -30,6 +30,16 @@ impl fmt::Display for CodeRef {
 /// One revision of a code. Texts that are not given are empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CodeSettings {
+    pub program: Program,
+    pub scheduling: Scheduling,
+    /// What the revision was built from. Only shown. Needs cluster version 3.
+    pub git_commit: Box<str>,
+}
+
+/// The settings that decide which process runs a task. A runner gets only these, and compares them
+/// to find out which tasks can use the same instance.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Program {
     /// Container image.
     pub image: Box<str>,
     /// Command line; empty takes the image's own.
@@ -46,15 +56,6 @@ pub struct CodeSettings {
     pub config: Box<str>,
     /// The worker's environment, by ascending name; together as large as `config` may be.
     pub env: Vec<(Box<str>, Box<str>)>,
-    /// Tasks of the code that run at once; `None` for any number.
-    pub concurrency_max: Option<u32>,
-    /// A task that failed is retried 0..=`TASK_RETRIES_MAX` times, each after `retry_delay`.
-    pub retries: u32,
-    pub retry_delay: Millis,
-    /// Unless 0, the delay doubles with each retry up to this. Needs cluster version 3.
-    pub retry_delay_max: Millis,
-    /// Of tasks that name none.
-    pub priority: Priority,
     /// Tasks of this revision have a container one after the other, where they have containers.
     pub reuse: bool,
     /// Names a root or an image that runners are configured with. Needs cluster version 2.
@@ -66,53 +67,75 @@ pub struct CodeSettings {
     pub secrets: Vec<Box<str>>,
     /// What its tasks may do with their own tokens. Needs cluster version 2.
     pub allow: Permissions,
-    /// Gets the result of each task that completes. Needs cluster version 2.
-    pub on_success: Option<Destination>,
-    /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
-    pub on_failure: Option<Destination>,
     /// Its process stays alive, and gets tasks through the Runtime API. Needs cluster version 3.
     pub warm: bool,
     /// `module.function`. Without a `command`, an embedded loader calls it. Implies `warm`.
     pub handler: Box<str>,
-    /// Instances that are kept ready without tasks. Implies `warm` unless it is 0.
-    pub warm_min: u32,
     /// Tasks that one instance runs at once; `None` for 1, or for a worker's threads. Requires
     /// `warm`, and cluster version 4.
     pub instance_concurrency: Option<u32>,
     /// A private `/tmp`, and AWS Lambda's rules in the loaders. Needs cluster version 4.
     pub lambda_compat: bool,
-    /// That of the package's native code; `None` if it runs on any. Needs cluster version 4.
-    pub architecture: Option<Architecture>,
     /// It runs on its project's workers. Implies `warm`. Needs cluster version 4.
     pub on_workers: bool,
+    /// Each task's memory limit, which also counts against its runner's total. Needs cluster
+    /// version 3.
+    pub memory_mib: Option<u32>,
+}
+
+/// The settings that decide when and where a task runs, and what follows it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Scheduling {
+    /// Tasks of the code that run at once; `None` for any number.
+    pub concurrency_max: Option<u32>,
+    /// A task that failed is retried 0..=`TASK_RETRIES_MAX` times, each after `retry_delay`.
+    pub retries: u32,
+    pub retry_delay: Millis,
+    /// Unless 0, the delay doubles with each retry up to this. Needs cluster version 3.
+    pub retry_delay_max: Millis,
+    /// Of tasks that name none.
+    pub priority: Priority,
+    /// Gets the result of each task that completes. Needs cluster version 2.
+    pub on_success: Option<Destination>,
+    /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
+    pub on_failure: Option<Destination>,
+    /// Gets a task for each task that ends for good without a response of its handler. Needs
+    /// cluster version 4.
+    pub on_abort: Option<CodeName>,
     /// A task whose attempt is lost after it may have started fails, and is not retried. Needs
     /// cluster version 4.
     pub at_most_once: bool,
     /// As `Terms::grace`, up to `GRACE_MAX`; `None` for the runner's default. Needs cluster version 5.
     pub disconnect_grace: Option<Millis>,
-    /// Gets a task for each task that ends for good without a response of its handler. Needs
-    /// cluster version 4.
-    pub on_abort: Option<CodeName>,
+    /// Instances that are kept ready without tasks. Implies `warm` unless it is 0.
+    pub warm_min: u32,
+    /// That of the package's native code; `None` if it runs on any. Needs cluster version 4.
+    pub architecture: Option<Architecture>,
     /// Tasks start with the newest revision: this upload and the next one move all that wait. Needs
     /// cluster version 4.
     pub runs_latest: bool,
-    /// The upload includes a `MoveWaitingTasks`. False in a stored revision.
+    pub defaults: TaskDefaults,
+}
+
+/// What an upload does besides storing its revision.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Upload {
+    /// If the settings name no package, the revision gets that of the previous one.
+    pub keeps_package: bool,
+    /// The upload includes a `MoveWaitingTasks`.
     pub moves_waiting: bool,
-    /// What an upload changes of the code package's limits. Empty in a stored revision.
+    /// What it changes of the code package's limits.
     pub limits: LimitsPatch,
     /// The same for its policy.
     pub policy: super::PolicyPatch,
-    pub defaults: TaskDefaults,
-    /// What the revision was built from. Only shown. Needs cluster version 3.
-    pub git_commit: Box<str>,
 }
 
-impl CodeSettings {
+impl Scheduling {
     /// The destinations that differ from the same setting in `before`. An inherited pool counts as
     /// `default`, which is how cluster version 2 stored it.
     pub fn changed_destinations<'a>(
         &'a self,
-        before: Option<&'a CodeSettings>,
+        before: Option<&'a Scheduling>,
     ) -> impl Iterator<Item = &'a Destination> {
         let plain = |to: &Option<Destination>| {
             let mut to = to.clone();

@@ -7,7 +7,7 @@ use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::application::ApplicationUpdate;
 use crate::work::capabilities::Capabilities;
-use crate::work::code::{CodeRef, CodeSettings};
+use crate::work::code::{CodeRef, CodeSettings, Upload};
 use crate::work::code_limits::LimitsPatch;
 use crate::work::defaults::TaskDefaults;
 use crate::work::login::SealedLogin;
@@ -30,9 +30,8 @@ pub enum WorkCommand {
     /// Adds the next part, from 0: `PACKAGE_PART_BYTES`, or what is left. One that is there already
     /// changes nothing. → `Done`. `PackageMissing`.
     AppendPackage { package: PackageId, part: u32, bytes: Vec<u8> },
-    /// Makes a code, or a new revision of it. Where the settings name no package, it may keep the one
-    /// before. → `CodePut`. `PackageMissing`, unless it is whole.
-    PutCode { name: CodeName, settings: Box<CodeSettings>, keeps_package: bool },
+    /// Makes a code, or a new revision of it. → `CodePut`. `PackageMissing`, unless it is whole.
+    PutCode { name: CodeName, settings: Box<CodeSettings>, upload: Box<Upload> },
     /// Lets no more tasks of the code begin, or lets them again. → `CodePaused`. `CodeMissing`.
     PauseCode { code: CodeRef, paused: bool },
     /// Changes limits without a revision. Running tasks continue. → `Done`. `CodeMissing`,
@@ -163,7 +162,9 @@ impl WorkCommand {
 
     fn uses_shared_slots(&self) -> bool {
         match self {
-            WorkCommand::PutCode { settings, .. } => settings.instance_concurrency.is_some(),
+            WorkCommand::PutCode { settings, .. } => {
+                settings.program.instance_concurrency.is_some()
+            }
             WorkCommand::JoinRunner { capabilities: Some(known), .. } => {
                 known.concurrent_instances || known.threads > 0
             }
@@ -190,8 +191,8 @@ impl WorkCommand {
             }
             WorkCommand::SetCodeLimits { policy, .. } if !policy.is_empty() => ClusterVersion::V5,
             WorkCommand::Step(step) if step.run_time().is_some() => ClusterVersion::V5,
-            WorkCommand::PutCode { settings, .. }
-                if !settings.policy.is_empty() || needs_version_5(&settings.allow) =>
+            WorkCommand::PutCode { settings, upload, .. }
+                if !upload.policy.is_empty() || needs_version_5(&settings.program.allow) =>
             {
                 ClusterVersion::V5
             }
@@ -202,7 +203,9 @@ impl WorkCommand {
             {
                 ClusterVersion::V5
             }
-            WorkCommand::PutCode { settings, .. } if settings.disconnect_grace.is_some() => {
+            WorkCommand::PutCode { settings, .. }
+                if settings.scheduling.disconnect_grace.is_some() =>
+            {
                 ClusterVersion::V5
             }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
@@ -215,8 +218,8 @@ impl WorkCommand {
             _ if self.has_task(|task| task.options.accepts_unknown) => ClusterVersion::V5,
             _ if self.uses_shared_slots() => ClusterVersion::V4,
             WorkCommand::MoveWaitingTasks { .. } => ClusterVersion::V4,
-            WorkCommand::PutCode { settings, .. }
-                if settings.runs_latest || settings.moves_waiting =>
+            WorkCommand::PutCode { settings, upload, .. }
+                if settings.scheduling.runs_latest || upload.moves_waiting =>
             {
                 ClusterVersion::V4
             }
@@ -224,7 +227,7 @@ impl WorkCommand {
             _ if self.has_task(|task| task.options.has_identity()) => ClusterVersion::V4,
             WorkCommand::ChangeReference { .. } => ClusterVersion::V4,
             WorkCommand::PutCode { settings, .. }
-                if settings.at_most_once || settings.on_abort.is_some() =>
+                if settings.scheduling.at_most_once || settings.scheduling.on_abort.is_some() =>
             {
                 ClusterVersion::V4
             }
@@ -233,7 +236,7 @@ impl WorkCommand {
             WorkCommand::Step(_) | WorkCommand::RetryTask { fresh: true, .. } => ClusterVersion::V4,
             WorkCommand::RetryTask { keeps_due: true, .. } => ClusterVersion::V4,
             WorkCommand::PutCode { settings, .. }
-                if settings.on_workers || needs_version_4(&settings.allow) =>
+                if settings.program.on_workers || needs_version_4(&settings.program.allow) =>
             {
                 ClusterVersion::V4
             }
@@ -246,7 +249,7 @@ impl WorkCommand {
                 ClusterVersion::V4
             }
             WorkCommand::PutCode { settings, .. }
-                if settings.lambda_compat || settings.architecture.is_some() =>
+                if settings.program.lambda_compat || settings.scheduling.architecture.is_some() =>
             {
                 ClusterVersion::V4
             }
@@ -272,11 +275,11 @@ impl WorkCommand {
             }
             _ if self.has_task(|task| !task.options.is_default()) => ClusterVersion::V3,
             WorkCommand::SetCodeLimits { .. } => ClusterVersion::V3,
-            WorkCommand::PutCode { settings, .. } if !settings.limits.is_empty() => {
-                ClusterVersion::V3
-            }
+            WorkCommand::PutCode { upload, .. } if !upload.limits.is_empty() => ClusterVersion::V3,
             WorkCommand::RetryTask { pool: Some(_), .. } => ClusterVersion::V3,
-            WorkCommand::PutCode { settings, .. } if settings.retry_delay_max > Millis::ZERO => {
+            WorkCommand::PutCode { settings, .. }
+                if settings.scheduling.retry_delay_max > Millis::ZERO =>
+            {
                 ClusterVersion::V3
             }
             WorkCommand::ReportAttempts { reports }
@@ -285,7 +288,10 @@ impl WorkCommand {
                 ClusterVersion::V3
             }
             WorkCommand::PutCode { settings, .. } if settings.implies_warm() => ClusterVersion::V3,
-            WorkCommand::PutCode { settings, .. } if settings.defaults != TaskDefaults::NONE => {
+            WorkCommand::PutCode { settings, .. }
+                if settings.scheduling.defaults != TaskDefaults::NONE
+                    || settings.program.memory_mib.is_some() =>
+            {
                 ClusterVersion::V3
             }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
@@ -313,12 +319,12 @@ impl WorkCommand {
                 ClusterVersion::V3
             }
             WorkCommand::PutCode { settings, .. }
-                if !settings.stack.is_empty()
-                    || settings.writable_root
-                    || !settings.secrets.is_empty()
-                    || !settings.allow.is_empty()
-                    || settings.on_success.is_some()
-                    || settings.on_failure.is_some() =>
+                if !settings.program.stack.is_empty()
+                    || settings.program.writable_root
+                    || !settings.program.secrets.is_empty()
+                    || !settings.program.allow.is_empty()
+                    || settings.scheduling.on_success.is_some()
+                    || settings.scheduling.on_failure.is_some() =>
             {
                 ClusterVersion::V2
             }

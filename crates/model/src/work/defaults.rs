@@ -18,12 +18,10 @@ const INHERITED_MS: u64 = 1 << 40;
 pub struct TaskDefaults {
     pub pool: Option<PoolName>,
     pub timeout: Option<Millis>,
-    /// Each task's memory limit, which also counts against its runner's total.
-    pub memory_mib: Option<u32>,
 }
 
 impl TaskDefaults {
-    pub const NONE: TaskDefaults = TaskDefaults { pool: None, timeout: None, memory_mib: None };
+    pub const NONE: TaskDefaults = TaskDefaults { pool: None, timeout: None };
 
     /// The pool of a task whose trigger has `given`.
     pub fn pool_for(&self, given: PoolName) -> PoolName {
@@ -115,7 +113,8 @@ impl Command {
                     if pool.is_inherited() || timeout.is_inherited())
             }
             Command::Work(WorkCommand::PutCode { settings, .. }) => {
-                destination(&settings.on_success) || destination(&settings.on_failure)
+                destination(&settings.scheduling.on_success)
+                    || destination(&settings.scheduling.on_failure)
             }
             Command::Work(WorkCommand::SubmitTasks { tasks }) => tasks.iter().any(task),
             Command::Work(WorkCommand::SubmitWebhook { task: one, .. }) => task(one),
@@ -150,8 +149,8 @@ impl Command {
                 }
             }
             Command::Work(WorkCommand::PutCode { settings, .. }) => {
-                visit_destination(&mut settings.on_success, visit);
-                visit_destination(&mut settings.on_failure, visit);
+                visit_destination(&mut settings.scheduling.on_success, visit);
+                visit_destination(&mut settings.scheduling.on_failure, visit);
             }
             Command::Work(WorkCommand::SubmitTasks { tasks }) => tasks.iter_mut().for_each(task),
             Command::Work(WorkCommand::SubmitWebhook { task: one, .. }) => task(one),

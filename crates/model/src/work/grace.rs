@@ -35,9 +35,10 @@ impl Terms {
     /// `runner` is `None` for a runner that is too old to follow any terms.
     pub fn of(settings: &CodeSettings, runner: Option<GraceDefaults>) -> Terms {
         let Some(defaults) = runner else { return Terms::default() };
-        let default = if settings.at_most_once { defaults.at_most_once } else { defaults.rerun };
-        let grace = settings.disconnect_grace.unwrap_or(default);
-        Terms { confirms_start: settings.at_most_once || grace > Millis::ZERO, grace }
+        let default =
+            if settings.scheduling.at_most_once { defaults.at_most_once } else { defaults.rerun };
+        let grace = settings.scheduling.disconnect_grace.unwrap_or(default);
+        Terms { confirms_start: settings.scheduling.at_most_once || grace > Millis::ZERO, grace }
     }
 }
 

@@ -36,7 +36,7 @@ pub mod worker_version;
 pub use architecture::Architecture;
 pub use bounds::Bounds;
 pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
-pub use code::{CodeRef, CodeSettings};
+pub use code::{CodeRef, CodeSettings, Program, Scheduling, Upload};
 pub use code_limits::{CodeLimits, LimitsPatch, Rate};
 pub use command::{WorkCommand, WorkOutcome};
 pub use defaults::TaskDefaults;

@@ -11,7 +11,7 @@ use crate::ids::{CodeName, NodeId, PoolName, ProjectId, RunnerId, ScheduleId, Ta
 use crate::message::Attribute;
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
-use crate::work::code::CodeSettings;
+use crate::work::code::Program;
 use crate::work::grace::Terms;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
@@ -82,8 +82,13 @@ pub struct Job {
     pub task: TaskId,
     pub code: CodeName,
     pub revision: u32,
-    pub settings: CodeSettings,
-    /// The SHA-256 of `settings.package`, by which a runner caches it. Older nodes send none.
+    pub program: Program,
+    /// Set by the runner, from its `HeldTask`.
+    pub terms: Terms,
+    /// As in `Scheduling`.
+    pub at_most_once: bool,
+    pub warm_min: u32,
+    /// The SHA-256 of `program.package`, by which a runner caches it. Older nodes send none.
     pub package_digest: Option<[u8; 32]>,
     pub payload: Vec<u8>,
     pub timeout: Millis,
@@ -111,7 +116,7 @@ pub struct Job {
     pub credential: Option<TaskCredential>,
     /// Why it must not be started.
     pub problem: Option<JobProblem>,
-    /// Set by a cluster if `settings.warm` is.
+    /// Set by a cluster if `program.warm` is.
     pub warm: Option<Box<WarmJob>>,
 }
 
@@ -146,7 +151,7 @@ pub enum JobProblem {
 
 impl Job {
     /// Of the first revision of a code in the first project; without payload, limits of a pool, and login.
-    pub fn new(task: TaskId, code: CodeName, settings: CodeSettings, timeout: Millis) -> Job {
+    pub fn new(task: TaskId, code: CodeName, program: Program, timeout: Millis) -> Job {
         let (payload, limits, login) = (Vec::new(), TaskLimits::default(), None);
         let (schedule, headers) = (None, Vec::new());
         Job {
@@ -154,7 +159,10 @@ impl Job {
             task,
             code,
             revision: 1,
-            settings,
+            program,
+            terms: Terms::default(),
+            at_most_once: false,
+            warm_min: 0,
             package_digest: None,
             payload,
             timeout,

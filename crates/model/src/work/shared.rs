@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::ids::{CodeId, PoolName};
 use crate::limits::RUNNER_SHARED_TASKS_MAX;
 use crate::units::Millis;
-use crate::work::CodeSettings;
+use crate::work::{CodeSettings, Program};
 
 /// The attempts of a runner and Raft group that have the same one run in the same instance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -47,7 +47,8 @@ impl Sharing {
         settings: &CodeSettings,
         pool: &PoolName,
     ) -> Option<Sharing> {
-        let CodeSettings { on_workers, instance_concurrency, env, secrets, config, .. } = settings;
+        let Program { on_workers, instance_concurrency, env, secrets, config, .. } =
+            &settings.program;
         let is_plain = *on_workers && env.is_empty() && secrets.is_empty() && config.is_empty();
         instance_concurrency.map_or(*on_workers, |count| count > 1).then(|| Sharing {
             process: Process {

@@ -6,7 +6,7 @@
 use crate::ids::RunnerId;
 use crate::rejection::Rejection;
 use crate::units::Millis;
-use crate::work::CodeSettings;
+use crate::work::Program;
 use crate::work::worker_version::WorkerVersion;
 
 /// How long the counters of a lost worker are kept, so that a delayed command cannot match a new one.
@@ -44,7 +44,7 @@ impl RunnerId {
     }
 }
 
-impl CodeSettings {
+impl Program {
     /// Whether it names something for a runner to start, which a worker would ignore.
     pub fn has_program(&self) -> bool {
         let texts = [&self.image, &self.stack, &self.command, &self.file_name];

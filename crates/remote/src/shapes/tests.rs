@@ -46,7 +46,7 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
 
 #[test]
 fn a_job_reads_back_as_it_was() {
-    let full = CodeSettings {
+    let full = Program {
         image: "image".into(),
         command: "command".into(),
         runtime: "sh".into(),
@@ -55,25 +55,24 @@ fn a_job_reads_back_as_it_was() {
         package: Some(PackageId(4)),
         config: "config".into(),
         env: vec![("A".into(), "b".into())],
-        concurrency_max: Some(5),
-        retries: 6,
-        retry_delay: Millis(7),
-        priority: Priority::High,
         reuse: true,
         stack: "ruby-2.1".into(),
         writable_root: true,
         instance_concurrency: Some(9),
         lambda_compat: true,
-        defaults: TaskDefaults { memory_mib: Some(20), ..TaskDefaults::NONE },
-        ..CodeSettings::default()
+        memory_mib: Some(20),
+        ..Program::default()
     };
-    for settings in [full, CodeSettings::default()] {
+    for program in [full, Program::default()] {
         let given = Job {
             project: 8,
             task: TaskId(1),
             code: CodeName::new("code"),
             revision: 2,
-            settings,
+            program,
+            terms: Terms::default(),
+            at_most_once: true,
+            warm_min: 5,
             payload: b"\xff".into(),
             timeout: Millis(3),
             may_defer_start: true,

@@ -138,7 +138,7 @@ impl Boxes {
     pub fn has_own(&self, job: &Job, image: &str) -> bool {
         self.pools().get(&Kind::of(job, image)).is_some_and(|pool| {
             pool.image.as_ref().is_some_and(|image| image.digest.is_none())
-                && pool.checked.contains(&(job.code.clone(), job.revision, job.settings.package))
+                && pool.checked.contains(&(job.code.clone(), job.revision, job.program.package))
         })
     }
 
@@ -152,7 +152,7 @@ impl Boxes {
             if checked.len() >= CHECKED_MAX {
                 checked.clear();
             }
-            checked.insert((job.code.clone(), job.revision, job.settings.package));
+            checked.insert((job.code.clone(), job.revision, job.program.package));
         }
         self.replace_image(&kind, Arc::new(image)).await;
     }

@@ -4,21 +4,21 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::Program;
 use bessemer_shim::script::{Detected, family, interpreter, runtime_of_words};
 use bollard::models::ImageConfig;
 
 use super::images::{OWN, is_image};
-use crate::process::program::{Program, stack_names};
+use crate::process::program::{Launch, stack_names};
 
 /// The image of a code, or a message for its user. In order: its own, that of its stack, that of
 /// its runtime, that of the runtime that its entry file or command implies, the default.
 pub(super) fn image(
     configured: &BTreeMap<String, String>,
-    settings: &CodeSettings,
+    settings: &Program,
     detected: Detected,
 ) -> Result<String, String> {
-    let CodeSettings { image, runtime, stack, command, .. } = settings;
+    let Program { image, runtime, stack, command, .. } = settings;
     let words: Vec<&str> = command.split_whitespace().collect();
     let implied = detected.runtime.or_else(|| runtime_of_words(&words));
     // The configured names to try, and the `bessemer/` image if there is none.
@@ -50,19 +50,19 @@ pub(super) fn image(
 /// What to run, or a sentence for the user. An image without a package runs as its author and
 /// `docker run` have it; with one, the package's command goes first.
 pub(super) fn program(
-    settings: &CodeSettings,
+    settings: &Program,
     image: &str,
     config: &ImageConfig,
     has_package: bool,
-) -> Result<Program, String> {
-    let CodeSettings { command, runtime, file_name, .. } = settings;
+) -> Result<Launch, String> {
+    let Program { command, runtime, file_name, .. } = settings;
     let own = |words: &Option<Vec<String>>| words.clone().unwrap_or_default();
     let entrypoint = own(&config.entrypoint);
     let in_package = has_package || config.working_dir.as_deref().is_none_or(str::is_empty);
-    let of = |words| Ok(Program { words, in_package, ..Program::default() });
+    let of = |words| Ok(Launch { words, in_package, ..Launch::default() });
     if !command.is_empty() {
         if has_package || entrypoint.is_empty() {
-            return Ok(Program { in_package, ..Program::command(command) });
+            return Ok(Launch { in_package, ..Launch::command(command) });
         }
         let words = shlex::split(command)
             .ok_or_else(|| format!("The command {command} has an unclosed quote"))?;
@@ -70,7 +70,7 @@ pub(super) fn program(
     }
     if !file_name.is_empty() {
         let words = interpreter(runtime).unwrap_or_else(|| vec![runtime.to_string()]);
-        return Ok(Program { in_package, ..Program::file(settings, words) });
+        return Ok(Launch { in_package, ..Launch::file(settings, words) });
     }
     let words = [entrypoint, own(&config.cmd)].concat();
     match words.is_empty() {
@@ -85,7 +85,7 @@ pub(super) fn program(
 mod tests {
     use super::*;
 
-    fn chosen(configured: &[&str], settings: CodeSettings, file: Option<&'static str>) -> String {
+    fn chosen(configured: &[&str], settings: Program, file: Option<&'static str>) -> String {
         let configured = configured.iter().map(|name| ((*name).to_owned(), format!("i/{name}x")));
         let detected = Detected { runtime: file, has_shebang: false };
         image(&configured.collect(), &settings, detected).unwrap()
@@ -95,7 +95,7 @@ mod tests {
     fn a_stack_goes_before_the_runtime_if_it_is_configured() {
         let of = |configured, stack: &str, runtime: &str| {
             let (stack, runtime) = (stack.into(), runtime.into());
-            chosen(configured, CodeSettings { stack, runtime, ..CodeSettings::default() }, None)
+            chosen(configured, Program { stack, runtime, ..Program::default() }, None)
         };
         assert_eq!(of(&["ruby-2.1", "ruby", "sh"], "ruby-2.1", "sh"), "i/ruby-2.1x");
         assert_eq!(of(&["ruby", "sh"], "ruby-2.1", "sh"), "i/rubyx");
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn a_command_or_a_script_implies_a_runtime() {
         let of = |configured, command: &str, file| {
-            let settings = CodeSettings { command: command.into(), ..CodeSettings::default() };
+            let settings = Program { command: command.into(), ..Program::default() };
             chosen(configured, settings, file)
         };
         assert_eq!(of(&["python", ""], "A=1 python3 main.py", None), "i/pythonx");
@@ -125,11 +125,11 @@ mod tests {
     fn an_image_runs_as_its_author_has_it() {
         let words = |words: &str| Some(words.split_whitespace().map(str::to_owned).collect());
         let of = |command: &str, file: &str, entrypoint: &str, package: bool| {
-            let settings = CodeSettings {
+            let settings = Program {
                 command: command.into(),
                 runtime: if file.is_empty() { "" } else { "python" }.into(),
                 file_name: file.into(),
-                ..CodeSettings::default()
+                ..Program::default()
             };
             let config = ImageConfig {
                 entrypoint: words(entrypoint),

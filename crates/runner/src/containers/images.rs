@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{CodeSettings, Job, Login};
+use bessemer_model::work::{Job, Login, Program};
 use bollard::auth::DockerCredentials;
 
 use super::daemon::disk_of;
@@ -70,7 +70,7 @@ impl Drop for Awaits<'_> {
 
 /// Whether the image of a code is known by a tag alone, which may have been moved since. Those that an operator has named
 /// are his business.
-pub(crate) fn may_move(settings: &CodeSettings) -> bool {
+pub(crate) fn may_move(settings: &Program) -> bool {
     !settings.image.is_empty() && !settings.image.contains('@')
 }
 

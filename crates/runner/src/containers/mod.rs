@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_egress::{AddressLease, Group};
 use bessemer_model::TaskId;
-use bessemer_model::work::{CodeSettings, Job};
+use bessemer_model::work::{Job, Program};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
 use bessemer_shim::script::Detected;
@@ -47,7 +47,7 @@ use tokio::sync::RwLock;
 use crate::process::cgroups::{Limits, name_of};
 use crate::process::files::blocking;
 use crate::process::leftovers;
-use crate::process::program::Program;
+use crate::process::program::Launch;
 pub(crate) use accounts::DEFAULT_UID;
 use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
@@ -165,7 +165,7 @@ impl Settings {
     /// may supply it.
     pub fn images_needed(&self) -> Vec<(String, bool)> {
         let script = Detected { runtime: Some("sh"), has_shebang: false };
-        let shell = choice::image(&self.images, &CodeSettings::default(), script).ok();
+        let shell = choice::image(&self.images, &Program::default(), script).ok();
         let others: BTreeSet<&String> =
             self.images.values().filter(|name| Some(*name) != shell.as_ref()).collect();
         let names = shell.iter().chain(others);
@@ -374,7 +374,7 @@ impl Containers {
         job: &Job,
         has_package: bool,
         detected: Detected,
-    ) -> Result<(Taken, Program, Option<String>), Why> {
+    ) -> Result<(Taken, Launch, Option<String>), Why> {
         let began = Instant::now();
         match self.take_once(job, has_package, detected).await {
             Err(Why::Machine(why)) if began.elapsed() < AGAIN_WITHIN => {
@@ -390,12 +390,12 @@ impl Containers {
         job: &Job,
         has_package: bool,
         detected: Detected,
-    ) -> Result<(Taken, Program, Option<String>), Why> {
+    ) -> Result<(Taken, Launch, Option<String>), Why> {
         let inner = &self.0;
-        let image = choice::image(&inner.settings.images, &job.settings, detected);
+        let image = choice::image(&inner.settings.images, &job.program, detected);
         let mut image = image.map_err(Why::Task)?;
         let mut pinned = None;
-        if images::may_move(&job.settings) && !inner.boxes.has_own(job, &image) {
+        if images::may_move(&job.program) && !inner.boxes.has_own(job, &image) {
             let asker = Asker { newest: true, ..Asker::of(job) };
             let found = inner.images.find(&inner.engine, &inner.settings, &image, Some(&asker));
             let found = Box::pin(found).await?;
@@ -408,7 +408,7 @@ impl Containers {
             }
         }
         let (taken, found) = Boxes::take(inner, job, &image).await?;
-        match choice::program(&job.settings, &image, &found.config, has_package) {
+        match choice::program(&job.program, &image, &found.config, has_package) {
             Ok(program) => Ok((taken, program, pinned)),
             Err(why) => {
                 taken.end().await;
@@ -616,7 +616,7 @@ impl Inner {
 }
 
 /// Whether tasks of a code share containers. A writable root cannot be reset, so it rules that out.
-pub(crate) fn is_reused(settings: &CodeSettings) -> bool {
+pub(crate) fn is_reused(settings: &Program) -> bool {
     settings.reuse && !settings.writable_root && !settings.warm
 }
 
@@ -631,7 +631,7 @@ mod tests {
         let settings = parse(&["python=python:3", "=debian"]).unwrap();
         let of = |image: &str, runtime: &str| {
             let (image, runtime) = (image.into(), runtime.into());
-            let code = CodeSettings { image, runtime, ..CodeSettings::default() };
+            let code = Program { image, runtime, ..Program::default() };
             choice::image(&settings.images, &code, Detected::default())
         };
         assert_eq!(of("", "python").as_deref(), Ok("python:3"));

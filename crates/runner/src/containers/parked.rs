@@ -41,7 +41,7 @@ pub(super) struct Kind {
 
 impl Kind {
     pub fn of(job: &Job, image: &str) -> Kind {
-        let Job { project, code, revision, settings, limits, .. } = job;
+        let Job { project, code, revision, program: settings, limits, .. } = job;
         let revision = if mutants::on(Mutant::ContainerOfOldRevision) { 0 } else { *revision };
         let project = if mutants::on(Mutant::ContainerOfAnotherProject) { 0 } else { *project };
         // Another code may have the name by now, and begin with the same number: its package tells them apart. Two

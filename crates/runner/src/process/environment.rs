@@ -41,7 +41,7 @@ impl Environment {
     pub async fn of(job: &Job, api: &Api, in_container: bool) -> io::Result<Environment> {
         let mut environment = Environment::default();
         // A handler returns its result, and gets its token with each event.
-        let is_warm = job.settings.warm;
+        let is_warm = job.program.warm;
         let files: &[_] =
             if is_warm { &[ATTRIBUTES] } else { &[ATTRIBUTES, RESULT, RESPONSE, RETRY] };
         for file in files {
@@ -137,7 +137,7 @@ fn applicable(
     variables: impl IntoIterator<Item = (&'static str, String)>,
 ) -> Vec<(String, String)> {
     let is_set = |name: &str| {
-        job.settings.env.iter().any(|(own, _)| **own == *name)
+        job.program.env.iter().any(|(own, _)| **own == *name)
             || job.secrets.iter().any(|(own, _)| **own == *name)
     };
     // The package's own URL may be that of another cluster.

@@ -15,7 +15,7 @@ use super::environment::Environment;
 use super::files::{Files, Home, Owner};
 use super::ground::Ground;
 use super::package::{Entry, Layer, Packages};
-use super::program::{self, Program};
+use super::program::{self, Launch};
 use super::shims::{Shim, Shims};
 use super::worker::{GRACE_MS, Worker};
 use super::{Limits, Local, Processes, Stacks, here};
@@ -40,7 +40,7 @@ pub(super) struct Sandbox {
     home: Home,
     shim: Shim,
     ground: Ground,
-    pub program: Program,
+    pub program: Launch,
     /// As `Place::pinned`.
     pub pinned: Option<String>,
     /// How long its package has taken so far.
@@ -51,7 +51,7 @@ pub(super) struct Sandbox {
 }
 
 impl Sandbox {
-    fn new(home: Home, shim: Shim, ground: Ground, program: Program) -> Sandbox {
+    fn new(home: Home, shim: Shim, ground: Ground, program: Launch) -> Sandbox {
         let code = Duration::ZERO;
         Sandbox { home, shim, ground, program, pinned: None, code, attempt: 0, lasts: false }
     }
@@ -87,7 +87,7 @@ impl Processes {
         let mut source = package.map(|package| sandboxes.packages.source(job, package));
         // The `#!` line can choose the image. A process takes its shim after the fetch, because a
         // runner that stops waits for all shims.
-        let (is_process, settings) = (self.containers.is_none(), &job.settings);
+        let (is_process, settings) = (self.containers.is_none(), &job.program);
         let detects =
             program::is_self_describing(settings) && (is_process || settings.image.is_empty());
         let root = match source.as_mut().filter(|_| detects || is_process) {
@@ -137,9 +137,9 @@ impl Sandboxes {
         let Some(containers) = &self.containers else {
             let program = match &self.local {
                 Some(local) if local.is_command() => {
-                    Program { words: local.words.clone(), ..Program::default() }
+                    Launch { words: local.words.clone(), ..Launch::default() }
                 }
-                Some(local) => Program::file(&job.settings, local.words.clone()),
+                Some(local) => Launch::file(&job.program, local.words.clone()),
                 None => program::of(job, &self.stacks, detected).map_err(NoPlace::Task)?,
             };
             let home = self.files.home(name, None).await.map_err(no_home)?;
@@ -203,7 +203,7 @@ impl Sandboxes {
 
     fn spec(&self, job: &Job, sandbox: &Sandbox) -> Spec {
         let (home, ground, program) = (&sandbox.home, &sandbox.ground, sandbox.program.clone());
-        let env = job.settings.env.iter();
+        let env = job.program.env.iter();
         let env = env.map(|(name, value)| (name.to_string(), value.to_string()));
         let Limits { memory_bytes, processes, files, disk_bytes, .. } = self.limits;
         let container = ground.container();
@@ -222,7 +222,7 @@ impl Sandboxes {
             schedule: job.schedule.map(|id| id.to_string()),
             plain: program.plain,
             network: ground.network().map(str::to_owned),
-            reuses: container.is_some() && containers::is_reused(&job.settings),
+            reuses: container.is_some() && containers::is_reused(&job.program),
             in_package: program.in_package,
             old_flags: program.old_flags,
             program: program.words,
@@ -231,7 +231,7 @@ impl Sandboxes {
             attempt: sandbox.attempt,
             timeout_ms: job.timeout.0,
             grace_ms: GRACE_MS,
-            disconnect_grace_ms: job.settings.disconnect_grace.unwrap_or_default().0,
+            disconnect_grace_ms: job.terms.grace.0,
             lasts: sandbox.lasts,
             groups: ground.groups().to_vec(),
             memory_bytes: job.limits.memory_bytes().unwrap_or(memory_bytes),
@@ -243,7 +243,7 @@ impl Sandboxes {
             layers: Layers::default(),
             isolation: self.isolation.clone().filter(|_| container.is_none()),
             application: self.local.as_ref().map(|local| local.dir.clone()),
-            private_tmp: job.settings.lambda_compat,
+            private_tmp: job.program.lambda_compat,
         }
     }
 }

@@ -340,7 +340,7 @@ impl Home {
         extra_files: Vec<(&'static str, Vec<u8>)>,
     ) -> io::Result<()> {
         let (dir, mounted, log) = (self.dir.clone(), self.mounted(), self.log_path());
-        let (payload, config) = (job.payload.clone(), job.settings.config.clone());
+        let (payload, config) = (job.payload.clone(), job.program.config.clone());
         let has_headers = !job.headers.is_empty() || spec.warm.is_some();
         let headers = has_headers.then(|| headers_json(&job.headers));
         let spec = spec.clone();

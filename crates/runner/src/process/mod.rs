@@ -47,7 +47,7 @@ pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use package::{PACKAGE_CACHE_BYTES_MAX, PackageCache, PackageCounts};
 pub use stacks::Stacks;
-pub use warm::{Local, Program as LocalProgram, WarmCounts, WarmSettings};
+pub use warm::{Local, LocalProgram, WarmCounts, WarmSettings};
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use crate::containers::{self, Containers};
@@ -186,11 +186,11 @@ impl Processes {
         package: Option<Package<'_>>,
     ) -> Result<Box<dyn Place>, NoPlace> {
         let (task, project) = (job.task, job.project);
-        let place = if job.settings.warm || self.sandboxes.local.is_some() {
+        let place = if job.program.warm || self.sandboxes.local.is_some() {
             self.warm_place(attempt, job, package).await?
         } else {
             let (name, environment) = (format!("{task}-{attempt}"), self.environment(&job).await?);
-            let memory = job.settings.defaults.memory_mib.map(|it| self.instances.share_memory(it));
+            let memory = job.program.memory_mib.map(|it| self.instances.share_memory(it));
             let mut worker =
                 Box::pin(self.worker((&name, attempt), &job, package, environment)).await?;
             worker.memory = memory;

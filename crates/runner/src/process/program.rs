@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bessemer_model::work::{CodeSettings, Job};
+use bessemer_model::work::{Job, Program};
 use bessemer_shim::script::{Detected, family, interpreter};
 
 use super::stacks::{Stack, Stacks};
@@ -13,7 +13,7 @@ use super::stacks::{Stack, Stacks};
 const PASSED_ON: [&str; 3] = ["PATH", "LANG", "TZ"];
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Program {
+pub(crate) struct Launch {
     /// Where that is, if not on this machine itself.
     pub root: Option<PathBuf>,
     pub words: Vec<String>,
@@ -21,25 +21,25 @@ pub(crate) struct Program {
     pub plain: Option<Vec<String>>,
     /// The directory of its stack's interpreter, which goes first in `PATH`.
     pub bin_dir: Option<PathBuf>,
-    /// As `CodeSettings`; commands may be strict about theirs.
+    /// As `Program`; commands may be strict about theirs.
     pub old_flags: bool,
     /// It begins where its package is, and not where its image wants.
     pub in_package: bool,
 }
 
-impl Program {
+impl Launch {
     /// A shell command.
-    pub fn command(command: &str) -> Program {
+    pub fn command(command: &str) -> Launch {
         let words = ["sh", "-c", command].map(str::to_owned).into();
-        Program { words, plain: plain_words(command), in_package: true, ..Program::default() }
+        Launch { words, plain: plain_words(command), in_package: true, ..Launch::default() }
     }
 
     /// The entry file under `interpreter`. Without one, the shim goes by the file's `#!` line.
-    pub fn file(settings: &CodeSettings, mut interpreter: Vec<String>) -> Program {
+    pub fn file(settings: &Program, mut interpreter: Vec<String>) -> Launch {
         let prefix = if interpreter.is_empty() { "./" } else { "" };
         interpreter.push(format!("{prefix}{}", settings.file_name));
         let (words, old_flags) = (interpreter, settings.old_flags);
-        Program { words, old_flags, in_package: true, ..Program::default() }
+        Launch { words, old_flags, in_package: true, ..Launch::default() }
     }
 }
 
@@ -64,23 +64,23 @@ fn plain_words(command: &str) -> Option<Vec<String>> {
 }
 
 /// Whether the entry file decides what runs it.
-pub(crate) fn is_self_describing(settings: &CodeSettings) -> bool {
+pub(crate) fn is_self_describing(settings: &Program) -> bool {
     settings.command.is_empty() && settings.runtime.is_empty() && !settings.file_name.is_empty()
 }
 
 /// The configured names that a code's stack selects, best first: `ruby-2.1`, then `ruby` unless
 /// the runtime is another language.
-pub(crate) fn stack_names(settings: &CodeSettings) -> impl Iterator<Item = &str> {
-    let CodeSettings { stack, runtime, .. } = settings;
+pub(crate) fn stack_names(settings: &Program) -> impl Iterator<Item = &str> {
+    let Program { stack, runtime, .. } = settings;
     let language = family(stack);
     let fits = ["", "sh", "bash", "binary", language].contains(&family(runtime));
     [&**stack].into_iter().chain(fits.then_some(language)).filter(|name| !name.is_empty())
 }
 
 /// What to run, or a sentence for the user.
-pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Program, String> {
-    let settings = &job.settings;
-    let CodeSettings { image, command, runtime, file_name, .. } = settings;
+pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Launch, String> {
+    let settings = &job.program;
+    let Program { image, command, runtime, file_name, .. } = settings;
     let named = stack_names(settings).find_map(|name| Some((name, stacks.get(name)?)));
     // What was an image elsewhere may be a stack here.
     let of_runtime = stacks.get(if runtime.is_empty() { image } else { runtime });
@@ -89,7 +89,7 @@ pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Progr
     });
     let stack = named.map(|(_, stack)| stack).or(of_runtime).or(of_file);
     let program = if !command.is_empty() {
-        Program::command(command)
+        Launch::command(command)
     } else if file_name.is_empty() {
         let code = &job.code;
         return Err(match &**image {
@@ -111,13 +111,13 @@ pub(crate) fn of(job: &Job, stacks: &Stacks, detected: Detected) -> Result<Progr
             Some(_) | None => of_runtime.or(of_file),
         };
         let words = stack.map(|stack| stack.words.clone()).or_else(|| interpreter(runtime));
-        Program::file(settings, words.ok_or_else(|| unknown_runtime(job, stacks))?)
+        Launch::file(settings, words.ok_or_else(|| unknown_runtime(job, stacks))?)
     };
     let bin_dir = stack.filter(|_| named.is_some() || of_runtime.is_none()).and_then(|stack| {
         let interpreter = Path::new(stack.words.first()?);
         interpreter.parent().filter(|dir| dir.is_absolute()).map(Path::to_owned)
     });
-    Ok(Program { root: stack.and_then(|stack| stack.root.clone()), bin_dir, ..program })
+    Ok(Launch { root: stack.and_then(|stack| stack.root.clone()), bin_dir, ..program })
 }
 
 fn unknown_runtime(job: &Job, stacks: &Stacks) -> String {
@@ -126,7 +126,7 @@ fn unknown_runtime(job: &Job, stacks: &Stacks) -> String {
         "Runtime {} of code {} is unknown on this runner. Use one of {configured}sh, python, \
          node, ruby, php, perl, java, mono and binary, or ask the operator to add it to \
          runner_stacks",
-        job.settings.runtime, job.code,
+        job.program.runtime, job.code,
     )
 }
 
@@ -149,18 +149,12 @@ mod tests {
     fn program(command: &str, runtime: &str, file_name: &str) -> Result<String, String> {
         let (command, runtime, file_name) = (command.into(), runtime.into(), file_name.into());
         let (image, old_flags) = ("iron/lisp".into(), true);
-        let settings = CodeSettings {
-            image,
-            command,
-            runtime,
-            file_name,
-            old_flags,
-            ..CodeSettings::default()
-        };
+        let settings =
+            Program { image, command, runtime, file_name, old_flags, ..Program::default() };
         let job = Job::new(TaskId(1), CodeName::new("hello"), settings, Millis(1));
         let stacks = ["cobol-85=/srv/cobol/ cobc -xj", "php=php7.4", "iron/lisp=/srv/lisp/ sbcl"];
         let stacks = Stacks::parse(stacks).unwrap();
-        of(&job, &stacks, Detected::default()).map(|Program { root, words, old_flags, .. }| {
+        of(&job, &stacks, Detected::default()).map(|Launch { root, words, old_flags, .. }| {
             let root = root.map_or(String::new(), |root| format!("{}: ", root.display()));
             format!("{root}{} {old_flags}", words.join(" "))
         })
@@ -186,9 +180,9 @@ mod tests {
         let stacks = Stacks::parse(stacks).unwrap();
         let run = |stack: &str, runtime: &str, detected| {
             let (stack, runtime, file_name) = (stack.into(), runtime.into(), "f".into());
-            let settings = CodeSettings { stack, runtime, file_name, ..CodeSettings::default() };
+            let settings = Program { stack, runtime, file_name, ..Program::default() };
             let job = Job::new(TaskId(1), CodeName::new("hello"), settings, Millis(1));
-            let Program { root, words, .. } = of(&job, &stacks, detected).unwrap();
+            let Launch { root, words, .. } = of(&job, &stacks, detected).unwrap();
             format!("{} {}", root.unwrap_or_default().display(), words.join(" "))
         };
         let none = Detected::default();

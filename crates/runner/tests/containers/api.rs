@@ -53,7 +53,7 @@ async fn a_reused_container_has_the_relay_and_token_of_its_current_task() {
     let mut containers = Vec::new();
     for task in 1..=6 {
         let mut job = job_with_token(task, command);
-        job.settings.reuse = true;
+        job.program.reuse = true;
         let (end, _, log) = run(&processes, job).await;
         let (answer, container) = log.split_once("pid:").unwrap();
         assert_eq!((end, answer), (End::Complete, &*format!("*** {task}\n1\n")));

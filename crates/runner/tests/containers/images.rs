@@ -8,7 +8,7 @@ use crate::machine::{Fault, IMAGE, Machine, NAMED, SECOND, begin, job, run};
 
 fn of(image: &str, task: u64, command: &str) -> Job {
     let mut job = job(task, command);
-    job.settings.image = image.into();
+    job.program.image = image.into();
     job
 }
 
@@ -37,7 +37,7 @@ async fn what_an_image_lacks_is_told() {
     let (end, why, _) = run(&processes, of("bessemer/foreign:1", 1, "")).await;
     assert!(end == End::Error && why.contains("another CPU architecture"), "{why}");
     let mut shell = of("bessemer/foreign:1", 2, "");
-    (shell.settings.runtime, shell.settings.file_name) = ("sh".into(), "a.sh".into());
+    (shell.program.runtime, shell.program.file_name) = ("sh".into(), "a.sh".into());
     let (end, why, _) = run(&processes, shell).await;
     assert!(end == End::Error && why.contains("sh was not found in the image"), "{why}");
     let (end, why, log) = run(&processes, of("bessemer/echo:1", 3, "'one word' two")).await;

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{CodeSettings, End, Job};
+use bessemer_model::work::{End, Job, Program};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, Place};
 use bessemer_runner::process::{Api, ContainerSettings, Limits, Processes, Settings, Stacks};
@@ -202,7 +202,7 @@ impl Machine {
 
 pub fn job(task: u64, command: &str) -> Job {
     let (image, command) = (IMAGE.into(), command.into());
-    let settings = CodeSettings { image, command, ..CodeSettings::default() };
+    let settings = Program { image, command, ..Program::default() };
     let job = Job::new(TaskId(task), CodeName::new("job"), settings, Millis::from_secs(60));
     Job { payload: b"payload".to_vec(), ..job }
 }
@@ -229,7 +229,7 @@ pub async fn has_written(place: &mut dyn Place) {
 
 /// How it ended, and what it wrote.
 pub async fn run(processes: &Processes, job: Job) -> (End, String, String) {
-    let command = job.settings.command.clone();
+    let command = job.program.command.clone();
     let mut place = begin(processes, job, 60 * SECOND).await;
     let finish = place.ended().await;
     let log = String::from_utf8(place.log().await.tail).unwrap();

@@ -88,7 +88,7 @@ async fn each_end_in_a_container_is_told_apart() {
     let late = Job { timeout: Millis(100), ..job(50, "sleep 30") };
     assert_eq!(run(&processes, late).await.0, End::TimedOut);
     let mut missing = job(51, "true");
-    missing.settings.image = "bessemer/none:1".into();
+    missing.program.image = "bessemer/none:1".into();
     match processes.prepare(1, missing, None).await {
         Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
             assert!(why.contains("bessemer/none:1"), "{why}")

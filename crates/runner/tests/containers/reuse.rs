@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bessemer_model::TaskId;
-use bessemer_model::work::{CodeSettings, End, Job, TaskLimits};
+use bessemer_model::work::{End, Job, Program, TaskLimits};
 use bessemer_runner::backend::Backend;
 
 use crate::machine::{Machine, SECOND, count, job, run};
@@ -13,7 +13,7 @@ const WHERE: &str = "echo $(readlink /proc/self/ns/pid) $(cut -d' ' -f22 /proc/1
 
 fn again(task: u64, command: &str) -> Job {
     let mut job = job(task, command);
-    job.settings.reuse = true;
+    job.program.reuse = true;
     job
 }
 
@@ -80,12 +80,12 @@ async fn what_a_worker_leaves_leads_nowhere() {
     for (task, trick) in (1..).zip(tricks) {
         let command = trick.replace("FILES", files.to_str().unwrap());
         let mut job = job(task, &format!("{command} && echo done"));
-        job.settings.reuse = true;
+        job.program.reuse = true;
         assert_eq!(run(&processes, job.clone()).await.2, "done\n");
         let (task, command) =
             (TaskId(100 + task), "echo x > /tmp/x && echo x > /srv/x && cat /tmp/x".into());
-        let settings = CodeSettings { command, ..job.settings };
-        assert_eq!(run(&processes, Job { task, settings, ..job }).await.2, "x\n", "{trick}");
+        let program = Program { command, ..job.program };
+        assert_eq!(run(&processes, Job { task, program, ..job }).await.2, "x\n", "{trick}");
     }
     // All is cleared up when it has ended.
     processes.end().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_harness::TestRuntime;
 use bessemer_model::limits::RUNNER_LEASE;
-use bessemer_model::work::{CodeSettings, Event, Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{Event, Grant, HeldTask, Job, Offer, Program, Report};
 use bessemer_model::{CodeName, Failure, Millis, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::{Activity, Leaving};
 use bessemer_seam::BoxFuture;
@@ -52,7 +52,7 @@ impl Dispatcher for Cluster {
     }
 
     fn job(&self, task: TaskId, _: u32) -> BoxFuture<'_, Option<Job>> {
-        let job = Job::new(task, CodeName::new("a"), CodeSettings::default(), Millis(60_000));
+        let job = Job::new(task, CodeName::new("a"), Program::default(), Millis(60_000));
         Box::pin(async { Some(job) })
     }
 

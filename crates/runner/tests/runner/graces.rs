@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_harness::TestRuntime;
 use bessemer_model::limits::RUNNER_LEASE;
-use bessemer_model::work::{CodeSettings, End, Event, Grant, HeldTask, Job, Offer, Report, Terms};
+use bessemer_model::work::{End, Event, Grant, HeldTask, Job, Offer, Program, Report, Terms};
 use bessemer_model::{CodeName, Failure, Millis, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
@@ -66,7 +66,7 @@ impl Dispatcher for Scene {
     }
 
     fn job(&self, task: TaskId, _: u32) -> BoxFuture<'_, Option<Job>> {
-        let job = Job::new(task, CodeName::new("job"), CodeSettings::default(), Millis(u64::MAX));
+        let job = Job::new(task, CodeName::new("job"), Program::default(), Millis(u64::MAX));
         Box::pin(async { Some(job) })
     }
 
@@ -121,7 +121,7 @@ impl Backend for Scene {
     ) -> BoxFuture<'a, Result<Box<dyn Place>, NoPlace>> {
         Box::pin(async move {
             self.runtime.sleep(Duration::from_secs(self.plan.prepared_at)).await;
-            let grace = Duration::from_millis(job.settings.disconnect_grace.unwrap_or_default().0);
+            let grace = Duration::from_millis(job.terms.grace.0);
             Ok(Box::new(Scene { grace, ..self.clone() }) as Box<dyn Place>)
         })
     }

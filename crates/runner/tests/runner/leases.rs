@@ -9,7 +9,7 @@ use bessemer_harness::TestRuntime;
 use bessemer_model::limits::{
     LOG_BYTES_MAX, LOG_BYTES_PER_SECOND, LOG_PART_BYTES_MAX, RUNNER_LEASE,
 };
-use bessemer_model::work::{CodeSettings, End, Event, Grant, HeldTask, Job, Offer, Report, Took};
+use bessemer_model::work::{End, Event, Grant, HeldTask, Job, Offer, Program, Report, Took};
 use bessemer_model::{CodeName, Failure, Millis, NotDone, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
@@ -67,8 +67,9 @@ impl Dispatcher for Desk {
     }
 
     fn job(&self, task: TaskId, _attempt: u32) -> BoxFuture<'_, Option<Job>> {
-        let settings = CodeSettings { at_most_once: self.at_most_once, ..Default::default() };
-        let job = Job::new(task, CodeName::new("long"), settings, Millis::from_secs(3_600));
+        let job =
+            Job::new(task, CodeName::new("long"), Program::default(), Millis::from_secs(3_600));
+        let job = Job { at_most_once: self.at_most_once, ..job };
         Box::pin(async move { Some(job) })
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{CodeSettings, End, Job};
+use bessemer_model::work::{End, Job, Program};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, NoPlace, Package, Place};
 use bessemer_runner::process::{Limits, Processes, Settings, Stacks};
@@ -87,7 +87,7 @@ fn now() -> Duration {
 }
 
 fn job(task: u64, command: &str) -> Job {
-    let settings = CodeSettings { command: command.into(), ..CodeSettings::default() };
+    let settings = Program { command: command.into(), ..Program::default() };
     Job::new(TaskId(task), CodeName::new("job"), settings, Millis::from_secs(60))
 }
 
@@ -481,7 +481,7 @@ async fn a_stack_may_be_a_root_of_its_own() {
         echo x > /tmp/x && echo x > x && echo writes
         true 2>/dev/null > /bin/x || echo not there";
     let mut job = job(1, command);
-    job.settings.runtime = "small".into();
+    job.program.runtime = "small".into();
     let mut place = processes.prepare(1, job, None).await.unwrap();
     place.start(now() + 60 * SECOND).await;
     let finish = place.ended().await.unwrap();

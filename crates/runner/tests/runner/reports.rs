@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_harness::TestRuntime;
 use bessemer_model::limits::RUNNER_LEASE;
-use bessemer_model::work::{CodeSettings, End, Event, Grant, HeldTask, Job, Offer, Report};
+use bessemer_model::work::{End, Event, Grant, HeldTask, Job, Offer, Program, Report};
 use bessemer_model::{CodeName, Failure, Millis, PackageId, PoolName, Rejection, RunnerId, TaskId};
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
@@ -43,7 +43,7 @@ impl Dispatcher for Scene {
         Box::pin(ready(Some(Job {
             payload: vec![0; self.payload_bytes],
             may_defer_start: !self.needs_prompt_start,
-            ..Job::new(task, CodeName::new("code"), CodeSettings::default(), Millis(9_000))
+            ..Job::new(task, CodeName::new("code"), Program::default(), Millis(9_000))
         })))
     }
 

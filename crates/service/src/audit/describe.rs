@@ -11,7 +11,9 @@ use bessemer_model::egress::{Action, EgressRules, Protocol};
 use bessemer_model::push::{Destination, PushPatch, SubscribersPatch};
 use bessemer_model::route::{Route, RouteAuth, RouteTarget};
 use bessemer_model::work::task_group::TaskGroupCommand;
-use bessemer_model::work::{CodeSettings, LimitCommand, LimitScope, LimitsPatch, PolicyPatch};
+use bessemer_model::work::{
+    CodeSettings, LimitCommand, LimitScope, LimitsPatch, PolicyPatch, Upload,
+};
 use bessemer_model::{
     AuditClass, Command, DeadLetterPatch, EgressCommand, QueuePatch, QuotaPatch, RoutingCommand,
     SecurityCommand, TokenRecord, WorkCommand, WorkerPatch,
@@ -139,8 +141,8 @@ fn work(command: &WorkCommand) -> Vec<Change> {
     use AuditClass::{Cluster, Resources};
     let either = |paused: &bool, pause, resume| if *paused { pause } else { resume };
     vec![match command {
-        WorkCommand::PutCode { name, settings, .. } => {
-            code(Change::new(Resources, "put_code", name), settings)
+        WorkCommand::PutCode { name, settings, upload } => {
+            code(Change::new(Resources, "put_code", name), settings, upload)
         }
         WorkCommand::PauseCode { code, paused } => {
             Change::new(Resources, either(paused, "pause_code", "resume_code"), code)
@@ -320,30 +322,30 @@ fn limits(change: Change, patch: &LimitsPatch) -> Change {
         .with("key_burst", patch.key_rate.flatten().map(|rate| rate.burst))
 }
 
-fn code(change: Change, settings: &CodeSettings) -> Change {
-    policy(limits(change, &settings.limits), &settings.policy)
+fn code(change: Change, settings: &CodeSettings, upload: &Upload) -> Change {
+    policy(limits(change, &upload.limits), &upload.policy)
         .with("git_commit", non_empty(&settings.git_commit))
-        .with_list("allow", settings.allow.iter())
-        .with_list("secrets", &settings.secrets)
-        .with("image", Some(&settings.image).filter(|image| !image.is_empty()))
-        .with("handler", Some(&settings.handler).filter(|handler| !handler.is_empty()))
-        .with("warm", settings.warm.then_some(true))
-        .with("warm_min", Some(settings.warm_min).filter(|count| *count > 0))
-        .with("instance_concurrency", settings.instance_concurrency)
-        .with("lambda_compat", settings.lambda_compat.then_some(true))
-        .with("architecture", settings.architecture)
-        .with("on_workers", settings.on_workers.then_some(true))
-        .with("pool", settings.defaults.pool.as_ref())
-        .with("timeout_ms", settings.defaults.timeout.map(|timeout| timeout.0))
-        .with("memory_mib", settings.defaults.memory_mib)
-        .with_list("env", settings.env.iter().map(|(name, _)| name))
-        .with("on_success", settings.on_success.as_ref().map(destination))
-        .with("on_failure", settings.on_failure.as_ref().map(destination))
-        .with("on_abort", settings.on_abort.as_ref())
-        .with("at_most_once", settings.at_most_once.then_some(true))
-        .with("disconnect_grace_ms", settings.disconnect_grace.map(|grace| grace.0))
-        .with("revision_policy", settings.runs_latest.then_some("latest"))
-        .with("move_waiting", settings.moves_waiting.then_some(true))
+        .with_list("allow", settings.program.allow.iter())
+        .with_list("secrets", &settings.program.secrets)
+        .with("image", Some(&settings.program.image).filter(|image| !image.is_empty()))
+        .with("handler", Some(&settings.program.handler).filter(|handler| !handler.is_empty()))
+        .with("warm", settings.program.warm.then_some(true))
+        .with("warm_min", Some(settings.scheduling.warm_min).filter(|count| *count > 0))
+        .with("instance_concurrency", settings.program.instance_concurrency)
+        .with("lambda_compat", settings.program.lambda_compat.then_some(true))
+        .with("architecture", settings.scheduling.architecture)
+        .with("on_workers", settings.program.on_workers.then_some(true))
+        .with("pool", settings.scheduling.defaults.pool.as_ref())
+        .with("timeout_ms", settings.scheduling.defaults.timeout.map(|timeout| timeout.0))
+        .with("memory_mib", settings.program.memory_mib)
+        .with_list("env", settings.program.env.iter().map(|(name, _)| name))
+        .with("on_success", settings.scheduling.on_success.as_ref().map(destination))
+        .with("on_failure", settings.scheduling.on_failure.as_ref().map(destination))
+        .with("on_abort", settings.scheduling.on_abort.as_ref())
+        .with("at_most_once", settings.scheduling.at_most_once.then_some(true))
+        .with("disconnect_grace_ms", settings.scheduling.disconnect_grace.map(|grace| grace.0))
+        .with("revision_policy", settings.scheduling.runs_latest.then_some("latest"))
+        .with("move_waiting", upload.moves_waiting.then_some(true))
 }
 
 fn destination(to: &Destination) -> String {

@@ -5,7 +5,7 @@
 use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView, Page, TaskView};
 use bessemer_model::ScopedAction::{Invoke, Manage};
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::work::{CodeRef, CodeSettings, Upload};
 use bessemer_model::{CodeId, CodeName, ProjectId, Rejection, WorkCommand, WorkOutcome};
 
 use crate::caller::Caller;
@@ -48,13 +48,18 @@ impl Service {
         project: &ProjectId,
         name: &CodeName,
         settings: &CodeSettings,
+        upload: &Upload,
     ) -> Result<(), ServiceError> {
         let code = CodeRef::Name(name.clone());
-        let mut moves = settings.moves_waiting;
-        if !moves && settings.runs_latest && !settings.on_workers && caller.permissions().is_some()
+        let mut moves = upload.moves_waiting;
+        if !moves
+            && settings.scheduling.runs_latest
+            && !settings.program.on_workers
+            && caller.permissions().is_some()
         {
             moves = self.current_code(project, &code).await?.is_some_and(|before| {
-                let is_pinned = !(before.settings.runs_latest || before.settings.on_workers);
+                let is_pinned =
+                    !(before.settings.scheduling.runs_latest || before.settings.program.on_workers);
                 is_pinned && before.waiting + before.running > 0
             });
         }
@@ -104,7 +109,7 @@ impl Service {
             };
             let (tasks, next) = self.paced(project, slice).await??;
             // The caller could start a task in the default pool by naming none.
-            let default = code.settings.defaults.pool.as_ref();
+            let default = code.settings.scheduling.defaults.pool.as_ref();
             for task in tasks.iter().filter(|task| Some(&task.pool) != default) {
                 may_invoke(caller, project, &code.name, &task.pool)?;
             }

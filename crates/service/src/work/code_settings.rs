@@ -37,36 +37,36 @@ macro_rules! setting {
 }
 
 const SETTINGS: &[Setting] = &[
-    setting!("command", command, IronUpload::Replaces),
-    setting!("file_name", file_name, IronUpload::Replaces),
-    setting!("runtime", runtime, IronUpload::Replaces),
-    setting!("stack", stack, IronUpload::Replaces),
-    setting!("image", image, IronUpload::Replaces),
-    setting!("writable_root", writable_root, IronUpload::Replaces),
-    setting!("config", config, IronUpload::Replaces),
-    setting!("concurrency_max", concurrency_max, IronUpload::Replaces),
-    setting!("retries", retries, IronUpload::Replaces),
-    setting!("retry_delay_ms", retry_delay, IronUpload::Replaces),
-    setting!("retry_delay_max_ms", retry_delay_max, IronUpload::Replaces),
-    setting!("priority", priority, IronUpload::Replaces),
-    setting!("reuse", reuse, IronUpload::Replaces),
-    setting!("allow", allow, IronUpload::Replaces),
-    setting!("on_success", on_success, IronUpload::Keeps),
-    setting!("on_failure", on_failure, IronUpload::Keeps),
-    setting!("on_abort", on_abort, IronUpload::Keeps),
-    setting!("at_most_once", at_most_once, IronUpload::Keeps),
-    setting!("disconnect_grace_ms", disconnect_grace, IronUpload::Keeps),
-    setting!("handler", handler, IronUpload::Keeps),
-    setting!("warm", warm, IronUpload::Keeps),
-    setting!("warm_min", warm_min, IronUpload::Keeps),
-    setting!("instance_concurrency", instance_concurrency, IronUpload::Keeps),
-    setting!("lambda_compat", lambda_compat, IronUpload::Keeps),
-    setting!("on_workers", on_workers, IronUpload::Replaces),
-    setting!("pool", defaults.pool, IronUpload::Keeps),
-    setting!("timeout_ms", defaults.timeout, IronUpload::Keeps),
-    setting!("memory_mib", defaults.memory_mib, IronUpload::Keeps),
-    setting!("revision_policy", runs_latest, IronUpload::Keeps),
-    setting!("architecture", architecture, IronUpload::Replaces),
+    setting!("command", program.command, IronUpload::Replaces),
+    setting!("file_name", program.file_name, IronUpload::Replaces),
+    setting!("runtime", program.runtime, IronUpload::Replaces),
+    setting!("stack", program.stack, IronUpload::Replaces),
+    setting!("image", program.image, IronUpload::Replaces),
+    setting!("writable_root", program.writable_root, IronUpload::Replaces),
+    setting!("config", program.config, IronUpload::Replaces),
+    setting!("concurrency_max", scheduling.concurrency_max, IronUpload::Replaces),
+    setting!("retries", scheduling.retries, IronUpload::Replaces),
+    setting!("retry_delay_ms", scheduling.retry_delay, IronUpload::Replaces),
+    setting!("retry_delay_max_ms", scheduling.retry_delay_max, IronUpload::Replaces),
+    setting!("priority", scheduling.priority, IronUpload::Replaces),
+    setting!("reuse", program.reuse, IronUpload::Replaces),
+    setting!("allow", program.allow, IronUpload::Replaces),
+    setting!("on_success", scheduling.on_success, IronUpload::Keeps),
+    setting!("on_failure", scheduling.on_failure, IronUpload::Keeps),
+    setting!("on_abort", scheduling.on_abort, IronUpload::Keeps),
+    setting!("at_most_once", scheduling.at_most_once, IronUpload::Keeps),
+    setting!("disconnect_grace_ms", scheduling.disconnect_grace, IronUpload::Keeps),
+    setting!("handler", program.handler, IronUpload::Keeps),
+    setting!("warm", program.warm, IronUpload::Keeps),
+    setting!("warm_min", scheduling.warm_min, IronUpload::Keeps),
+    setting!("instance_concurrency", program.instance_concurrency, IronUpload::Keeps),
+    setting!("lambda_compat", program.lambda_compat, IronUpload::Keeps),
+    setting!("on_workers", program.on_workers, IronUpload::Replaces),
+    setting!("pool", scheduling.defaults.pool, IronUpload::Keeps),
+    setting!("timeout_ms", scheduling.defaults.timeout, IronUpload::Keeps),
+    setting!("memory_mib", program.memory_mib, IronUpload::Keeps),
+    setting!("revision_policy", scheduling.runs_latest, IronUpload::Keeps),
+    setting!("architecture", scheduling.architecture, IronUpload::Replaces),
 ];
 
 /// Makes an upload keep the settings that it does not give.
@@ -103,43 +103,48 @@ impl Keep {
     /// `given`, completed from `previous`. The package is not touched.
     pub fn merge(&self, previous: &CodeSettings, mut given: CodeSettings) -> CodeSettings {
         let is_kept = |name: &str| !self.except.iter().any(|except| except == name);
-        let says_what_to_run = !given.command.is_empty() || !given.file_name.is_empty();
-        let is_another_file = !given.file_name.is_empty() && given.file_name != previous.file_name;
-        let becomes_handler = given.uses_loader() && !previous.warm;
+        let says_what_to_run =
+            !given.program.command.is_empty() || !given.program.file_name.is_empty();
+        let is_another_file = !given.program.file_name.is_empty()
+            && given.program.file_name != previous.program.file_name;
+        let becomes_handler = given.program.uses_loader() && !previous.program.warm;
         // Without its handler, a code that used a loader has no client of the Runtime API.
         let ends_warm = !given.implies_warm()
-            && (!is_kept("warm") || (previous.uses_loader() && !is_kept("handler")));
-        let leaves_workers = given.has_program() || ends_warm;
+            && (!is_kept("warm") || (previous.program.uses_loader() && !is_kept("handler")));
+        let leaves_workers = given.program.has_program() || ends_warm;
         for &Setting { name, is_set, copy, .. } in SETTINGS {
             let is_replaced = match name {
                 "handler" | "warm" | "warm_min" | "instance_concurrency" => ends_warm,
                 "on_workers" => leaves_workers,
                 "command" if becomes_handler => true,
-                "runtime" if becomes_handler => runtimes::loader_of(&previous.runtime).is_none(),
+                "runtime" if becomes_handler => {
+                    runtimes::loader_of(&previous.program.runtime).is_none()
+                }
                 "command" | "file_name" => says_what_to_run,
-                "runtime" => is_another_file && (ends_warm || !previous.uses_loader()),
+                "runtime" => is_another_file && (ends_warm || !previous.program.uses_loader()),
                 _ => false,
             };
             if is_kept(name) && !is_replaced && !is_set(&given) {
                 copy(&mut given, previous);
             }
         }
-        given.old_flags |= previous.old_flags;
+        given.program.old_flags |= previous.program.old_flags;
         // A variable that is given as a secret replaces the plain one, and the other way round.
-        for name in previous.secrets.iter().filter(|_| is_kept("secrets")) {
-            let is_replaced = given.env.iter().any(|(given, _)| given == name);
+        for name in previous.program.secrets.iter().filter(|_| is_kept("secrets")) {
+            let is_replaced = given.program.env.iter().any(|(given, _)| given == name);
             if !is_replaced
                 && is_kept(&format!("{SECRET_PREFIX}{name}"))
-                && let Err(place) = given.secrets.binary_search(name)
+                && let Err(place) = given.program.secrets.binary_search(name)
             {
-                given.secrets.insert(place, name.clone());
+                given.program.secrets.insert(place, name.clone());
             }
         }
-        let plain = previous.env.iter().filter(|(name, _)| !given.secrets.contains(name));
+        let plain =
+            previous.program.env.iter().filter(|(name, _)| !given.program.secrets.contains(name));
         for (name, value) in plain.filter(|_| is_kept("env")) {
-            let found = given.env.binary_search_by(|(given, _)| given.cmp(name));
+            let found = given.program.env.binary_search_by(|(given, _)| given.cmp(name));
             if let (Err(place), true) = (found, is_kept(&format!("{ENV_PREFIX}{name}"))) {
-                given.env.insert(place, (name.clone(), value.clone()));
+                given.program.env.insert(place, (name.clone(), value.clone()));
             }
         }
         given
@@ -150,12 +155,15 @@ impl Keep {
 pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<String> {
     // A command takes the place of the file to run, and has a shell without asking for one.
     let is_replaced = |name| match name {
-        "file_name" => !next.command.is_empty() || next.uses_loader(),
+        "file_name" => !next.program.command.is_empty() || next.program.uses_loader(),
         // Without a runtime, the file's `#!` line or extension decides.
-        "runtime" if next.command.is_empty() && !next.file_name.is_empty() => {
-            runtimes::is_implied(&previous.runtime, &previous.file_name)
+        "runtime" if next.program.command.is_empty() && !next.program.file_name.is_empty() => {
+            runtimes::is_implied(&previous.program.runtime, &previous.program.file_name)
         }
-        "runtime" => !next.command.is_empty() && ["sh", "binary"].contains(&&*previous.runtime),
+        "runtime" => {
+            !next.program.command.is_empty()
+                && ["sh", "binary"].contains(&&*previous.program.runtime)
+        }
         _ => false,
     };
     let is_dropped = |Setting { name, is_set, .. }: &&Setting| {
@@ -163,20 +171,24 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
     };
     let mut names: Vec<String> =
         SETTINGS.iter().filter(is_dropped).map(|setting| setting.name.to_owned()).collect();
-    let runs_file = |settings: &CodeSettings| settings.command.is_empty();
-    if previous.old_flags && !next.old_flags && runs_file(previous) && !next.file_name.is_empty() {
+    let runs_file = |settings: &CodeSettings| settings.program.command.is_empty();
+    if previous.program.old_flags
+        && !next.program.old_flags
+        && runs_file(previous)
+        && !next.program.file_name.is_empty()
+    {
         names.push("iron_flags".to_owned());
     }
-    if previous.package.is_some() && next.package.is_none() {
+    if previous.program.package.is_some() && next.program.package.is_none() {
         names.push("package".to_owned());
     }
     let is_gone = |name: &str| {
-        next.env.binary_search_by(|(kept, _)| (**kept).cmp(name)).is_err()
-            && !next.secrets.iter().any(|secret| **secret == *name)
+        next.program.env.binary_search_by(|(kept, _)| (**kept).cmp(name)).is_err()
+            && !next.program.secrets.iter().any(|secret| **secret == *name)
     };
-    let gone = previous.env.iter().filter(|(name, _)| is_gone(name));
+    let gone = previous.program.env.iter().filter(|(name, _)| is_gone(name));
     names.extend(gone.map(|(name, _)| format!("{ENV_PREFIX}{name}")));
-    let gone = previous.secrets.iter().filter(|name| !next.secrets.contains(name));
+    let gone = previous.program.secrets.iter().filter(|name| !next.program.secrets.contains(name));
     names.extend(gone.map(|name| format!("{SECRET_PREFIX}{name}")));
     names
 }
@@ -184,7 +196,7 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use bessemer_model::push::Destination;
-    use bessemer_model::work::{Architecture, Priority, TaskDefaults};
+    use bessemer_model::work::{Architecture, Priority, Program, Scheduling, TaskDefaults};
     use bessemer_model::{CodeName, Millis, PoolName, QueueName};
 
     use super::*;
@@ -192,53 +204,57 @@ mod tests {
     /// Every field is spelled out, so a new setting cannot be forgotten here.
     fn full() -> CodeSettings {
         CodeSettings {
-            image: "image".into(),
-            command: "".into(),
-            runtime: "pypy".into(),
-            stack: "python-3".into(),
-            file_name: "a.py".into(),
-            old_flags: true,
-            package: None,
-            config: "config".into(),
-            env: vec![("A".into(), "1".into()), ("C".into(), "3".into())],
-            concurrency_max: Some(2),
-            retries: 3,
-            retry_delay: Millis(4),
-            retry_delay_max: Millis(8),
-            git_commit: Box::default(),
-            priority: Priority::High,
-            reuse: true,
-            writable_root: true,
-            secrets: vec!["S".into()],
-            allow: ["post:a".parse().unwrap()].into(),
-            on_success: Some(Destination::Queue(QueueName::new("done"))),
-            on_failure: Some(Destination::Queue(QueueName::new("failed"))),
-            warm: true,
-            handler: "a.handler".into(),
-            warm_min: 1,
-            instance_concurrency: Some(8),
-            lambda_compat: true,
-            at_most_once: true,
-            disconnect_grace: Some(Millis(9)),
-            runs_latest: true,
-            on_abort: Some(CodeName::new("aborted")),
-            on_workers: true,
-            architecture: Some(Architecture::Aarch64),
-            moves_waiting: false,
-            limits: Default::default(),
-            policy: Default::default(),
-            defaults: TaskDefaults {
-                pool: Some(PoolName::new("gpu")),
-                timeout: Some(Millis(5)),
+            program: Program {
+                image: "image".into(),
+                command: "".into(),
+                runtime: "pypy".into(),
+                stack: "python-3".into(),
+                file_name: "a.py".into(),
+                old_flags: true,
+                package: None,
+                config: "config".into(),
+                env: vec![("A".into(), "1".into()), ("C".into(), "3".into())],
+                reuse: true,
+                writable_root: true,
+                secrets: vec!["S".into()],
+                allow: ["post:a".parse().unwrap()].into(),
+                warm: true,
+                handler: "a.handler".into(),
+                instance_concurrency: Some(8),
+                lambda_compat: true,
+                on_workers: true,
                 memory_mib: Some(64),
             },
+            scheduling: Scheduling {
+                concurrency_max: Some(2),
+                retries: 3,
+                retry_delay: Millis(4),
+                retry_delay_max: Millis(8),
+                priority: Priority::High,
+                on_success: Some(Destination::Queue(QueueName::new("done"))),
+                on_failure: Some(Destination::Queue(QueueName::new("failed"))),
+                warm_min: 1,
+                at_most_once: true,
+                disconnect_grace: Some(Millis(9)),
+                runs_latest: true,
+                on_abort: Some(CodeName::new("aborted")),
+                architecture: Some(Architecture::Aarch64),
+                defaults: TaskDefaults {
+                    pool: Some(PoolName::new("gpu")),
+                    timeout: Some(Millis(5)),
+                },
+            },
+            git_commit: Box::default(),
         }
     }
 
     #[test]
     fn everything_is_kept_or_reported() {
         assert_eq!(Keep::default().merge(&full(), CodeSettings::default()), full());
-        let plain = CodeSettings { file_name: "a.py".into(), ..CodeSettings::default() };
+        let plain = CodeSettings {
+            program: Program { file_name: "a.py".into(), ..Program::default() },
+            ..CodeSettings::default()
+        };
         assert_eq!(
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
@@ -249,8 +265,14 @@ mod tests {
              revision_policy architecture iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
-        let command = CodeSettings { command: "x".into(), ..CodeSettings::default() };
-        let file = |runtime: &str| CodeSettings { runtime: runtime.into(), ..plain.clone() };
+        let command = CodeSettings {
+            program: Program { command: "x".into(), ..Program::default() },
+            ..CodeSettings::default()
+        };
+        let file = |runtime: &str| CodeSettings {
+            program: Program { runtime: runtime.into(), ..plain.clone().program },
+            ..plain.clone()
+        };
         assert_eq!(dropped(&file("sh"), &command), [""; 0]);
         assert_eq!(dropped(&file("python"), &command), ["runtime"]);
         assert_eq!(dropped(&file("python"), &plain), [""; 0]);
@@ -261,21 +283,35 @@ mod tests {
 
     #[test]
     fn an_iron_upload_keeps_destinations_and_warm_settings() {
-        let given = CodeSettings { old_flags: true, ..CodeSettings::default() };
-        let CodeSettings { on_success, on_failure, handler, warm, warm_min, defaults, .. } = full();
+        let given = CodeSettings {
+            program: Program { old_flags: true, ..Program::default() },
+            ..CodeSettings::default()
+        };
+        let CodeSettings {
+            program: Program { handler, warm, .. },
+            scheduling: Scheduling { on_success, on_failure, warm_min, defaults, .. },
+            ..
+        } = full();
         let expected = CodeSettings {
-            on_success,
-            on_failure,
-            handler,
-            warm,
-            warm_min,
-            instance_concurrency: Some(8),
-            lambda_compat: true,
-            at_most_once: true,
-            disconnect_grace: Some(Millis(9)),
-            runs_latest: true,
-            on_abort: Some(CodeName::new("aborted")),
-            defaults,
+            program: Program {
+                handler,
+                warm,
+                instance_concurrency: Some(8),
+                lambda_compat: true,
+                memory_mib: Some(64),
+                ..given.clone().program
+            },
+            scheduling: Scheduling {
+                on_success,
+                on_failure,
+                warm_min,
+                at_most_once: true,
+                disconnect_grace: Some(Millis(9)),
+                runs_latest: true,
+                on_abort: Some(CodeName::new("aborted")),
+                defaults,
+                ..given.clone().scheduling
+            },
             ..given.clone()
         };
         assert_eq!(Keep::for_iron().merge(&full(), given), expected);
@@ -293,12 +329,20 @@ mod tests {
 
     #[test]
     fn a_code_becomes_a_handler_and_stops_being_one() {
-        let plain =
-            CodeSettings { command: "x".into(), runtime: "sh".into(), ..Default::default() };
-        let given = CodeSettings { handler: "a.f".into(), ..CodeSettings::default() };
+        let plain = CodeSettings {
+            program: Program { command: "x".into(), runtime: "sh".into(), ..Program::default() },
+            ..Default::default()
+        };
+        let given = CodeSettings {
+            program: Program { handler: "a.f".into(), ..Program::default() },
+            ..CodeSettings::default()
+        };
         assert_eq!(Keep::default().merge(&plain, given.clone()), given);
-        let client = CodeSettings { warm: true, ..plain.clone() };
-        assert_eq!(&*Keep::default().merge(&client, given).command, "x");
+        let client = CodeSettings {
+            program: Program { warm: true, ..plain.clone().program },
+            ..plain.clone()
+        };
+        assert_eq!(&*Keep::default().merge(&client, given).program.command, "x");
         for name in ["warm", "handler"] {
             let keep = Keep { except: vec![name.into()] };
             assert!(!keep.merge(&full(), plain.clone()).implies_warm(), "{name}");
@@ -308,31 +352,44 @@ mod tests {
     #[test]
     fn a_variable_moves_between_env_and_secrets() {
         let env = vec![("S".into(), "plain".into())];
-        let given = CodeSettings { secrets: vec!["A".into()], env, ..Default::default() };
+        let given = CodeSettings {
+            program: Program { secrets: vec!["A".into()], env, ..Program::default() },
+            ..Default::default()
+        };
         let merged = Keep::default().merge(&full(), given);
-        assert_eq!(merged.secrets, ["A".into()]);
-        assert_eq!(merged.env, [("C".into(), "3".into()), ("S".into(), "plain".into())]);
+        assert_eq!(merged.program.secrets, ["A".into()]);
+        assert_eq!(merged.program.env, [("C".into(), "3".into()), ("S".into(), "plain".into())]);
         assert_eq!(dropped(&full(), &merged), ["secrets.S"]);
     }
 
     #[test]
     fn given_and_excepted_settings_win() {
         let env = vec![("B".into(), "2".into()), ("C".into(), "new".into())];
-        let given = CodeSettings { command: "x".into(), env: env.clone(), ..Default::default() };
+        let given = CodeSettings {
+            program: Program { command: "x".into(), env: env.clone(), ..Program::default() },
+            ..Default::default()
+        };
         let keep = Keep { except: vec!["retries".into(), "env.A".into()] };
         let expected = CodeSettings {
-            command: "x".into(),
-            file_name: "".into(),
-            retries: 0,
-            env,
-            on_workers: false,
+            program: Program {
+                command: "x".into(),
+                file_name: "".into(),
+                env,
+                on_workers: false,
+                ..full().program
+            },
+            scheduling: Scheduling { retries: 0, ..full().scheduling },
             ..full()
         };
         assert_eq!(keep.merge(&full(), given), expected);
-        let other = CodeSettings { file_name: "b.rb".into(), ..CodeSettings::default() };
-        assert_eq!(&*Keep::default().merge(&full(), other.clone()).runtime, "pypy");
-        let script = CodeSettings { handler: "".into(), ..full() };
-        assert_eq!(&*Keep::default().merge(&script, other).runtime, "");
+        let other = CodeSettings {
+            program: Program { file_name: "b.rb".into(), ..Program::default() },
+            ..CodeSettings::default()
+        };
+        assert_eq!(&*Keep::default().merge(&full(), other.clone()).program.runtime, "pypy");
+        let script =
+            CodeSettings { program: Program { handler: "".into(), ..full().program }, ..full() };
+        assert_eq!(&*Keep::default().merge(&script, other).program.runtime, "");
         assert_eq!(Keep { except: vec!["env".into(), "retrys".into()] }.unknown(), Some("retrys"));
     }
 }

@@ -106,7 +106,8 @@ impl Service {
         let code = self.code(caller, project, code, Freshness::Current).await?;
         let revision = revision.unwrap_or(code.revision);
         let found = self.look(project, |rows| read_work::revision(rows, code.id, revision))?;
-        let package = found.and_then(|found| found.settings.package.zip(found.package_bytes));
+        let package =
+            found.and_then(|found| found.settings.program.package.zip(found.package_bytes));
         let project = project.clone();
         let stored = |(id, bytes)| StoredPackage { project, id, code: code.name, revision, bytes };
         Ok(package.map(stored))

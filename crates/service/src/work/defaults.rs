@@ -35,7 +35,7 @@ impl Service {
         let code = CodeRef::Name(code.clone());
         // An unreadable state stops the node.
         let found = self.look(project, |rows| read_work::code(rows, project, &code));
-        found.ok().flatten().map(|code| code.settings.defaults).unwrap_or_default()
+        found.ok().flatten().map(|code| code.settings.scheduling.defaults).unwrap_or_default()
     }
 
     /// A warning if no runner could take tasks with these defaults.
@@ -44,23 +44,24 @@ impl Service {
         project: &ProjectId,
         settings: &CodeSettings,
     ) -> Result<Option<String>, ServiceError> {
-        let pool = settings.defaults.pool_for(PoolName::inherited());
+        let pool = settings.scheduling.defaults.pool_for(PoolName::inherited());
         if let Some(hint) = self.restriction_hint(project, &pool)? {
             return Ok(Some(hint));
         }
         // A worker registers its functions before it joins.
-        if settings.on_workers {
+        if settings.program.on_workers {
             return Ok(None);
         }
         let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
         let runners = self.look(project, read_work::runners)?;
-        if let Some(hint) = missing_architecture(&runners, &pool, settings.architecture) {
+        if let Some(hint) = missing_architecture(&runners, &pool, settings.scheduling.architecture)
+        {
             return Ok(Some(hint));
         }
-        if settings.defaults.pool.is_some() && !runners.iter().any(serves) {
+        if settings.scheduling.defaults.pool.is_some() && !runners.iter().any(serves) {
             return Ok(Some(format!("No runner serves pool {pool}, so tasks there will wait")));
         }
-        let Some(mib) = settings.defaults.memory_mib else { return Ok(None) };
+        let Some(mib) = settings.program.memory_mib else { return Ok(None) };
         Ok(self.pool_memory(project, &pool, &Requirements::of(settings))?.misfit(mib))
     }
 

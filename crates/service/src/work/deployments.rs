@@ -253,7 +253,7 @@ impl Service {
             }
             let step = rollback.plan.steps.iter().find(|step| step.to.id == *id);
             let (count, runs_latest) = match step.filter(|step| step.creates_revision()) {
-                Some(step) => (step.from.waiting, step.to.settings.runs_latest),
+                Some(step) => (step.from.waiting, step.to.settings.scheduling.runs_latest),
                 None => (self.waiting_on_older_revisions(project, *id)?, false),
             };
             if request.move_waiting || runs_latest {
@@ -292,7 +292,7 @@ fn default_target(
         if let Some(now) = read_work::code(view, project, &CodeRef::Name(then.name.clone()))?
             && now.id == then.id
             && now.revision != then.revision
-            && !now.settings.on_workers
+            && !now.settings.program.on_workers
             && read_deployments::application_of(view, project, &now.name)?.as_deref()
                 == Some(&*history.application.name)
         {

@@ -5,7 +5,7 @@
 
 use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView};
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::work::{CodeRef, CodeSettings, Program, Upload};
 use bessemer_model::{
     CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request, ScopedAction,
     WorkCommand, WorkOutcome,
@@ -43,6 +43,8 @@ pub struct NewRevision<'a> {
     pub name: CodeName,
     /// `env` is sorted by name.
     pub settings: CodeSettings,
+    /// Its `keeps_package` follows from `package`.
+    pub upload: Upload,
     pub package: PackageChange<'a>,
     /// With it, `settings` is completed from the newest revision.
     pub keep: Option<Keep>,
@@ -82,7 +84,7 @@ impl Service {
         package: PackageChange<'_>,
         key: Option<&str>,
     ) -> Result<(CodeId, u32), ServiceError> {
-        let new = NewRevision { name, settings, package, keep: None };
+        let new = NewRevision { name, settings, upload: Upload::default(), package, keep: None };
         let revised = self.revise_code(caller, project, new, key).await?;
         Ok((revised.id, revised.revision))
     }
@@ -96,38 +98,39 @@ impl Service {
         new: NewRevision<'_>,
         key: Option<&str>,
     ) -> Result<Revised, ServiceError> {
-        let NewRevision { name, mut settings, package, keep } = new;
+        let NewRevision { name, mut settings, mut upload, package, keep } = new;
         let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
         self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
         if let PackageChange::New(package) = package {
             // The command is authorized too, but a forbidden upload must not store its package.
-            let allowed = self.may_revise(caller, project, &name, &settings, keep.as_ref()).await;
+            let allowed =
+                self.may_revise(caller, project, &name, (&settings, &upload), keep.as_ref()).await;
             self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
-            settings.package = Some(self.upload(caller, project, package, key).await?);
+            settings.program.package = Some(self.upload(caller, project, package, key).await?);
         }
         if keep.is_some() {
             self.catch_up_for(project, Freshness::Current).await?;
         }
         let code = CodeRef::Name(name.clone());
         let previous = self.look(project, |rows| read_work::code(rows, project, &code))?;
-        let keeps_package = matches!(package, PackageChange::Keep);
+        upload.keeps_package = matches!(package, PackageChange::Keep);
         if keep.is_none() {
             settings.normalize_warm();
         }
-        let mut request = keyed(project, put(&name, settings.clone(), keeps_package), key);
+        let mut request = keyed(project, put(&name, settings.clone(), upload.clone()), key);
         if let PackageChange::From { code, revision } = package {
             let found = self.package_from(caller, project, code, revision, key).await;
-            settings.package =
+            settings.program.package =
                 Some(self.audit_if_denied(caller, project, "put_code", &name, found).await?);
             let intent = format!("package from {} {code}", revision.unwrap_or(0));
-            request = derived(request, &intent, put(&name, settings.clone(), false));
+            request = derived(request, &intent, put(&name, settings.clone(), upload.clone()));
         }
         if let Some(keep) = keep {
             if let Some(previous) = &previous {
-                settings = kept(&keep, previous, settings);
+                settings = kept(&keep, previous, settings, &mut upload);
             }
             settings.normalize_warm();
-            let command = put(&name, settings, keeps_package);
+            let command = put(&name, settings, upload);
             request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
         }
         self.put_revision(caller, request, previous).await
@@ -158,7 +161,7 @@ impl Service {
         caller: &Caller,
         project: &ProjectId,
         name: &CodeName,
-        given: &CodeSettings,
+        (given, upload): (&CodeSettings, &Upload),
         keep: Option<&Keep>,
     ) -> Result<(), ServiceError> {
         let mut settings = given.clone();
@@ -171,7 +174,7 @@ impl Service {
                 settings = keep.merge(&newest.settings, settings);
             }
         }
-        self.may_deploy(caller, project, name, &settings).await
+        self.may_deploy(caller, project, name, &settings, upload).await
     }
 
     /// Copies a revision, with its package, to a new one; without a number, the one before the
@@ -190,14 +193,17 @@ impl Service {
         let code = CodeRef::Name(name.clone());
         let newest =
             self.code_for(caller, ScopedAction::Deploy, project, &code, Freshness::Current).await?;
-        let asked = CodeSettings { moves_waiting, ..CodeSettings::default() };
-        let asked = keyed(project, put(&name, asked, false), key);
+        let upload = Upload { moves_waiting, ..Upload::default() };
+        let asked = keyed(project, put(&name, CodeSettings::default(), upload.clone()), key);
         let intent = format!("rollback {}", revision.unwrap_or(0));
         let pinned_of =
             |id, number| self.look(project, |rows| read_work::pinned_image(rows, id, number));
         if self.is_retry(project, key)? {
-            let void = CodeSettings { package: Some(NO_PACKAGE), ..CodeSettings::default() };
-            let request = derived(asked, &intent, put(&name, void, false));
+            let void = CodeSettings {
+                program: Program { package: Some(NO_PACKAGE), ..Program::default() },
+                ..CodeSettings::default()
+            };
+            let request = derived(asked, &intent, put(&name, void, Upload::default()));
             let revised = self.put_revision(caller, request, None).await?;
             let restored = revision.unwrap_or(revised.revision.saturating_sub(2));
             let pinned = pinned_of(revised.id, restored)?;
@@ -206,12 +212,12 @@ impl Service {
         let restored = revision.unwrap_or(newest.revision - 1);
         let found = self.look(project, |rows| read_work::revision(rows, newest.id, restored))?;
         let Some(mut settings) = found.map(|found| found.settings) else { return Ok(None) };
-        settings.concurrency_max = settings.concurrency_max.filter(|_| !newest.keeps_concurrency);
+        settings.scheduling.concurrency_max =
+            settings.scheduling.concurrency_max.filter(|_| !newest.keeps_concurrency);
         // The tag may have moved to the very image that the user is leaving.
         let pinned = pinned_of(newest.id, restored)?;
-        settings.image = pinned.clone().unwrap_or(settings.image);
-        settings.moves_waiting = moves_waiting;
-        let request = derived(asked, &intent, put(&name, settings, false));
+        settings.program.image = pinned.clone().unwrap_or(settings.program.image);
+        let request = derived(asked, &intent, put(&name, settings, upload));
         let revised = self.put_revision(caller, request, Some(newest)).await?;
         Ok(Some(RolledBack { revised, restored, pinned }))
     }
@@ -254,21 +260,26 @@ impl Service {
 
 /// `given`, completed from `previous`. The package's own concurrency limit stays out of the
 /// revision, and is removed only if the user names it, which `/2` cannot.
-fn kept(keep: &Keep, previous: &CodeView, given: CodeSettings) -> CodeSettings {
-    let is_package_limit = previous.keeps_concurrency && given.concurrency_max.is_none();
+fn kept(
+    keep: &Keep,
+    previous: &CodeView,
+    given: CodeSettings,
+    upload: &mut Upload,
+) -> CodeSettings {
+    let is_package_limit = previous.keeps_concurrency && given.scheduling.concurrency_max.is_none();
     let mut settings = keep.merge(&previous.settings, given);
     if is_package_limit {
-        settings.concurrency_max = None;
+        settings.scheduling.concurrency_max = None;
         if keep.except.iter().any(|name| name == CONCURRENCY) && *keep != Keep::for_iron() {
-            settings.limits.concurrency_max.get_or_insert(None);
+            upload.limits.concurrency_max.get_or_insert(None);
         }
     }
     settings
 }
 
-fn put(name: &CodeName, settings: CodeSettings, keeps_package: bool) -> Command {
+fn put(name: &CodeName, settings: CodeSettings, upload: Upload) -> Command {
     let (name, settings) = (name.clone(), Box::new(settings));
-    Command::Work(WorkCommand::PutCode { name, settings, keeps_package })
+    Command::Work(WorkCommand::PutCode { name, settings, upload: Box::new(upload) })
 }
 
 /// A request that carries `command`, and counts as a retry of any with the same key, `asked` and

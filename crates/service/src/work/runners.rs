@@ -38,7 +38,7 @@ impl Service {
         project: &ProjectId,
         settings: &CodeSettings,
     ) -> Result<Option<String>, ServiceError> {
-        let image = &settings.image;
+        let image = &settings.program.image;
         if image.is_empty() {
             return Ok(None);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_harness::World;
-use bessemer_model::work::{CodeSettings, NewTask};
+use bessemer_model::work::{CodeSettings, NewTask, Program};
 use bessemer_model::{CodeName, Millis, PoolName};
 use bessemer_service::{Caller, Freshness, ListTasks, PackageChange, Page, StateSet};
 use tokio::time::Instant;
@@ -12,7 +12,10 @@ use tokio::time::Instant;
 async fn a_long_search_lets_others_go_and_a_page_that_is_soon_full_does_not_wait() {
     let world = World::start();
     let (service, project, code) = (&world.service, &world.project, CodeName::new("hello"));
-    let settings = CodeSettings { command: "hello".into(), ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { command: "hello".into(), ..Program::default() },
+        ..CodeSettings::default()
+    };
     let package = PackageChange::Remove;
     let put = service.put_code(Caller::admin(), project, code.clone(), settings, package, None);
     put.await.expect("put");

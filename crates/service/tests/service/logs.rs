@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_harness::World;
 use bessemer_model::limits::LOG_PART_BYTES_MAX;
 use bessemer_model::work::{
-    Assignment, CodeSettings, End, Event, NewTask, Ran, Report, Took, WorkCommand,
+    Assignment, CodeSettings, End, Event, NewTask, Program, Ran, Report, Took, WorkCommand,
 };
 use bessemer_model::{
     CodeName, Command, Millis, PoolName, ProjectId, Rejection, Request, RunnerId, TaskId,
@@ -30,7 +30,10 @@ fn report(world: &World, task: TaskId, event: Event) {
 /// A task that a runner has.
 async fn begin(world: &World) -> TaskId {
     let (caller, project, code) = (Caller::admin().clone(), &world.project, CodeName::new("hello"));
-    let settings = CodeSettings { command: "hello".into(), ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { command: "hello".into(), ..Program::default() },
+        ..CodeSettings::default()
+    };
     world
         .service
         .put_code(&caller, project, code.clone(), settings, PackageChange::Remove, None)

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_harness::{TestNode, TestRuntime, World};
-use bessemer_model::work::{CodeSettings, NewTask, PoolSettings, Priority};
+use bessemer_model::work::{CodeSettings, NewTask, PoolSettings, Priority, Program};
 use bessemer_model::{CodeName, DeadLetterPatch, Millis, PoolName, QueueName, QueuePatch, Quota};
 use bessemer_service::{
     AttentionKind, ByKind, Caller, Freshness, Options, PackageChange, SeriesLimits, Service,
@@ -47,7 +47,10 @@ async fn attention(world: &World) -> (Vec<(AttentionKind, String, u64)>, bool) {
 /// Creates the code package if it is missing.
 async fn submit(world: &World, code: &str, pool: &str, priority: Priority, count: usize) {
     let (service, project, code) = (&world.service, &world.project, CodeName::new(code));
-    let settings = CodeSettings { command: "true".into(), ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { command: "true".into(), ..Program::default() },
+        ..CodeSettings::default()
+    };
     let package = PackageChange::Remove;
     let put = service.put_code(Caller::admin(), project, code.clone(), settings, package, None);
     put.await.expect("put");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_harness::World;
 use bessemer_model::CodeName;
 use bessemer_model::limits::PACKAGE_PART_BYTES;
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::{CodeSettings, Program};
 use bessemer_service::{Caller, PackageChange};
 use tokio::time::Instant;
 
@@ -15,7 +15,10 @@ async fn an_upload_leaves_three_quarters_of_the_time_to_others() {
     let world = World::start();
     world.node.round_ms.store(10, Ordering::SeqCst);
     let package = vec![7; 2 * PACKAGE_PART_BYTES as usize + 1];
-    let settings = CodeSettings { command: "true".into(), ..CodeSettings::default() };
+    let settings = CodeSettings {
+        program: Program { command: "true".into(), ..Program::default() },
+        ..CodeSettings::default()
+    };
     let (code, package) = (CodeName::new("large"), PackageChange::New(&package));
     let before = Instant::now();
     let put =

@@ -16,7 +16,7 @@ fn start() -> World {
     let command = Command::Work(WorkCommand::PutCode {
         name: CodeName::new("hello"),
         settings,
-        keeps_package: false,
+        upload: Box::default(),
     });
     let request = Request { project: world.project.clone(), retry: None, origin: None, command };
     world.node.apply(request).expect("a code");

@@ -22,7 +22,7 @@ fn starts_routing(command: &Command) -> bool {
     match command {
         Command::PutQueue { patch, .. } => patch.push.is_some() || patch.alerts.is_some(),
         Command::Work(WorkCommand::PutCode { settings, .. }) => {
-            settings.on_success.is_some() || settings.on_failure.is_some()
+            settings.scheduling.on_success.is_some() || settings.scheduling.on_failure.is_some()
         }
         Command::Transaction { commands } => commands.iter().any(starts_routing),
         _ => false,

@@ -71,9 +71,12 @@ impl Model {
                 WorkCommand::PutCode { name, settings, .. },
                 WorkOutcome::CodePut { id: code, .. },
             ) => {
-                self.security.has_graces |= settings.disconnect_grace.is_some();
-                let code =
-                    Code { id: *code, retry_delay: settings.retry_delay, is_warm: settings.warm };
+                self.security.has_graces |= settings.scheduling.disconnect_grace.is_some();
+                let code = Code {
+                    id: *code,
+                    retry_delay: settings.scheduling.retry_delay,
+                    is_warm: settings.program.warm,
+                };
                 let project = self.projects.get_mut(id);
                 project.and_then(|of| of.codes.insert(name.clone(), code));
             }

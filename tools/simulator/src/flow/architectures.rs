@@ -32,7 +32,7 @@ pub fn check(log: &[Applied], ran: &BTreeMap<TaskId, u32>, findings: &mut Findin
                 WorkCommand::PutCode { name, settings, .. },
                 WorkOutcome::CodePut { revision, .. },
             ) if request.project == project() && name.as_str() == REVISED => {
-                required.extend(settings.architecture.map(|it| (*revision, it)));
+                required.extend(settings.scheduling.architecture.map(|it| (*revision, it)));
             }
             (
                 WorkCommand::JoinRunner { runner, capabilities: Some(known), .. },

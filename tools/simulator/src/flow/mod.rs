@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use bessemer_engine::{Fault, read, read_work, read_workers};
 use bessemer_history::event::Applied;
-use bessemer_model::work::{CodeSettings, NewTask, TaskOptions};
+use bessemer_model::work::{CodeSettings, NewTask, Program, TaskOptions};
 use bessemer_model::{
     AttemptId, CodeName, Command, Failure, Millis, Origin, Outcome, PoolName, ProjectId, QueueName,
     QueuePatch, QueueWorker, Quota, Request, RetryKey, WorkCommand, WorkerPatch,
@@ -128,16 +128,19 @@ impl Client {
         let create = Command::CreateProject { name: "flow".into(), quota: Quota::default() };
         self.send(create, None).await;
         for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK, RESTRICTED] {
-            let mut settings =
-                Box::new(CodeSettings { command: code.into(), ..CodeSettings::default() });
-            settings.defaults.pool = Some(pool());
-            settings.defaults.memory_mib = memory_mib(code);
+            let mut settings = Box::new(CodeSettings {
+                program: Program { command: code.into(), ..Program::default() },
+                ..CodeSettings::default()
+            });
+            settings.scheduling.defaults.pool = Some(pool());
+            settings.program.memory_mib = memory_mib(code);
             if code != QUEUED {
-                settings.retries = RETRIES;
-                (settings.retry_delay, settings.retry_delay_max) = (RETRY_DELAY, RETRY_DELAY_MAX);
+                settings.scheduling.retries = RETRIES;
+                (settings.scheduling.retry_delay, settings.scheduling.retry_delay_max) =
+                    (RETRY_DELAY, RETRY_DELAY_MAX);
             }
             let name = CodeName::new(code);
-            self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+            self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
         }
         for code in [KEYED, RATED, QUEUED] {
             self.change_limits(code).await;

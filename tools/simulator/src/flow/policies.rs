@@ -10,7 +10,8 @@ use bessemer_engine::Fault;
 use bessemer_engine::read_work::{self, Page};
 use bessemer_history::event::Applied;
 use bessemer_model::work::{
-    CodeSettings, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch, NewTask, PolicyPatch,
+    CodeSettings, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch, NewTask,
+    PolicyPatch, Program, Upload,
 };
 use bessemer_model::{
     CodeName, Command, Millis, Outcome, ProjectId, Quota, Request, RetryKey, RunnerId, TaskId,
@@ -103,11 +104,14 @@ impl Client {
                 keep_failures: Some(Some(KEEP_FAILURES)),
                 ..PolicyPatch::default()
             };
-            let mut settings =
-                Box::new(CodeSettings { command: name.into(), policy, ..CodeSettings::default() });
-            settings.defaults.pool = Some(pool());
+            let mut settings = Box::new(CodeSettings {
+                program: Program { command: name.into(), ..Program::default() },
+                ..CodeSettings::default()
+            });
+            settings.scheduling.defaults.pool = Some(pool());
             let name = CodeName::new(name);
-            self.work_there(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+            let upload = Box::new(Upload { policy, ..Upload::default() });
+            self.work_there(WorkCommand::PutCode { name, settings, upload }).await;
         }
     }
 

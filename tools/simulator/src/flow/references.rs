@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_references};
 use bessemer_history::event::Applied;
 use bessemer_model::work::reference::TTL_DEFAULT;
-use bessemer_model::work::{CodeSettings, End, NewTask, ReferenceChange};
+use bessemer_model::work::{CodeSettings, End, NewTask, Program, ReferenceChange, Scheduling};
 use bessemer_model::{AttemptId, CodeName, Command, Outcome, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
 use serde_json::{Value, json};
@@ -50,14 +50,17 @@ impl Client {
     async fn put_guarded_codes(&mut self) {
         for code in CODES {
             let mut settings = Box::new(CodeSettings {
-                command: code.into(),
-                at_most_once: code == GUARDED,
-                on_abort: (code == GUARDED).then(|| CodeName::new(ABORTED)),
+                program: Program { command: code.into(), ..Program::default() },
+                scheduling: Scheduling {
+                    at_most_once: code == GUARDED,
+                    on_abort: (code == GUARDED).then(|| CodeName::new(ABORTED)),
+                    ..Scheduling::default()
+                },
                 ..CodeSettings::default()
             });
-            settings.defaults.pool = Some(pool());
+            settings.scheduling.defaults.pool = Some(pool());
             let name = CodeName::new(code);
-            self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+            self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
         }
     }
 

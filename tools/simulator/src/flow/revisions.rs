@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_engine::{Fault, read_work};
 use bessemer_history::event::Applied;
-use bessemer_model::work::{CodeRef, CodeSettings, End, NewTask};
+use bessemer_model::work::{CodeRef, CodeSettings, End, NewTask, Program, Scheduling, Upload};
 use bessemer_model::{CodeName, Command, Millis, Outcome, TaskId, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
 use serde_json::json;
@@ -58,18 +58,22 @@ impl Client {
 
     async fn put_revised(&mut self) {
         let mut settings = Box::new(CodeSettings {
-            command: REVISED.into(),
-            architecture: *self.rng.pick(&super::architectures::ALL),
-            runs_latest: self.rng.below(5) == 0,
-            moves_waiting: self.rng.below(5) == 0,
-            retries: RETRIES,
-            retry_delay: RETRY_DELAY,
-            retry_delay_max: RETRY_DELAY_MAX,
+            program: Program { command: REVISED.into(), ..Program::default() },
+            scheduling: Scheduling {
+                architecture: *self.rng.pick(&super::architectures::ALL),
+                runs_latest: self.rng.below(5) == 0,
+                retries: RETRIES,
+                retry_delay: RETRY_DELAY,
+                retry_delay_max: RETRY_DELAY_MAX,
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         });
-        settings.defaults.pool = Some(pool());
+        let upload =
+            Box::new(Upload { moves_waiting: self.rng.below(5) == 0, ..Upload::default() });
+        settings.scheduling.defaults.pool = Some(pool());
         let name = CodeName::new(REVISED);
-        self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+        self.work(WorkCommand::PutCode { name, settings, upload }).await;
     }
 }
 
@@ -85,10 +89,10 @@ pub(super) fn steps(log: &[Applied], history: &History) -> Vec<Step> {
         let is_new =
             request.project == project() && keys.insert(request.retry.as_ref().map(|it| &it.key));
         match (command, outcome) {
-            (WorkCommand::PutCode { name, settings, .. }, _)
+            (WorkCommand::PutCode { name, settings, upload }, _)
                 if is_new && name.as_str() == REVISED =>
             {
-                let (is_latest, moves) = (settings.runs_latest, settings.moves_waiting);
+                let (is_latest, moves) = (settings.scheduling.runs_latest, upload.moves_waiting);
                 steps.push(Step::Uploaded { is_latest, moves });
             }
             (WorkCommand::MoveWaitingTasks { code }, _)

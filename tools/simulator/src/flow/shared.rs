@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_engine::{Fault, read_work};
-use bessemer_model::work::{CodeSettings, LostReason};
+use bessemer_model::work::{CodeSettings, LostReason, Program, Scheduling};
 use bessemer_model::{CodeName, TaskId, WorkCommand};
 use bessemer_seam::kv::KvRead;
 use serde_json::json;
@@ -44,16 +44,23 @@ impl Client {
 
     async fn put_shared(&mut self) {
         let mut settings = Box::new(CodeSettings {
-            warm: true,
-            instance_concurrency: Some(CONCURRENCY),
-            retries: RETRIES,
-            retry_delay: RETRY_DELAY,
-            retry_delay_max: RETRY_DELAY_MAX,
+            program: Program {
+                warm: true,
+                instance_concurrency: Some(CONCURRENCY),
+                ..Program::default()
+            },
+            scheduling: Scheduling {
+                retries: RETRIES,
+                retry_delay: RETRY_DELAY,
+                retry_delay_max: RETRY_DELAY_MAX,
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         });
-        (settings.defaults.pool, settings.defaults.memory_mib) = (Some(pool()), Some(MEMORY_MIB));
+        (settings.scheduling.defaults.pool, settings.program.memory_mib) =
+            (Some(pool()), Some(MEMORY_MIB));
         let name = CodeName::new(SHARED);
-        self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+        self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
     }
 }
 

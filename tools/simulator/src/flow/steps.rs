@@ -10,7 +10,9 @@ use bessemer_model::work::step::{
     STEP_WAIT_MAX, STEPS_MAX, Step, StepAction, StepCommand, StepKind, StepState,
 };
 use bessemer_model::work::task_group::{NewGroup, NewMember, TaskGroupCommand};
-use bessemer_model::work::{CodeRef, CodeSettings, End, LimitsPatch, TaskState};
+use bessemer_model::work::{
+    CodeRef, CodeSettings, End, LimitsPatch, Program, Scheduling, TaskState,
+};
 use bessemer_model::{
     AttemptId, CodeName, Command, Millis, Outcome, Request, TaskId, WorkCommand, WorkOutcome,
 };
@@ -49,15 +51,18 @@ impl Client {
 
     async fn put_durable(&mut self, name: &str) {
         let mut settings = Box::new(CodeSettings {
-            command: name.into(),
-            retries: RETRIES,
-            retry_delay: RETRY_DELAY,
-            retry_delay_max: RETRY_DELAY_MAX,
+            program: Program { command: name.into(), ..Program::default() },
+            scheduling: Scheduling {
+                retries: RETRIES,
+                retry_delay: RETRY_DELAY,
+                retry_delay_max: RETRY_DELAY_MAX,
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         });
-        settings.defaults.pool = Some(pool());
+        settings.scheduling.defaults.pool = Some(pool());
         let name = CodeName::new(name);
-        self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+        self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
     }
 
     /// Submits a task, and may retry it once after its end.

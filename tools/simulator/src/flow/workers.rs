@@ -8,7 +8,7 @@ use bessemer_engine::read_workers::{self, function_id};
 use bessemer_history::event::Applied;
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
-use bessemer_model::work::{Assignment, CodeSettings, MessageTask};
+use bessemer_model::work::{Assignment, CodeSettings, MessageTask, Program, Scheduling};
 use bessemer_model::{CodeName, Command, Outcome, RunnerId, TaskId, WorkCommand, WorkOutcome};
 use serde_json::json;
 
@@ -87,17 +87,23 @@ impl Client {
 
     async fn put_function(&mut self, name: &str) {
         let mut settings = Box::new(CodeSettings {
-            on_workers: self.rng.below(4) > 0,
-            warm: true,
-            instance_concurrency: *self.rng.pick(&[None, Some(2), Some(4)]),
-            retries: RETRIES,
-            retry_delay: RETRY_DELAY,
-            retry_delay_max: RETRY_DELAY_MAX,
+            program: Program {
+                on_workers: self.rng.below(4) > 0,
+                warm: true,
+                instance_concurrency: *self.rng.pick(&[None, Some(2), Some(4)]),
+                ..Program::default()
+            },
+            scheduling: Scheduling {
+                retries: RETRIES,
+                retry_delay: RETRY_DELAY,
+                retry_delay_max: RETRY_DELAY_MAX,
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         });
-        settings.defaults.pool = Some(pool());
+        settings.scheduling.defaults.pool = Some(pool());
         let name = CodeName::new(name);
-        self.work(WorkCommand::PutCode { name, settings, keeps_package: false }).await;
+        self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
     }
 }
 
@@ -130,7 +136,7 @@ pub fn check(
                 if request.project == project()
                     && keys.insert(request.retry.as_ref().map(|it| &it.key)) =>
             {
-                on_workers.insert(name, settings.on_workers);
+                on_workers.insert(name, settings.program.on_workers);
             }
             (
                 WorkCommand::JoinRunner { runner, capabilities: Some(known), .. },

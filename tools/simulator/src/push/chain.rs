@@ -8,7 +8,7 @@ use std::time::Duration;
 use bessemer_history::event::Uid;
 use bessemer_history::work::{CodeNumber, CodeRules, Run};
 use bessemer_model::push::Destination;
-use bessemer_model::work::{CodeSettings, Job, TaskResult};
+use bessemer_model::work::{CodeSettings, Job, Program, Scheduling, TaskResult};
 use bessemer_model::{Attribute, CodeName, Millis};
 
 use super::history::{Sink, Step};
@@ -34,23 +34,45 @@ fn first_number() -> CodeNumber {
 pub(super) fn settings() -> [(CodeName, CodeSettings); 2] {
     let [first, second] = CODES.map(CodeName::new);
     let base = CodeSettings {
-        command: "a step".into(),
-        on_failure: Some(Destination::Queue(Sink::Failures.address().1)),
+        program: Program { command: "a step".into(), ..Program::default() },
+        scheduling: Scheduling {
+            on_failure: Some(Destination::Queue(Sink::Failures.address().1)),
+            ..Scheduling::default()
+        },
         ..CodeSettings::default()
     };
     let to_queue = Some(Destination::Queue(Sink::Results.address().1));
     let to_code = Some(Destination::Code { code: second.clone(), pool: tasks::pool() });
-    let retried = CodeSettings { retries: 1, retry_delay: Millis(1_000), ..base.clone() };
+    let retried = CodeSettings {
+        scheduling: Scheduling {
+            retries: 1,
+            retry_delay: Millis(1_000),
+            ..base.clone().scheduling
+        },
+        ..base.clone()
+    };
     [
-        (second, CodeSettings { on_success: to_queue, ..retried }),
-        (first, CodeSettings { on_success: to_code, ..base }),
+        (
+            second,
+            CodeSettings {
+                scheduling: Scheduling { on_success: to_queue, ..retried.scheduling },
+                ..retried
+            },
+        ),
+        (
+            first,
+            CodeSettings {
+                scheduling: Scheduling { on_success: to_code, ..base.scheduling },
+                ..base
+            },
+        ),
     ]
 }
 
 /// What the worker does, and its result. `None` unless it is a valid job of the chain.
 pub fn errand(job: &Job, ledger: &Ledger) -> Option<(Errand, TaskResult)> {
     let code = CODES.iter().position(|name| *name == job.code.as_str())?;
-    let traceparent = job.settings.env.iter().find(|(name, _)| &**name == "TRACEPARENT");
+    let traceparent = job.program.env.iter().find(|(name, _)| &**name == "TRACEPARENT");
     let has_trace = |uid: &Uid| is_trace_of(*uid, traceparent.map(|(_, value)| &**value));
     let Some(uid) = uid_in(&job.payload, SUFFIXES[code], &job.attributes).filter(has_trace) else {
         ledger.blame(format!("a worker got the wrong payload, attributes or trace: {job:?}"));

@@ -42,7 +42,7 @@ impl Poster {
         ledger: &Ledger,
     ) -> Option<Poster> {
         let attempt = AttemptId { task: job.task, number };
-        if !job.secrets.iter().map(|(name, _)| name).eq(&job.settings.secrets) {
+        if !job.secrets.iter().map(|(name, _)| name).eq(&job.program.secrets) {
             ledger.blame(format!("{attempt:?} lacks a secret"));
         }
         for (name, value) in &job.secrets {
@@ -52,7 +52,7 @@ impl Poster {
             }
             ledger.count("secrets given to jobs");
         }
-        if job.settings.allow.is_empty() {
+        if job.program.allow.is_empty() {
             return None;
         }
         let own = job.credential.clone().filter(|own| own.project == project_of(tenant));

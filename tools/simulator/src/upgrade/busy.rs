@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use bessemer_model::work::{CodeSettings, NewTask};
+use bessemer_model::work::{CodeSettings, NewTask, Program};
 use bessemer_model::{
     CodeName, Command, Millis, NewMessage, ProjectId, QueueName, QueuePatch, QueueWorker, Quota,
     Request, WorkCommand, WorkerPatch,
@@ -52,7 +52,10 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
         let put = workload.insist(rng, |service| {
             let project = project.clone();
             Box::pin(async move {
-                let settings = CodeSettings { command: "fail".into(), ..CodeSettings::default() };
+                let settings = CodeSettings {
+                    program: Program { command: "fail".into(), ..Program::default() },
+                    ..CodeSettings::default()
+                };
                 let (admin, package) = (Caller::admin(), PackageChange::Remove);
                 service.put_code(admin, &project, code(), settings, package, None).await.map(drop)
             })

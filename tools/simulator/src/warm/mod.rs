@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_history::work::CodeNumber;
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::work::{CodeRef, CodeSettings, Program, Scheduling};
 use bessemer_model::{CodeId, NodeId};
 use bessemer_service::{Caller, Freshness, PackageChange};
 
@@ -77,7 +77,11 @@ pub async fn deploy(
             let (project, name) = (project_of(tenant_of(code)), code_name(code));
             let (caller, code) = (Caller::admin(), CodeRef::Name(name.clone()));
             let newest = service.code(caller, &project, &code, Freshness::Current).await?;
-            let settings = CodeSettings { warm: true, warm_min, lambda_compat, ..newest.settings };
+            let settings = CodeSettings {
+                program: Program { warm: true, lambda_compat, ..newest.settings.program },
+                scheduling: Scheduling { warm_min, ..newest.settings.scheduling },
+                ..newest.settings
+            };
             service.put_code(caller, &project, name, settings, PackageChange::Remove, None).await
         })
     });

@@ -69,7 +69,7 @@ impl Pool {
     }
 
     fn instance(&self, job: &Job) -> Option<Instance> {
-        assert_eq!(job.warm.is_some(), job.settings.warm, "exactly the warm jobs have a version");
+        assert_eq!(job.warm.is_some(), job.program.warm, "exactly the warm jobs have a version");
         let (version, secrets) = (job.warm.as_ref()?.version, job.secrets.clone());
         Some(Instance { node: self.node, version, revision: job.revision, secrets })
     }
@@ -97,7 +97,7 @@ impl Pool {
             "a standby job has no token"
         );
         let ready = self.state().idle.iter().filter(|idle| **idle == wanted).count();
-        let is_needed = ready < job.settings.warm_min as usize;
+        let is_needed = ready < job.warm_min as usize;
         if is_needed {
             self.state().count("standby instances started", 1);
             self.clock.sleep(Duration::from_millis(self.clock.random() % START_MS_MAX)).await;

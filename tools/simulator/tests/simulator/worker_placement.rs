@@ -5,7 +5,7 @@ use bessemer_engine::read_workers::function_id;
 use bessemer_history::event::Applied;
 use bessemer_model::work::Architecture::{Aarch64, X86_64};
 use bessemer_model::work::worker::WorkerOffer;
-use bessemer_model::work::{Assignment, Capabilities, CodeSettings};
+use bessemer_model::work::{Assignment, Capabilities, CodeSettings, Program, Scheduling};
 use bessemer_model::{
     CodeId, CodeName, Command, LogIndex, Millis, Outcome, ProjectId, Request, RunnerId, TaskId,
     WorkCommand, WorkOutcome,
@@ -20,7 +20,10 @@ fn is_accepted(on_workers: bool, worker: Option<(u64, &str)>) -> bool {
         let functions = vec![function_id(&CodeName::new(name))];
         Box::new(WorkerOffer { project, functions, ..Default::default() })
     });
-    let settings = CodeSettings { on_workers, ..Default::default() };
+    let settings = CodeSettings {
+        program: Program { on_workers, ..Program::default() },
+        ..Default::default()
+    };
     let log = assigned("f", settings, Capabilities { worker, ..Default::default() });
     let mut findings = Findings::default();
     check(&log, 1, &[(TaskId(1), CodeName::new("f"))].into(), &mut findings);
@@ -34,7 +37,7 @@ fn assigned(code: &str, settings: CodeSettings, capabilities: Capabilities) -> [
     let assignments = vec![Assignment { task, runner: runner.clone(), incarnation: 1, slot: None }];
     let steps = [
         (
-            WorkCommand::PutCode { name, settings, keeps_package: false },
+            WorkCommand::PutCode { name, settings, upload: Box::default() },
             WorkOutcome::CodePut { id: CodeId(1), revision: 1 },
         ),
         (
@@ -82,7 +85,10 @@ fn another_architecture_is_a_violation() {
     for (required, architecture, violations) in
         [(arm, arm, 0), (x86, None, 0), (None, arm, 0), (arm, None, 1), (x86, arm, 1)]
     {
-        let settings = CodeSettings { architecture: required, ..Default::default() };
+        let settings = CodeSettings {
+            scheduling: Scheduling { architecture: required, ..Scheduling::default() },
+            ..Default::default()
+        };
         let log =
             assigned("revised", settings, Capabilities { architecture, ..Default::default() });
         let mut findings = Findings::default();

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use bessemer_engine::{read_work, read_workers};
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::{
-    Capabilities, CodeSettings, End, Event, LimitsPatch, NewTask, PoolSettings, Priority, Ran,
-    Rate, Report, Reserved, RunnerMemory, Share, TaskDefaults, TaskOptions, Took,
+    Capabilities, CodeSettings, End, Event, LimitsPatch, NewTask, PoolSettings, Priority, Program,
+    Ran, Rate, Report, Reserved, RunnerMemory, Scheduling, Share, TaskOptions, Took, Upload,
 };
 use bessemer_model::{
     ClusterVersion, CodeName, Command, Millis, NewMessage, NodeId, PoolName, ProjectId, QueueName,
@@ -244,19 +244,24 @@ impl Scenario {
             || instance_concurrency.is_some();
         let memory_mib = self.sometimes(Memory, 60).then(|| self.rng.pick(&[64, 128, 256]));
         let settings = Box::new(CodeSettings {
-            image: if !on_workers && self.sometimes(Images, 50) { IMAGE } else { "" }.into(),
-            // A function with its own configuration shares no process with other functions.
-            config: if self.rng.percent(30) { "own" } else { "" }.into(),
-            concurrency_max: self.sometimes(CodeLimits, 60).then(|| self.rng.between(1, 4)),
-            priority: self.priority(),
-            defaults: TaskDefaults { memory_mib, ..TaskDefaults::NONE },
-            warm,
-            instance_concurrency,
-            on_workers,
-            limits,
+            program: Program {
+                image: if !on_workers && self.sometimes(Images, 50) { IMAGE } else { "" }.into(),
+                config: if self.rng.percent(30) { "own" } else { "" }.into(),
+                warm,
+                instance_concurrency,
+                on_workers,
+                memory_mib,
+                ..Program::default()
+            },
+            scheduling: Scheduling {
+                concurrency_max: self.sometimes(CodeLimits, 60).then(|| self.rng.between(1, 4)),
+                priority: self.priority(),
+                ..Scheduling::default()
+            },
             ..CodeSettings::default()
         });
-        let put = WorkCommand::PutCode { name: name.clone(), settings, keeps_package: false };
+        let upload = Box::new(Upload { limits, ..Upload::default() });
+        let put = WorkCommand::PutCode { name: name.clone(), settings, upload };
         self.work(project, put);
         // The task of a message would wait among those with keys after a loss, with another age.
         let mixes_ages = has_keys && self.features.contains(&LostAttempts);

@@ -9,7 +9,7 @@ use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
 use bessemer_model::work::{
     Assignment, CatchUp, CodeRef, CodeSettings, End, Event, Job, NewSchedule, NewTask, Overlap,
-    Ran, Report, Timetable, Took,
+    Program, Ran, Report, Timetable, Took,
 };
 use bessemer_model::{
     AuditRecord, CodeId, CodeName, Command, Millis, Outcome, PackageId, Permissions, PoolName,
@@ -132,7 +132,10 @@ impl Fixture {
 
     async fn put_code(&self, name: &str, allow: &[&str], package: PackageChange<'_>) -> CodeId {
         let (name, allow) = (CodeName::new(name), permissions(allow));
-        let settings = CodeSettings { command: "true".into(), allow, ..CodeSettings::default() };
+        let settings = CodeSettings {
+            program: Program { command: "true".into(), allow, ..Program::default() },
+            ..CodeSettings::default()
+        };
         let put =
             self.service().put_code(Caller::admin(), self.project(), name, settings, package, None);
         put.await.unwrap().0

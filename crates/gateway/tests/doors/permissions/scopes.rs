@@ -145,7 +145,7 @@ async fn worker_task(fixture: &Fixture) -> (TaskId, String, String) {
     fixture.apply(WorkCommand::AssignMessages { slots });
     let listed = fixture.allows(ADMIN, "GET", "/tasks", "").await.json();
     let task = listed["tasks"][0]["id"].as_str().expect("a task").parse().expect("an id");
-    let env = fixture.job(task).await.settings.env;
+    let env = fixture.job(task).await.program.env;
     let found = env.into_iter().find(|(name, _)| &**name == "RESERVATION_ID");
     (task, fixture.task_token(task).await, found.expect("a reservation").1.into())
 }

@@ -9,14 +9,14 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::Program;
 use bessemer_shim::script::{runtime_of_program, runtime_of_words, shebang_of};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::cache::{Entry, Layer, locked};
 use crate::process::files::{create_dir_for_all, write_for_all};
-use crate::process::program::Program;
+use crate::process::program::Launch;
 
 const CACHE_DIR: &str = "__pycache__";
 /// The variables of a code package that choose its interpreter or its bytecode.
@@ -34,7 +34,7 @@ pub(super) struct Interpreter {
     /// The program, and its `-O` options.
     pub words: Vec<String>,
     pub env: Vec<(Box<str>, Box<str>)>,
-    /// As in `Program`.
+    /// As in `Launch`.
     pub root: Option<PathBuf>,
     pub bin_dir: Option<PathBuf>,
     pub image_id: Option<String>,
@@ -48,8 +48,8 @@ impl Interpreter {
     /// the bytecode of another version, so a wrong guess is harmless.
     pub fn of(
         entry: &Entry,
-        settings: &CodeSettings,
-        program: &Program,
+        settings: &Program,
+        program: &Launch,
         image_id: Option<&str>,
     ) -> Option<Interpreter> {
         let sources = entry.layout.python_sources;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bessemer_egress::Group;
-use bessemer_model::work::{CodeSettings, Job};
+use bessemer_model::work::{Job, Program};
 use bessemer_model::{Millis, TaskId};
 use bessemer_shim::boot_ms;
 use bessemer_shim::script::Detected;
@@ -30,7 +30,7 @@ use crate::process::environment::Environment;
 use crate::process::equip::{Sandbox, Sandboxes};
 use crate::process::files::{blocking, open_regular};
 use crate::process::here;
-use crate::process::program::Program;
+use crate::process::program::Launch;
 use crate::process::worker::Worker;
 
 /// Beside the payload.
@@ -83,11 +83,11 @@ impl Compiler {
         detected: Detected,
     ) -> Option<Arc<Layer>> {
         let interpreter =
-            Interpreter::of(entry, &job.settings, &sandbox.program, sandbox.image_id())?;
+            Interpreter::of(entry, &job.program, &sandbox.program, sandbox.image_id())?;
         match entry.builds.lookup(&interpreter) {
             Lookup::Known(mut build) => {
                 // An instance imports once for many tasks.
-                if !job.settings.warm {
+                if !job.program.warm {
                     let until = build.requested_at + AWAITED_FOR;
                     let _ = timeout_at(until, build.layer.changed()).await;
                 }
@@ -117,13 +117,13 @@ impl Compiler {
 }
 
 fn compiler_job(job: &Job, interpreter: &Interpreter, pinned: Option<&str>) -> Job {
-    let settings = CodeSettings {
-        image: pinned.unwrap_or(&job.settings.image).into(),
+    let settings = Program {
+        image: pinned.unwrap_or(&job.program.image).into(),
         env: interpreter.env.clone(),
         config: Box::default(),
         // Not a container that a task has had. This kind keeps the fewest spare ones.
-        warm: job.settings.warm || is_reused(&job.settings),
-        ..job.settings.clone()
+        warm: job.program.warm || is_reused(&job.program),
+        ..job.program.clone()
     };
     Job {
         project: job.project,
@@ -199,7 +199,7 @@ impl Shared {
             return Err(NoPlace::Machine("the image has changed".to_owned()));
         }
         let scope = if interpreter.compiles_all { "all" } else { "imported" };
-        sandbox.program = Program {
+        sandbox.program = Launch {
             words: vec![format!("../{SCRIPT}"), format!("../{OUTPUT}"), scope.to_owned()],
             plain: None,
             old_flags: false,

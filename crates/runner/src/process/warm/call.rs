@@ -63,7 +63,7 @@ pub(super) fn invocation(attempt: u32, job: &mut Job) -> Box<Invocation> {
     Box::new(Invocation {
         assigned,
         until_ms: 0,
-        disconnect_grace_ms: job.settings.disconnect_grace.unwrap_or_default().0,
+        disconnect_grace_ms: job.terms.grace.0,
         event: event(std::mem::take(&mut job.payload)),
         function_arn,
         context,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::work::{CodeSettings, Job, Sensitive, TaskDefaults, TaskLimits, WarmVersion};
+use bessemer_model::work::{Job, Program, Sensitive, TaskLimits, WarmVersion};
 use bessemer_package::{Layout, Start};
 
 use super::loader::Loader;
@@ -11,8 +11,8 @@ use super::loader::Loader;
 #[derive(Clone)]
 pub(super) struct Identity {
     project: u64,
-    /// Without those that do not affect a process. Its image has no digest.
-    settings: CodeSettings,
+    /// Its image has no digest, and its handler is `*` if a loader can call any.
+    program: Program,
     secrets: Vec<(Box<str>, Sensitive)>,
     limits: TaskLimits,
     /// Of the image, once it is known. A local image has none.
@@ -27,35 +27,21 @@ pub(super) struct Identity {
 
 impl Identity {
     pub fn of(job: &Job) -> Identity {
-        let (image, digest) = match job.settings.image.split_once('@') {
+        let (image, digest) = match job.program.image.split_once('@') {
             Some((image, digest)) => (image.into(), Some(digest.into())),
-            None => (job.settings.image.clone(), None),
+            None => (job.program.image.clone(), None),
         };
-        let has_loader = matches!(Loader::of(&job.settings), Ok(Some(_)));
-        let settings = CodeSettings {
+        let has_loader = matches!(Loader::of(&job.program), Ok(Some(_)));
+        let program = Program {
             image,
             handler: if has_loader { "*" } else { "" }.into(),
-            warm_min: 0,
-            instance_concurrency: job.settings.instance_concurrency.filter(|count| *count > 1),
-            defaults: TaskDefaults { pool: None, timeout: None, ..job.settings.defaults },
-            concurrency_max: None,
-            retries: 0,
-            retry_delay: Default::default(),
-            retry_delay_max: Default::default(),
-            git_commit: Box::default(),
-            priority: Default::default(),
-            on_success: None,
-            on_failure: None,
-            on_abort: None,
-            at_most_once: false,
-            disconnect_grace: None,
-            runs_latest: false,
-            ..job.settings.clone()
+            instance_concurrency: job.program.instance_concurrency.filter(|count| *count > 1),
+            ..job.program.clone()
         };
         let versions = vec![job.warm.as_ref().map(|warm| warm.version).unwrap_or_default()];
         let (project, secrets, limits) = (job.project, job.secrets.clone(), job.limits);
-        let handler = job.settings.handler.clone();
-        Identity { project, settings, secrets, limits, digest, handler, layout: None, versions }
+        let handler = job.program.handler.clone();
+        Identity { project, program, secrets, limits, digest, handler, layout: None, versions }
     }
 
     /// That of the job that it was created from.
@@ -65,7 +51,7 @@ impl Identity {
 
     /// What its code package declares; 0 for nothing.
     pub fn memory_mib(&self) -> u64 {
-        self.settings.defaults.memory_mib.unwrap_or(0).into()
+        self.program.memory_mib.unwrap_or(0).into()
     }
 
     /// Records the image, as `NAME@DIGEST`, that the instance was started from.
@@ -82,20 +68,20 @@ impl Identity {
             }
             // Only a loader can switch functions. Without a digest, the image may be another build.
             None => {
-                !self.settings.handler.is_empty()
+                !self.program.handler.is_empty()
                     && wanted.digest == self.digest
-                    && (self.digest.is_some() || self.settings.image.is_empty())
+                    && (self.digest.is_some() || self.program.image.is_empty())
             }
         };
         is_current
             && (self.project, self.limits) == (wanted.project, wanted.limits)
-            && (&self.settings, &self.secrets) == (&wanted.settings, &wanted.secrets)
+            && (&self.program, &self.secrets) == (&wanted.program, &wanted.secrets)
             && (self.versions.contains(&version) || self.has_root_of(wanted))
     }
 
     /// A handler's name decides whether the zip's top folder is dropped.
     fn has_root_of(&self, wanted: &Identity) -> bool {
-        let start = Start { handler: wanted.handler.clone(), ..Start::of(&wanted.settings) };
+        let start = Start { handler: wanted.handler.clone(), ..Start::of(&wanted.program) };
         self.layout.as_ref().is_none_or(|layout| layout.fits(&start))
     }
 
@@ -115,9 +101,8 @@ mod tests {
 
     fn identity(code: u64, stamp: u64, change: fn(&mut Job)) -> Identity {
         let (handler, runtime) = (format!("app.f{code}").into(), "python".into());
-        let settings =
-            CodeSettings { handler, runtime, retries: code as u32, ..Default::default() };
-        let mut job = Job::new(TaskId(1), CodeName::new("a"), settings, Millis(1));
+        let program = Program { handler, runtime, ..Default::default() };
+        let mut job = Job::new(TaskId(1), CodeName::new("a"), program, Millis(1));
         let version = WarmVersion { code: CodeId(code), stamp };
         job.warm = Some(Box::new(WarmJob { version, ..WarmJob::default() }));
         change(&mut job);
@@ -131,10 +116,10 @@ mod tests {
         assert!(!instance.serves(&identity(1, 2, |_| ())), "a new revision");
         let changes: [fn(&mut Job); 5] = [
             |job| job.project = 2,
-            |job| job.settings.package = Some(PackageId(9)),
-            |job| job.settings.env.push(("A".into(), "1".into())),
+            |job| job.program.package = Some(PackageId(9)),
+            |job| job.program.env.push(("A".into(), "1".into())),
             |job| job.secrets.push(("A".into(), Sensitive("1".into()))),
-            |job| job.settings.image = "app@sha256:1".into(),
+            |job| job.program.image = "app@sha256:1".into(),
         ];
         for change in changes {
             assert!(!instance.serves(&identity(2, 7, change)));
@@ -145,7 +130,7 @@ mod tests {
     #[test]
     fn a_command_or_an_image_without_a_digest_serves_one_code_package() {
         let changes: [fn(&mut Job); 2] =
-            [|job| job.settings.command = "./app".into(), |job| job.settings.image = "app".into()];
+            [|job| job.program.command = "./app".into(), |job| job.program.image = "app".into()];
         for change in changes {
             assert!(identity(1, 1, change).serves(&identity(1, 1, change)));
             assert!(!identity(1, 1, change).serves(&identity(2, 1, change)));

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_model::work::{CodeSettings, Job};
+use bessemer_model::work::{Job, Program};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_shim::Invocation;
 use futures_util::future::join_all;
@@ -33,7 +33,7 @@ const CONFIG: &str = "config";
 type Admit = Box<dyn Fn(&[u8]) -> Result<(), String> + Send + Sync>;
 
 /// What an application's processes run.
-pub enum Program {
+pub enum LocalProgram {
     /// The built-in loader, which is appended to the words of its interpreter.
     Loader {
         /// `python` or `node`.
@@ -53,7 +53,7 @@ pub struct Local {
     pub dir: PathBuf,
     /// The program and its arguments.
     pub words: Vec<String>,
-    pub program: Program,
+    pub program: LocalProgram,
     /// The directory in which a preloaded application listens. It forks the instances, which then
     /// run its SDK's copy of the loader.
     pub parent: Option<PathBuf>,
@@ -71,13 +71,13 @@ pub struct Local {
 
 impl Local {
     pub(in crate::process) fn is_command(&self) -> bool {
-        matches!(self.program, Program::Command { .. })
+        matches!(self.program, LocalProgram::Command { .. })
     }
 
     /// What every instance is started for.
     fn job(&self) -> Job {
-        let mut settings = CodeSettings { warm: true, ..CodeSettings::default() };
-        if let Program::Loader { runtime, handlers, .. } = &self.program {
+        let mut settings = Program { warm: true, ..Program::default() };
+        if let LocalProgram::Loader { runtime, handlers, .. } = &self.program {
             settings.handler = handlers.values().next().map_or("", String::as_str).into();
             settings.runtime = runtime.as_str().into();
         }
@@ -87,18 +87,20 @@ impl Local {
     /// Sets the job's handler. A command goes by the function's name instead.
     pub(super) fn select(&self, job: &mut Job) -> Result<(), NoPlace> {
         let handler = match &self.program {
-            Program::Loader { handlers, .. } => handlers.get(job.code.as_str()).map(String::as_str),
-            Program::Command { .. } => Some(""),
+            LocalProgram::Loader { handlers, .. } => {
+                handlers.get(job.code.as_str()).map(String::as_str)
+            }
+            LocalProgram::Command { .. } => Some(""),
         };
         let missing = || NoPlace::Machine(format!("This worker has no function {}", job.code));
-        job.settings.handler = handler.ok_or_else(missing)?.into();
+        job.program.handler = handler.ok_or_else(missing)?.into();
         Ok(())
     }
 
     /// Decides whether a process that is ready may serve.
     pub(super) fn admit(&self, worker: &mut Worker) -> Result<(), String> {
         match (&self.program, worker.hello.take()) {
-            (Program::Command { admit }, Some(hello)) => admit(&hello),
+            (LocalProgram::Command { admit }, Some(hello)) => admit(&hello),
             _ => Ok(()),
         }
     }
@@ -107,7 +109,7 @@ impl Local {
         environment.files.push((CONFIG, Vec::new()));
         environment.env_files.push(("HEADERS_FILE".into(), HEADERS.into()));
         environment.private.env.extend(self.env.iter().cloned());
-        if let Program::Loader { modules, .. } = &self.program {
+        if let LocalProgram::Loader { modules, .. } = &self.program {
             environment.private.env.push(("_BESSEMER_MODULES".into(), modules.join("\n")));
         }
         environment.private.masked.push(self.token.clone());
@@ -213,8 +215,8 @@ impl Processes {
         let (mut instance, claim) =
             taken.map_err(|why| NoPlace::Machine(format!("The worker has no process: {why}")))?;
         let mut written = instance.write_inputs(job).await;
-        if !job.settings.config.is_empty() {
-            let (home, config) = (&instance.worker.home, job.settings.config.as_bytes().to_vec());
+        if !job.program.config.is_empty() {
+            let (home, config) = (&instance.worker.home, job.program.config.as_bytes().to_vec());
             written = written.and(home.replace([(CONFIG, config)]).await);
         }
         if let Err(error) = written {
@@ -227,7 +229,7 @@ impl Processes {
 
 /// Adds a function's variables and secrets to its attempt. `mounted` is that of its instance.
 pub(super) fn export(invocation: &mut Invocation, job: Job, mounted: &Path) {
-    let Job { secrets, settings: CodeSettings { mut env, config, .. }, .. } = job;
+    let Job { secrets, program: Program { mut env, config, .. }, .. } = job;
     if !config.is_empty() {
         env.push(("CONFIG_FILE".into(), mounted.join(CONFIG).to_string_lossy().into()));
     }

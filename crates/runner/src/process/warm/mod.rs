@@ -29,7 +29,7 @@ use crate::backend::{NoPlace, Package, Place};
 use call::{Call, invocation};
 use identity::Identity;
 use loader::Loader;
-pub use local::{Local, Program};
+pub use local::{Local, LocalProgram};
 use pool::Claim;
 pub(super) use pool::{MemoryShare, Pool};
 pub use pool::{WarmCounts, WarmSettings};
@@ -92,7 +92,7 @@ impl Instance {
 /// What differs between the functions that share an instance.
 fn function_variables(job: &Job) -> impl Iterator<Item = (String, String)> + use<> {
     let variables = [
-        ("_HANDLER", job.settings.handler.to_string()),
+        ("_HANDLER", job.program.handler.to_string()),
         ("AWS_LAMBDA_FUNCTION_NAME", job.code.to_string()),
         ("AWS_LAMBDA_FUNCTION_VERSION", job.revision.to_string()),
     ];
@@ -110,7 +110,7 @@ impl Processes {
         let local = self.sandboxes.local.as_ref();
         local.map_or(Ok(()), |local| local.select(&mut job))?;
         // An attempt that must run alone gets a client that asks for one event at a time.
-        job.settings.instance_concurrency = job.shared.map(|slot| slot.concurrency);
+        job.program.instance_concurrency = job.shared.map(|slot| slot.concurrency);
         if let Some(slot) = job.shared {
             return self.shared_place(slot, attempt, job, package).await;
         }
@@ -119,7 +119,7 @@ impl Processes {
         }
         let mut invocation = invocation(attempt, &mut job);
         let (instance, claim) = self.acquire(&job, package).await?;
-        let is_unpinned = !job.settings.image.contains('@');
+        let is_unpinned = !job.program.image.contains('@');
         if local.is_some() {
             local::export(&mut invocation, job, &instance.worker.home.mounted());
         }
@@ -203,18 +203,18 @@ impl Processes {
         package: Option<Package<'_>>,
         start_max: Duration,
     ) -> Result<Box<Instance>, NoPlace> {
-        let loader = Loader::of(&job.settings).map_err(NoPlace::Task)?;
+        let loader = Loader::of(&job.program).map_err(NoPlace::Task)?;
         let name = format!("{PREFIX}{}.{}", boot_ms(), claim.number);
         let mut template = Job { payload: Vec::new(), schedule: None, ..job.clone() };
-        template.settings.env.extend(function_variables(job).map(|(a, b)| (a.into(), b.into())));
-        loader.inspect(|loader| loader.apply(&mut template.settings));
+        template.program.env.extend(function_variables(job).map(|(a, b)| (a.into(), b.into())));
+        loader.inspect(|loader| loader.apply(&mut template.program));
         let settings = &self.instances.settings;
         let warm = Warm {
             loader: loader.map(|loader| loader.entry().to_owned()),
             default_env: self.lambda_variables(job, &name),
             start_ms_max: start_max.min(settings.start_max).as_millis() as u64,
             result_bytes_max: RESULT_BYTES_MAX,
-            concurrency: job.settings.instance_concurrency.filter(|count| *count > 1).unwrap_or(0),
+            concurrency: job.program.instance_concurrency.filter(|count| *count > 1).unwrap_or(0),
             is_command: self.sandboxes.local.as_ref().is_some_and(|local| local.is_command()),
         };
         let endpoint = self.api.current();
@@ -224,7 +224,7 @@ impl Processes {
         environment.files.extend(files.map(|(path, source)| (*path, source.as_bytes().to_vec())));
         environment.warm = Some(warm);
         if let Some(local) = &self.sandboxes.local {
-            template.settings.env.retain(|(name, _)| !name.starts_with("AWS_"));
+            template.program.env.retain(|(name, _)| !name.starts_with("AWS_"));
             local.equip(&mut environment);
         }
         let worker = self.worker((&name, 0), &template, package, environment).await?;
@@ -236,7 +236,7 @@ impl Processes {
         }
         Ok(Box::new(Instance {
             endpoint,
-            has_minimum: job.settings.warm_min > 0,
+            has_minimum: job.warm_min > 0,
             inputs: (template.headers, template.attributes),
             ..Instance::new(worker)
         }))
@@ -252,12 +252,12 @@ impl Processes {
             ("AWS_LAMBDA_LOG_GROUP_NAME", "bessemer".to_owned()),
             ("AWS_LAMBDA_LOG_STREAM_NAME", instance.to_owned()),
         ];
-        if job.settings.lambda_compat {
+        if job.program.lambda_compat {
             variables.push(("_BESSEMER_LAMBDA_COMPAT", "1".to_owned()));
         }
         // SDKs differ in which of the two they read, so a default must not contradict the other.
         if !job.secrets.iter().any(|(name, _)| REGIONS.contains(&&**name)) {
-            let own = job.settings.env.iter().find(|(name, _)| REGIONS.contains(&&**name));
+            let own = job.program.env.iter().find(|(name, _)| REGIONS.contains(&&**name));
             let region = own.map_or(REGION, |(_, value)| value);
             variables.extend(REGIONS.map(|name| (name, region.to_owned())));
         }

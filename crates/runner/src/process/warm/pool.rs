@@ -216,8 +216,7 @@ impl Pool {
         let is_due = state.backoff(wanted.version(), BACKOFF_MAX).is_zero();
         let all = state.idle.iter().map(|idle| &idle.identity);
         let all = all.chain(state.busy.values().map(|(identity, _)| identity));
-        let is_needed =
-            all.filter(|it| it.serves(&wanted)).count() < job.settings.warm_min as usize;
+        let is_needed = all.filter(|it| it.serves(&wanted)).count() < job.warm_min as usize;
         let has_room = self.has_room(&state) && self.has_memory(&state, wanted.memory_mib());
         (is_due && is_needed && !state.is_closed && has_room)
             .then(|| self.claim(&mut state, Arc::new(wanted)))
@@ -305,7 +304,7 @@ impl Pool {
         for job in &plan.standby {
             let wanted = Identity::of(job);
             let suitable = state.idle.iter_mut().rev().filter(|idle| idle.identity.serves(&wanted));
-            suitable.take(job.settings.warm_min as usize).for_each(|idle| idle.is_standby = true);
+            suitable.take(job.warm_min as usize).for_each(|idle| idle.is_standby = true);
         }
     }
 
@@ -400,14 +399,14 @@ impl Drop for Claim {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_model::work::CodeSettings;
+    use bessemer_model::work::Program;
     use bessemer_model::{CodeName, Millis, TaskId};
 
     use super::*;
 
     fn job(warm_min: u32) -> Job {
-        let settings = CodeSettings { warm: true, warm_min, ..CodeSettings::default() };
-        Job::new(TaskId(1), CodeName::new("a"), settings, Millis(1))
+        let program = Program { warm: true, ..Program::default() };
+        Job { warm_min, ..Job::new(TaskId(1), CodeName::new("a"), program, Millis(1)) }
     }
 
     #[test]

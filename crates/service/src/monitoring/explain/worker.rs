@@ -47,7 +47,11 @@ impl Diagnosis<'_> {
         if sees_project {
             self.project_limits()?;
         }
-        self.runners(&code, worker, &code.settings.defaults.pool_for(worker.pool.clone()))?;
+        self.runners(
+            &code,
+            worker,
+            &code.settings.scheduling.defaults.pool_for(worker.pool.clone()),
+        )?;
         if !sees_project {
             self.hidden("the project's limits");
         }
@@ -68,7 +72,8 @@ impl Diagnosis<'_> {
     fn code_limits(&mut self, code: &CodeView, worker: &QueueWorker) -> Result<(), ServiceError> {
         let tasks = self.found.available.div_ceil(worker.batch.map_or(1, u64::from));
         let starts = read_blocked::starts_allowed(self.view, code.id)?;
-        let concurrency = code.settings.concurrency_max.filter(|max| code.running >= (*max).into());
+        let concurrency =
+            code.settings.scheduling.concurrency_max.filter(|max| code.running >= (*max).into());
         let limit = match (concurrency, code.limits.rate) {
             (Some(max), _) => format!("is at its concurrency limit of {max}"),
             (None, Some(rate)) if starts < Some(tasks) => format!("has a rate limit of {rate}"),
@@ -128,7 +133,7 @@ impl Diagnosis<'_> {
         let fitting = serving.clone().filter(|it| eligible.iter().any(|(id, _)| **id == it.id));
         let slots: u64 = fitting.clone().map(|it| u64::from(it.offered())).sum();
         let (memory, mib) =
-            (service.pool_memory(project, pool, &needs)?, code.settings.defaults.memory_mib);
+            (service.pool_memory(project, pool, &needs)?, code.settings.program.memory_mib);
 
         let unserved = if let Some(hint) = service.restriction_hint(project, pool)? {
             Some(hint)

@@ -5,7 +5,7 @@
 mod node;
 mod python;
 
-use bessemer_model::work::CodeSettings;
+use bessemer_model::work::Program;
 use bessemer_shim::script::{family, runtime_of_extension, runtime_of_program};
 
 /// A client of the worker protocol that needs only its language's standard library.
@@ -22,8 +22,8 @@ static LOADERS: [Loader; 2] = [
 
 impl Loader {
     /// `None` if the code package brings its own client.
-    pub fn of(settings: &CodeSettings) -> Result<Option<&'static Loader>, String> {
-        let CodeSettings { handler, command, runtime, file_name, stack, .. } = settings;
+    pub fn of(settings: &Program) -> Result<Option<&'static Loader>, String> {
+        let Program { handler, command, runtime, file_name, stack, .. } = settings;
         if handler.is_empty() || !command.is_empty() {
             return Ok(None);
         }
@@ -44,7 +44,7 @@ impl Loader {
     }
 
     /// Makes it the entry file.
-    pub fn apply(&self, settings: &mut CodeSettings) {
+    pub fn apply(&self, settings: &mut Program) {
         settings.file_name = self.entry().into();
         if settings.runtime.is_empty() {
             settings.runtime = self.runtime.into();

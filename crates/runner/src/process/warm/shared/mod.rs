@@ -94,9 +94,9 @@ impl Processes {
         let purpose = Purpose {
             concurrency,
             version: job.warm.as_ref().map(|warm| warm.version).filter(|_| !is_local),
-            env: job.settings.env.clone(),
+            env: job.program.env.clone(),
             secrets: job.secrets.clone(),
-            config: job.settings.config.clone(),
+            config: job.program.config.clone(),
         };
         let slot = self.slots.get(number, purpose);
         let mut holding = slot.holding.lock().await;
@@ -122,7 +122,7 @@ impl Processes {
                 member
             }
         };
-        member.is_unpinned = !job.settings.image.contains('@');
+        member.is_unpinned = !job.program.image.contains('@');
         if is_local {
             export(&mut invocation, job, &member.group.mounted);
         }
