@@ -2,6 +2,7 @@
 
 pub mod heard;
 pub mod ops;
+pub mod stderr;
 pub mod systemd;
 pub mod telemetry;
 pub mod tokio_runtime;

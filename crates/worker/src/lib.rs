@@ -29,7 +29,7 @@ use std::time::Duration;
 use bessemer_connection::access::Access;
 use bessemer_host::telemetry::LogFormat;
 use bessemer_host::tokio_runtime::TokioRuntime;
-use bessemer_host::{abort_on_panic, systemd, telemetry};
+use bessemer_host::{abort_on_panic, stderr, systemd, telemetry};
 use bessemer_model::limits::{INSTANCE_CONCURRENCY_MAX, RUNNER_SLOTS_MAX};
 use bessemer_model::work::grace::GRACE_MAX;
 
@@ -132,6 +132,8 @@ pub fn run(args: &WorkerArgs, shim: FindShim) -> anyhow::Result<()> {
     }
     let format = if args.access.json { LogFormat::Json } else { LogFormat::Text };
     let _logging = telemetry::start(format, "warn,bessemer_remote=info", Path::new(""))?;
+    // Process 1 only supervises a worker, which buffers its own output.
+    let _buffered = if std::process::id() == 1 { None } else { stderr::buffer()? };
     abort_on_panic();
     // It only passes messages on, and shares its CPUs with the application.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -14,8 +14,8 @@ use std::time::Duration;
 use bessemer_cli::commands::runner::RunnerCommand;
 use bessemer_client_core::{Client, Error, Outcome, Runner};
 use bessemer_connection::http::url;
-use bessemer_host::abort_on_panic;
 use bessemer_host::heard::{Heard, Watched};
+use bessemer_host::{abort_on_panic, stderr};
 use bessemer_remote::{Packages, Remote};
 use bessemer_seam::dispatcher::Dispatcher;
 use prometheus_client::registry::Registry;
@@ -67,6 +67,7 @@ pub fn run(args: &RunnerArgs) -> anyhow::Result<()> {
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
+    let _buffered = stderr::buffer()?;
     abort_on_panic();
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
