@@ -66,6 +66,14 @@ impl Init {
         }
     }
 
+    pub fn pid(&self) -> Option<Pid> {
+        match self {
+            Init::Child { init, .. } => Some(Pid::from_child(init)),
+            Init::Forked { .. } => ForkedInit::own_now()?.pid(),
+            Init::Boxed { .. } => self.container_pid(),
+        }
+    }
+
     /// The id of a container's first process, while that runs.
     pub fn container_pid(&self) -> Option<Pid> {
         let Init::Boxed { process, orders, .. } = self else { return None };

@@ -4,6 +4,7 @@
 //!   Secrets are masked before they reach the file, so no reader of the log can see them.
 
 mod forward;
+mod mixer;
 mod shared;
 
 use std::fs::File;
@@ -17,13 +18,16 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::fstat;
 use rustix::io::{ioctl_fionbio, ioctl_fionread, retry_on_intr};
 
 use crate::disk;
 use crate::mask::{Masker, Search};
 use crate::protocol::Said;
+use crate::warm::leftovers::Leftovers;
 use crate::warm::protocol::Invocation;
 use forward::Forwarder;
+use mixer::{Mixer, Source};
 use shared::Logs;
 
 /// For what is still in the pipe when all who could write are gone. Somebody else may have been given it.
@@ -64,6 +68,14 @@ struct Sink {
     idle_end: Vec<u8>,
     /// Bytes since the log was last shortened.
     news: u64,
+    /// The process can send an attempt's own output in frames, as `Leftovers` require.
+    can_separate: bool,
+    /// Bytes since the last attempt, or since the instance became ready.
+    idle_bytes: usize,
+    /// That count has exceeded `IDLE_BYTES_MAX` at least once.
+    is_noisy: bool,
+    /// Set while an attempt that writes to `log` has `Leftovers`. The search masks its frames.
+    separated: Option<(Mixer, Search)>,
 }
 
 impl Copying {
@@ -91,6 +103,10 @@ impl Copying {
             idle: None,
             idle_end: Vec::new(),
             news: 0,
+            can_separate: false,
+            idle_bytes: 0,
+            is_noisy: false,
+            separated: None,
         };
         let output = Output(Arc::new((from, Mutex::new(sink))));
         let shared = output.clone();
@@ -176,8 +192,20 @@ impl Output {
         take(&mut self.sink().is_written)
     }
 
-    /// Starts the log of an attempt that runs alone in an instance.
-    pub fn resume(&self, invocation: &mut Invocation) {
+    /// The device and inode of the pipe.
+    pub fn pipe_id(&self) -> Option<(u64, u64)> {
+        fstat(&self.0.0).ok().map(|pipe| (pipe.st_dev, pipe.st_ino))
+    }
+
+    /// The process is ready, and can send an attempt's own output in frames.
+    pub fn allow_separation(&self) {
+        let sink = &mut *self.drained();
+        (sink.can_separate, sink.idle_bytes) = (true, 0);
+    }
+
+    /// Starts the log of an attempt that runs alone in an instance. If there are leftovers, only
+    /// frames count as its own output.
+    pub fn resume(&self, invocation: &mut Invocation, has_programs: bool) -> Option<Leftovers> {
         let sink = &mut *self.drained();
         sink.suspend();
         sink.masker.remove_token(&sink.token);
@@ -187,11 +215,21 @@ impl Output {
             sink.write(idle.trim_ascii_end());
             sink.write(b"\n[bessemer] This task starts here.\n");
         }
+        let leftovers = sink.leftovers(has_programs);
+        sink.separated = leftovers.map(|_| Default::default());
+        leftovers
     }
 
     /// Adds a line of the guard's own.
     pub fn note(&self, text: &str) {
-        self.drained().push(format!("[bessemer] {text}\n").as_bytes());
+        let (sink, line) = (&mut *self.drained(), format!("[bessemer] {text}\n"));
+        match &mut sink.separated {
+            Some((mixer, _)) => {
+                let text = mixer.add(Source::Guard, &sink.masker.mask(line.as_bytes()));
+                sink.append(&text);
+            }
+            None => sink.push(line.as_bytes()),
+        }
     }
 
     /// Masks a text that is not part of the output.
@@ -199,8 +237,8 @@ impl Output {
         self.sink().masker.mask(text)
     }
 
-    /// Starts the log of a shared attempt.
-    pub fn open(&self, invocation: &mut Invocation) {
+    /// As `resume`, for a shared attempt.
+    pub fn open(&self, invocation: &mut Invocation, has_programs: bool) -> Option<Leftovers> {
         let mut sink = self.sink();
         if sink.forwarder.is_some() && sink.shared.open_count() == 0 {
             // What the pipe holds now was written before this attempt.
@@ -209,17 +247,32 @@ impl Output {
             sink.suspend();
         }
         let token = sink.take_secrets(invocation);
-        sink.shared.open(invocation.assigned.id(), token, invocation.concurrency <= 1);
+        let is_alone = invocation.concurrency <= 1;
+        let leftovers = sink.leftovers(has_programs).filter(|_| is_alone);
+        sink.shared.open(invocation.assigned.id(), token, is_alone && leftovers.is_none());
         // An unreadable file only leaves the log shorter.
         let startup = sink.take_file().unwrap_or_default();
         let idle = sink.idle.replace(Vec::new()).unwrap_or_default();
         sink.write(&[startup, idle].concat());
+        leftovers
     }
 
     /// Adds output that a loader attributes to an attempt. After its end, it is the instance's.
     pub fn push_for(&self, id: &str, bytes: &[u8]) {
         let sink = &mut *self.sink();
         if !sink.shared.push(id, bytes, &sink.masker) {
+            sink.push(bytes);
+        }
+    }
+
+    /// As `push_for`, for the running attempt if it runs alone.
+    pub fn push_own(&self, id: &str, bytes: &[u8]) {
+        // A child that the attempt has waited for wrote before this.
+        let sink = &mut *self.drained();
+        if let Some((mixer, search)) = &mut sink.separated {
+            let text = mixer.add(Source::Task, &search.push(&sink.masker, bytes));
+            sink.append(&text);
+        } else if !sink.shared.push(id, bytes, &sink.masker) {
             sink.push(bytes);
         }
     }
@@ -257,6 +310,15 @@ impl Output {
 }
 
 impl Sink {
+    /// For the attempt that starts now.
+    fn leftovers(&mut self, has_programs: bool) -> Option<Leftovers> {
+        self.is_noisy |= take(&mut self.idle_bytes) > IDLE_BYTES_MAX && self.can_separate;
+        match has_programs {
+            true => self.can_separate.then_some(Leftovers::Programs),
+            false => self.is_noisy.then_some(Leftovers::Output),
+        }
+    }
+
     /// Masks an attempt's secrets and token from now on, and returns the token.
     fn take_secrets(&mut self, invocation: &mut Invocation) -> String {
         if self.secrets[1] != invocation.secrets {
@@ -281,6 +343,10 @@ impl Sink {
     fn suspend(&mut self) {
         let held = self.search.flush(&self.masker);
         self.write(&held);
+        if let Some((mut mixer, mut search)) = self.separated.take() {
+            let held = mixer.add(Source::Task, &search.finish(&self.masker));
+            self.append(&[held, mixer.finish()].concat());
+        }
         self.idle.get_or_insert_default();
     }
 
@@ -296,6 +362,13 @@ impl Sink {
         if self.shared.open_count() > 0 {
             return self.shared.broadcast(bytes);
         }
+        if let Some((mixer, _)) = &mut self.separated {
+            let text = mixer.add(Source::Instance, bytes);
+            return self.append(&text);
+        }
+        if self.forwarder.is_some() || self.idle.is_some() {
+            self.idle_bytes = self.idle_bytes.saturating_add(bytes.len());
+        }
         if let Some(forwarder) = &self.forwarder {
             return forwarder.push(bytes);
         }
@@ -305,6 +378,13 @@ impl Sink {
             self.idle_end.extend_from_slice(bytes);
             self.idle_end.drain(..self.idle_end.len().saturating_sub(IDLE_END_BYTES_MAX));
             return idle.extend(bytes.iter().take(IDLE_BYTES_MAX - idle.len()));
+        }
+        self.append(bytes);
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        if bytes.is_empty() {
+            return;
         }
         // On a full disk the log ends; the worker goes on.
         let _ = self.log.write_all(bytes);

@@ -208,6 +208,8 @@ pub enum How {
     Deaf,
     /// Nobody let it run any longer.
     Abandoned,
+    /// An instance that was ready has ended before it got the attempt's event.
+    Undelivered,
     /// A sentence for the user.
     NotStarted(String),
     /// An instance has ended after this answer, which may be that of an earlier attempt.

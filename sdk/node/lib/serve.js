@@ -13,6 +13,7 @@ const { startSweepers } = require("./outbox/sweeper.js");
 const { decodeEvent, encodeResult, report } = require("./runtime/bodies.cjs");
 const { isTask } = require("./runtime/modules.cjs");
 const {
+  FEATURES,
   HOST,
   Session,
   blockOnOutput,
@@ -71,7 +72,7 @@ function hello({ entries }, concurrency) {
     settings: manifestSettings(settings),
     arguments: { min: Number(needsArgument) },
   }));
-  return JSON.stringify({ functions, concurrency });
+  return JSON.stringify({ functions, concurrency, features: FEATURES });
 }
 
 /** The body of the frame `attach`. */

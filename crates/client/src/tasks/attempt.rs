@@ -50,6 +50,10 @@ pub(super) struct Attempt {
     pub stop: watch::Sender<Option<Stop>>,
     /// Each blocking closure holds a receiver until it returns.
     pub threads: watch::Sender<()>,
+    /// It runs alone, but an earlier task has left a program that shares the process's output.
+    #[cfg(target_os = "linux")]
+    pub has_leftover_programs: bool,
+    at_most_once: bool,
     variables: HashMap<String, String>,
     connection: Arc<Connection>,
     project: OnceLock<Result<Project, Error>>,
@@ -77,6 +81,9 @@ impl Attempt {
             journal: Journal::default(),
             stop: watch::Sender::new(None),
             threads: watch::Sender::new(()),
+            #[cfg(target_os = "linux")]
+            has_leftover_programs: metadata["leftovers"] == "programs",
+            at_most_once: metadata["at_most_once"] == true,
             variables: variables.collect(),
             connection,
             project: OnceLock::new(),
@@ -140,6 +147,10 @@ impl Attempt {
         self.report_dropped(&mut log);
         log.is_closed = true;
         self.connection.outbox.send(kind, &self.id, body.as_bytes());
+        if self.at_most_once {
+            // Another task could crash the process before the session writes the answer.
+            self.connection.outbox.flush();
+        }
     }
 
     fn report_dropped(&self, log: &mut Log) {

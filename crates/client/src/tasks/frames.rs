@@ -3,11 +3,12 @@
 //! Invariants: frames are written whole, in the order in which they were queued; the memory for
 //! one incoming frame and for queued logs is bounded.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::mem;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
 
 use super::lock;
@@ -17,6 +18,8 @@ const LINE_BYTES_MAX: u64 = 1024;
 const PART_BYTES_MAX: u64 = 64 << 20;
 /// Logging cannot wait, so a log is dropped while this much is queued.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
+/// An empty queue shrinks to this.
+const CAPACITY_BYTES: usize = 32 << 10;
 
 /// A frame from the worker.
 pub(super) struct Frame {
@@ -65,7 +68,9 @@ fn closed() -> io::Error {
 /// The frames that wait to be written. Any thread can add one without waiting.
 #[derive(Default)]
 pub(super) struct Outbox {
-    queued: Mutex<Vec<u8>>,
+    queued: Mutex<VecDeque<u8>>,
+    /// `write_to` owns it, so that the connection closes with the session.
+    writer: OnceLock<Weak<OwnedWriteHalf>>,
     has_frames: Notify,
 }
 
@@ -73,8 +78,8 @@ impl Outbox {
     pub fn send(&self, kind: &str, id: &str, body: &[u8]) {
         let line = format!("{kind} {id} {}\n", body.len());
         let mut queued = lock(&self.queued);
-        queued.extend_from_slice(line.as_bytes());
-        queued.extend_from_slice(body);
+        queued.extend(line.as_bytes());
+        queued.extend(body);
         self.has_frames.notify_one();
     }
 
@@ -83,13 +88,34 @@ impl Outbox {
     }
 
     /// Writes frames until the connection fails. Frames that are queued together share one write.
-    pub async fn write_to(&self, writer: &mut (impl AsyncWrite + Unpin)) {
+    pub async fn write_to(&self, writer: OwnedWriteHalf) {
+        let writer = Arc::new(writer);
+        self.writer.get_or_init(|| Arc::downgrade(&writer));
         loop {
-            self.has_frames.notified().await;
-            let frames = mem::take(&mut *lock(&self.queued));
-            if writer.write_all(&frames).await.is_err() {
-                return;
+            match self.write_queued(&writer) {
+                Ok(()) => self.has_frames.notified().await,
+                Err(error)
+                    if error.kind() == ErrorKind::WouldBlock && writer.writable().await.is_ok() => {
+                }
+                Err(_) => return,
             }
         }
+    }
+
+    /// Writes as much as the socket takes now. `write_to` handles the rest, and any failure.
+    pub fn flush(&self) {
+        if let Some(writer) = self.writer.get().and_then(Weak::upgrade) {
+            let _ = self.write_queued(&writer);
+        }
+    }
+
+    fn write_queued(&self, writer: &OwnedWriteHalf) -> io::Result<()> {
+        let mut queued = lock(&self.queued);
+        while !queued.is_empty() {
+            let written = writer.try_write(queued.as_slices().0)?;
+            queued.drain(..written);
+        }
+        queued.shrink_to(CAPACITY_BYTES);
+        Ok(())
     }
 }

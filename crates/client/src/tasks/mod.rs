@@ -24,6 +24,8 @@
 
 mod attempt;
 mod call;
+#[cfg(target_os = "linux")]
+mod capture;
 mod context;
 mod definition;
 mod failure;

@@ -17,6 +17,9 @@ use super::{Context, Failure};
 const RESULT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) async fn run(attempt: &Arc<Attempt>, handler: Option<Handler<()>>, body: Vec<u8>) {
+    // Without a capture, the worker marks the task's prints as output of the process.
+    #[cfg(target_os = "linux")]
+    let capture = attempt.has_leftover_programs.then(|| super::capture::Capture::start(attempt));
     let outcome = match handler {
         Some(handler) => dispatch(attempt, &handler, body).await,
         None => {
@@ -26,6 +29,8 @@ pub(super) async fn run(attempt: &Arc<Attempt>, handler: Option<Handler<()>>, bo
     };
     attempt.request_stop(Stop::Returned);
     attempt.threads.closed().await;
+    #[cfg(target_os = "linux")]
+    drop(capture);
     attempt.answer(match attempt.stop_reason() {
         // The cluster discards this result, and the worker prints it.
         Some(Stop::Suspended(name)) => {

@@ -21,6 +21,8 @@ use super::run::run;
 use super::{BoxFuture, Router};
 
 const PROTOCOL_VERSION: &str = "1";
+/// The optional parts of the protocol that a session supports.
+const FEATURES: [&str; 2] = ["ping", "leftovers"];
 const MANIFEST: &str = "bessemer.app.toml";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long `serve` waits for tasks to stop after the connection has ended.
@@ -74,12 +76,12 @@ impl Serve {
             connection.outbox.send("attach", PROTOCOL_VERSION, attach_body()?.as_bytes());
             address
         };
-        let mut hello = json!({"functions": self.router.descriptions()});
+        let mut hello = json!({"functions": self.router.descriptions(), "features": FEATURES});
         if let Some(count) = self.concurrency {
             hello["concurrency"] = count.into();
         }
         connection.outbox.send("hello", PROTOCOL_VERSION, hello.to_string().as_bytes());
-        let (reader, mut writer) = connect(&address).await?.into_split();
+        let (reader, writer) = connect(&address).await?.into_split();
 
         let mut session = Session {
             router: self.router,
@@ -92,7 +94,7 @@ impl Serve {
                 self.shutdown.await;
                 connection.outbox.send("drain", "-", &[]);
             };
-            tokio::join!(connection.outbox.write_to(&mut writer), drain);
+            tokio::join!(connection.outbox.write_to(writer), drain);
             // The reader reports a failed connection, because it may still get the worker's reason.
             pending().await
         };
@@ -147,6 +149,14 @@ impl Session {
                     if let Some(attempt) = self.attempts.get(&frame.id) {
                         attempt.request_stop(Stop::Aborted);
                     }
+                }
+                "ping" => {
+                    // A task responds, because no event could begin while all threads are blocked.
+                    let connection = self.connection.clone();
+                    tokio::spawn(async move {
+                        tokio::task::yield_now().await;
+                        connection.outbox.send("pong", "-", &[]);
+                    });
                 }
                 "retire" => return Ok(()),
                 "refused" => {

@@ -128,7 +128,7 @@ fn left(dir: &Path) -> io::Result<Option<(Attempts, Option<UnixStream>)>> {
     // One that was ended itself has written nothing.
     match read_exit(dir) {
         // Its guard may still be on its way out.
-        Some(How::Abandoned) if read_shared(dir)?.is_empty() => Ok(None),
+        Some(How::Abandoned | How::Undelivered) if read_shared(dir)?.is_empty() => Ok(None),
         None if guard.is_none() => Ok(None),
         Some(_) | None => Ok(with_attempt(dir, read_spec(dir)?)?.map(|spec| (spec, guard))),
     }

@@ -439,7 +439,7 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
         }
         How::StartFailed(error) => failed(format!("{HANDLER_ERROR}{error} (at startup)")),
         How::Failed(why) => failed(why),
-        How::Abandoned => return None,
+        How::Abandoned | How::Undelivered => return None,
     };
     Some(Finish { end, why })
 }

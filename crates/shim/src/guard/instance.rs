@@ -92,6 +92,9 @@ impl Guard {
             Step::End(how) => return self.asked().or(Some(how)),
             _ if self.is_orphaned => {}
             Step::Ready(announcement) => {
+                if let Some((instance, init)) = self.instance.as_mut().zip(self.init.pid()) {
+                    instance.watch_programs(init);
+                }
                 if let Some(announcement) = announcement {
                     // If init is gone, that ends the instance.
                     let _ = announcement.process.map(|id| self.init.order(&Order::Serves(id)));

@@ -9,22 +9,15 @@ use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
 
+use super::mixer::{Mixer, Source};
 use crate::mask::{Masker, Search};
 use crate::protocol::Said;
 use crate::warm::protocol::{Body, Progress};
 use crate::{disk, files};
 
 const MEMORY_BYTES_MAX: usize = 16 << 10;
-/// Of the instance's output, in each log but the oldest open one, which gets all.
+/// Of the instance's output, in each log but the oldest open one, which only `Mixer` limits.
 const COPIED_BYTES_MAX: usize = 8 << 10;
-const MARK: &[u8] = b"[instance] ";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Task,
-    Instance,
-    Guard,
-}
 
 #[derive(Default)]
 struct Log {
@@ -38,8 +31,7 @@ struct Log {
     /// The bytes of `memory` that the runner has.
     reported: usize,
     file: Option<PathBuf>,
-    /// Who wrote the last line, if that is incomplete.
-    line: Option<Source>,
+    mixer: Mixer,
     copied: usize,
     /// It is listed in `Store::changed`.
     has_changed: bool,
@@ -115,6 +107,8 @@ impl Logs {
         if let Some((id, mut log)) = self.open.remove_entry(id) {
             let held = log.search.finish(masker);
             self.store.write(&id, &mut log, Source::Task, &held);
+            let rest = log.mixer.finish();
+            self.store.append(&id, &mut log, rest);
             self.closed.insert(id, log);
         }
     }
@@ -147,19 +141,14 @@ impl Logs {
 }
 
 impl Store {
-    /// Two sources never share a line.
     fn write(&mut self, id: &str, log: &mut Log, source: Source, bytes: &[u8]) {
-        if bytes.is_empty() {
+        let text = log.mixer.add(source, bytes);
+        self.append(id, log, text);
+    }
+
+    fn append(&mut self, id: &str, log: &mut Log, mut text: Vec<u8>) {
+        if text.is_empty() {
             return;
-        }
-        let mut text = Vec::with_capacity(bytes.len());
-        text.extend(log.line.take_if(|writer| *writer != source).map(|_| b'\n'));
-        for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-            if source == Source::Instance && log.line.is_none() {
-                text.extend_from_slice(MARK);
-            }
-            text.extend_from_slice(line);
-            log.line = (!line.ends_with(b"\n")).then_some(source);
         }
         if log.file.is_some() || log.memory.len() + text.len() > MEMORY_BYTES_MAX {
             return self.append_to_file(id, log, &text);

@@ -6,6 +6,7 @@
 use std::time::Instant;
 
 use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
+use serde::Deserialize;
 
 use super::http::{Call, Request};
 use super::protocol::{Announcement, Body};
@@ -16,6 +17,12 @@ use crate::protocol::How;
 
 /// The soft limit on open files of a worker's process that tasks share.
 const SHARED_FILES: u64 = 65_536;
+
+/// The field of `hello` that lists the optional parts of the protocol that the process supports.
+#[derive(Default, Deserialize)]
+struct Supported {
+    features: Vec<String>,
+}
 
 impl Instance {
     pub(super) fn open_stream(&mut self, exchange: Exchange) -> Step {
@@ -42,6 +49,8 @@ impl Instance {
                 self.stream = None;
             }
             _ if !self.is_ready => return self.reject("its first frame is not hello"),
+            Call::Log { id } if self.is_separated(&id) => self.output.push_own(&id, &frame.body),
+            Call::Pong => self.shared.note_pong(),
             Call::Log { id } => self.output.push_for(&id, &frame.body),
             Call::Response { id } | Call::Error { id } => {
                 self.answer(id, &mut frame);
@@ -63,6 +72,13 @@ impl Instance {
         Step::Continue
     }
 
+    /// Whether this attempt runs alone, and has `Leftovers`.
+    fn is_separated(&self, id: &str) -> bool {
+        self.leftovers.is_some()
+            && (self.shared.is_running(id)
+                || self.assigned.as_ref().is_some_and(|(assigned, _)| assigned.id() == id))
+    }
+
     fn greet(&mut self, version: &str, hello: Vec<u8>) -> Step {
         if version != VERSION {
             return self.reject(&format!(
@@ -72,6 +88,13 @@ impl Instance {
             ));
         }
         let step = self.next();
+        let Supported { features } = serde_json::from_slice(&hello).unwrap_or_default();
+        if features.iter().any(|feature| feature == "ping") {
+            self.shared.allow_pings();
+        }
+        if features.iter().any(|feature| feature == "leftovers") {
+            self.output.allow_separation();
+        }
         if !self.settings.is_command {
             return step;
         }

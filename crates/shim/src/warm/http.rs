@@ -36,6 +36,8 @@ pub enum Call {
     /// Only as a frame.
     Drain,
     /// Only as a frame.
+    Pong,
+    /// Only as a frame.
     Log {
         id: String,
     },

@@ -8,7 +8,9 @@
 mod error;
 mod frames;
 pub mod http;
+pub(crate) mod leftovers;
 mod memory;
+mod pacing;
 pub(crate) mod peer;
 pub(crate) mod protocol;
 pub(crate) mod retry;
@@ -22,11 +24,13 @@ use std::io;
 use std::net::TcpListener;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustix::process::Pid;
 use serde_json::json;
 
 use crate::output::Output;
 use crate::protocol::{How, Spec};
 use http::{Call, Request, Response};
+use leftovers::{Leftovers, Programs};
 use memory::Memory;
 use peer::{Peer, Peers};
 use protocol::{Announcement, Answer, Assigned, Body, Invocation, Warm};
@@ -95,6 +99,10 @@ pub(crate) struct Instance {
     is_draining: bool,
     start_error: Option<String>,
     notes: usize,
+    /// Set once it is ready.
+    programs: Option<Programs>,
+    /// Of its newest attempt.
+    leftovers: Option<Leftovers>,
 }
 
 impl Instance {
@@ -127,6 +135,8 @@ impl Instance {
             is_draining: false,
             start_error: None,
             notes: 0,
+            programs: None,
+            leftovers: None,
         })
     }
 
@@ -149,15 +159,24 @@ impl Instance {
         }
     }
 
+    /// Processes that appear below `init` from now on were started by attempts.
+    pub fn watch_programs(&mut self, init: Pid) {
+        self.programs = self.output.pipe_id().map(|pipe| Programs::new(init, pipe));
+    }
+
     pub fn invoke(&mut self, mut invocation: Box<Invocation>) {
+        let has_programs = invocation.concurrency <= 1
+            && self.stream.is_some()
+            && self.programs.as_mut().is_some_and(Programs::are_running);
         if invocation.concurrency > 1 || self.settings.is_command {
             assert!(matches!(self.phase, Phase::Idle(_)), "no attempt joins one that runs alone");
             (self.phase, self.assigned, self.notes) = (Phase::Idle(None), None, 0);
+            self.leftovers = self.output.open(&mut invocation, has_programs);
             return self.shared.enqueue(*invocation);
         }
         assert!(self.is_idle(), "an attempt that runs alone gets an idle instance");
         self.disconnect_grace_ms = invocation.disconnect_grace_ms;
-        self.output.resume(&mut invocation);
+        self.leftovers = self.output.resume(&mut invocation, has_programs);
         self.await_request();
         (self.assigned, self.notes) = (Some((invocation.assigned.clone(), SystemTime::now())), 0);
         self.phase = Phase::Queued(invocation);
@@ -188,7 +207,7 @@ impl Instance {
         }
         while self.shared.has_queued()
             && self.has_receiver()
-            && let Some(invocation) = self.shared.start_next()
+            && let Some(invocation) = self.shared.start_next(self.stream.as_mut())
         {
             self.send(invocation);
         }
@@ -210,7 +229,7 @@ impl Instance {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let deadline_ms = now.as_millis() as u64 + invocation.assigned.timeout_ms;
         if let Some(stream) = &mut self.stream {
-            stream.send_event(invocation, deadline_ms);
+            stream.send_event(invocation, deadline_ms, self.leftovers);
         } else if let Some(polling) = self.polling.pop_front() {
             polling.respond(event(invocation, deadline_ms));
         }
@@ -232,6 +251,7 @@ impl Instance {
             Call::Hello { .. }
             | Call::Malformed { .. }
             | Call::Drain
+            | Call::Pong
             | Call::Log { .. }
             | Call::Unknown => {
                 let why = "Only the Runtime API of 2018-06-01 is served, without extensions";
@@ -397,7 +417,7 @@ impl Instance {
             (Phase::Answered(answer), _) => How::Answered(answer),
             (Phase::Running, how) => how,
             // An earlier attempt has broken it, so this one can run on another instance.
-            _ if self.is_ready => How::Abandoned,
+            _ if self.is_ready => How::Undelivered,
             (_, how) => self.start_error.take().map_or(how, How::StartFailed),
         }
     }

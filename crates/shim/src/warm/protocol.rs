@@ -71,6 +71,8 @@ pub struct Invocation {
     pub secrets: Vec<String>,
     /// Above 1, the attempt is shared: others may run beside it, all with the same `secrets`.
     pub concurrency: u32,
+    /// Its task fails if the instance ends between its event and its answer.
+    pub at_most_once: bool,
 }
 
 /// What a guard reports about a shared attempt.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::Step;
+use super::pacing::{Pacer, Turn};
 use super::protocol::{Assigned, Invocation, Progress, Record};
 use super::stream::Stream;
 use crate::output::Output;
@@ -26,6 +27,8 @@ struct Running {
     is_stuck: bool,
     /// It has the process to itself, so a crash is its own failure.
     is_alone: bool,
+    /// The value of `Shared::delivered` after its delivery.
+    number: u64,
     disconnect_grace_ms: u64,
 }
 
@@ -37,7 +40,10 @@ pub(crate) struct Shared {
     /// By request id, as is `ended`.
     running: BTreeMap<String, Running>,
     ended: BTreeMap<String, (Assigned, Progress)>,
-    /// No deadline of `running` is earlier.
+    pacer: Pacer,
+    /// How many attempts have left `queued` to run.
+    delivered: u64,
+    /// No deadline of `running` or of `pacer` is earlier.
     pub due: Option<Instant>,
     reports: Vec<Said>,
     /// The runner will send no further attempt.
@@ -47,7 +53,18 @@ pub(crate) struct Shared {
 impl Shared {
     pub fn new(output: Output, grace: Duration) -> Shared {
         let (queued, running, ended, reports) = Default::default();
-        Shared { output, grace, queued, running, ended, due: None, reports, is_sealed: false }
+        Shared {
+            output,
+            grace,
+            queued,
+            running,
+            ended,
+            pacer: Pacer::new(),
+            delivered: 0,
+            due: None,
+            reports,
+            is_sealed: false,
+        }
     }
 
     pub fn has_queued(&self) -> bool {
@@ -68,14 +85,37 @@ impl Shared {
         running.chain(self.queued.iter().map(|queued| queued.disconnect_grace_ms)).max()
     }
 
-    pub fn enqueue(&mut self, mut invocation: Invocation) {
-        self.output.open(&mut invocation);
+    pub fn allow_pings(&mut self) {
+        self.pacer.answers_pings = true;
+    }
+
+    pub fn note_pong(&mut self) {
+        self.pacer.note_pong();
+    }
+
+    /// Its log must be open.
+    pub fn enqueue(&mut self, invocation: Invocation) {
+        if self.queued.is_empty() {
+            self.pacer.restart();
+        }
         self.queued.push_back(invocation);
     }
 
-    /// Starts the timeout of the oldest queued attempt. The caller delivers it.
-    pub fn start_next(&mut self) -> Option<Invocation> {
-        let (invocation, since) = (self.queued.pop_front()?, Instant::now());
+    /// Starts the timeout of the oldest queued attempt, if it is its turn. The caller delivers it.
+    pub fn start_next(&mut self, stream: Option<&mut Stream>) -> Option<Invocation> {
+        let (next, since) = (self.queued.front()?, Instant::now());
+        match self.pacer.turn(since, next.at_most_once, !self.running.is_empty()) {
+            Turn::Deliver => self.delivered += 1,
+            Turn::Ping => {
+                stream?.ping(next);
+                return None;
+            }
+            Turn::Wait(until) => {
+                self.due = self.due.into_iter().chain(until).min();
+                return None;
+            }
+        }
+        let invocation = self.queued.pop_front()?;
         let assigned = invocation.assigned.clone();
         let deadline = since + Duration::from_millis(assigned.timeout_ms);
         self.due = Some(self.due.map_or(deadline, |due| due.min(deadline)));
@@ -87,6 +127,7 @@ impl Shared {
             interrupt: None,
             is_stuck: false,
             is_alone: invocation.concurrency <= 1,
+            number: self.delivered,
             disconnect_grace_ms,
         };
         self.running.insert(running.assigned.id(), running);
@@ -96,6 +137,9 @@ impl Shared {
     /// Ends an attempt that is queued or has stopped running. An interrupt overrides `how`.
     pub fn finish(&mut self, id: &str, how: How) {
         let (assigned, how, run) = if let Some(running) = self.running.remove(id) {
+            if running.number == self.delivered {
+                self.pacer.note_end();
+            }
             (running.assigned, running.interrupt.unwrap_or(how), running.since.elapsed())
         } else {
             let index = self.queued.iter().position(|queued| queued.assigned.id() == id);
@@ -169,17 +213,19 @@ impl Shared {
     }
 
     /// Ends the remaining attempts after all processes are gone, which `cause` explains. They are
-    /// lost, unless the instance has a `start_failure`, or has crashed during a lone attempt.
+    /// lost or undelivered, unless the instance has a `start_failure`, or has crashed during a lone
+    /// attempt.
     pub fn conclude(&mut self, cause: &How, start_failure: Option<&How>) {
         let note = format!("The instance ended ({}).", explain(cause));
         let has_crashed = matches!(cause, How::Exited(_) | How::Signaled(_));
         for id in self.unfinished().map(Assigned::id).collect::<Vec<_>>() {
             let is_alone = self.running.get(&id).is_some_and(|running| running.is_alone);
             let failure = start_failure.or((is_alone && has_crashed).then_some(cause));
+            let loss = if self.is_running(&id) { How::Abandoned } else { How::Undelivered };
             if failure.is_none() {
                 self.output.note_for(&id, &note);
             }
-            self.finish(&id, failure.cloned().unwrap_or(How::Abandoned));
+            self.finish(&id, failure.cloned().unwrap_or(loss));
         }
     }
 

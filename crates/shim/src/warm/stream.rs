@@ -12,6 +12,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::http::{Call, Request};
+use super::leftovers::Leftovers;
 use super::protocol::{Body, Invocation};
 use crate::wire::Wire;
 
@@ -37,6 +38,10 @@ struct Metadata<'a> {
     concurrency: u32,
     exported: &'a [String],
     variables: &'a BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    at_most_once: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leftovers: Option<Leftovers>,
 }
 
 impl Stream {
@@ -50,18 +55,19 @@ impl Stream {
         self.decoder.decode(&mut self.wire.input)
     }
 
-    pub fn send_event(&mut self, invocation: Invocation, deadline_ms: u64) {
-        let metadata = Metadata {
-            function: invocation.context.get("AWS_LAMBDA_FUNCTION_NAME").map_or("", String::as_str),
-            deadline_ms,
-            arn: &invocation.function_arn,
-            is_json: matches!(invocation.event, Body::Text(_)),
-            concurrency: invocation.concurrency.max(1),
-            exported: &invocation.exported,
-            variables: &invocation.context,
-        };
-        let metadata = serde_json::to_vec(&metadata).expect("all keys are strings");
+    pub fn send_event(
+        &mut self,
+        invocation: Invocation,
+        deadline_ms: u64,
+        leftovers: Option<Leftovers>,
+    ) {
+        let metadata = metadata(&invocation, deadline_ms, leftovers);
         self.send("event", &invocation.assigned.id(), [&metadata, &invocation.event.into_bytes()]);
+    }
+
+    /// Asks for a `pong` once the process could begin this attempt.
+    pub fn ping(&mut self, invocation: &Invocation) {
+        self.send("ping", "-", [&metadata(invocation, 0, None), &[]]);
     }
 
     /// Sends a frame without content.
@@ -84,6 +90,21 @@ impl Stream {
         output.extend_from_slice(metadata);
         output.extend_from_slice(body);
     }
+}
+
+fn metadata(invocation: &Invocation, deadline_ms: u64, leftovers: Option<Leftovers>) -> Vec<u8> {
+    let metadata = Metadata {
+        function: invocation.context.get("AWS_LAMBDA_FUNCTION_NAME").map_or("", String::as_str),
+        deadline_ms,
+        arn: &invocation.function_arn,
+        is_json: matches!(invocation.event, Body::Text(_)),
+        concurrency: invocation.concurrency.max(1),
+        exported: &invocation.exported,
+        variables: &invocation.context,
+        at_most_once: invocation.at_most_once,
+        leftovers,
+    };
+    serde_json::to_vec(&metadata).expect("all keys are strings")
 }
 
 pub(crate) struct Decoder {
@@ -144,6 +165,7 @@ fn parse(line: &[u8]) -> Result<(Call, u64), &'static str> {
         "log" => (Call::Log { id }, BODY_BYTES_MAX),
         "hello" => (Call::Hello { version: id }, BODY_BYTES_MAX),
         "drain" => (Call::Drain, BODY_BYTES_MAX),
+        "pong" => (Call::Pong, BODY_BYTES_MAX),
         _ => return Err("has an unknown kind"),
     };
     if bytes > bytes_max { Err("announces more than 1 MiB") } else { Ok((call, bytes)) }

@@ -14,6 +14,8 @@ const { Stream } = require("./stream.cjs");
  * @property {number} concurrency
  * @property {Record<string, string>} variables
  * @property {string[]} [exported]
+ * @property {boolean} [at_most_once]
+ * @property {string} [leftovers] Is set if earlier tasks have left other writers of output behind.
  */
 /**
  * @typedef {object} Task
@@ -38,6 +40,8 @@ const { Stream } = require("./stream.cjs");
  */
 
 const HOST = Symbol.for("bessemer.host");
+/** The optional parts of the protocol that a session supports, for its `hello`. */
+const FEATURES = ["ping", "leftovers"];
 const LOG_FRAME_BYTES_MAX = 1 << 20;
 /** Beyond this backlog, output goes to the process's own streams, which block. */
 const UNSENT_BYTES_MAX = 16 << 20;
@@ -81,7 +85,9 @@ class Session {
   /** The task that started a timer or a promise. @type {AsyncLocalStorage<Task | undefined>} */
   owner = new AsyncLocalStorage();
   /** Whether output is sent in `log` frames. That starts with the first task that needs it. */
-  isAttributing = false;
+  #isAttributing = false;
+  /** Whether tasks have shared the process. */
+  hasShared = false;
   #isAttached;
   /** @type {(() => void)[]} */
   #restoreOutput = [];
@@ -96,6 +102,8 @@ class Session {
     /** @type {import("./stream.cjs").OnFrame} */
     const onFrame = (kind, id, meta, body) => {
       if (kind === "event") this.#start(id, meta, body, listener);
+      // The tasks that have already arrived run first, until they end or wait.
+      else if (kind === "ping") setImmediate(() => this.stream.send("pong", "-", ""));
       else if (kind === "note") writeSync(2, `${String(body).trimEnd()}\n`);
       else if (kind === "retire" || kind === "refused") {
         this.stream.close();
@@ -113,7 +121,8 @@ class Session {
   answer(task, kind, body) {
     this.running.delete(task.id);
     const isShort = typeof body === "string" && body.length <= HELD_LENGTH_MAX;
-    if (isShort && this.running.size > 0) this.stream.sendSoon(kind, task.id, body);
+    const mayHold = isShort && this.running.size > 0 && !task.meta.at_most_once;
+    if (mayHold) this.stream.sendSoon(kind, task.id, body);
     else this.stream.send(kind, task.id, body);
   }
 
@@ -141,23 +150,29 @@ class Session {
     } catch {
       return this.stream.reject();
     }
-    if (!this.isAttributing && (task.isShared || this.#isAttached)) this.#attributeOutput();
+    if (task.isShared) this.hasShared = true;
+    if (!this.#isAttributing && this.#needsFrames(task)) this.#attributeOutput();
     this.running.set(id, task);
     this.owner.run(task, () => listener.onEvent(task, body));
+  }
+
+  /** @param {Task} task */
+  #needsFrames(task) {
+    return task.isShared || this.#isAttached || Boolean(task.meta.leftovers);
   }
 
   /** The task whose log gets the current write in a frame, if any. */
   #writer() {
     const task = this.owner.getStore();
     if (task && this.running.has(task.id)) {
-      return task.isShared || this.#isAttached ? task : undefined;
+      return this.#needsFrames(task) ? task : undefined;
     }
     // A task that runs alone gets all output, as it would through a worker's pipe.
     return this.#isAttached ? [...this.running.values()].find((one) => !one.isShared) : undefined;
   }
 
   #attributeOutput() {
-    this.isAttributing = true;
+    this.#isAttributing = true;
     for (const output of [process.stdout, process.stderr]) {
       // This method is below `write`, which a logger may have bound or wrapped at import.
       const plain = output._write;
@@ -182,4 +197,12 @@ class Session {
   }
 }
 
-module.exports = { HOST, INTERRUPTS, Session, blockOnOutput, interruptOf, steerLoggers };
+module.exports = {
+  FEATURES,
+  HOST,
+  INTERRUPTS,
+  Session,
+  blockOnOutput,
+  interruptOf,
+  steerLoggers,
+};

@@ -71,6 +71,7 @@ pub(super) fn invocation(attempt: u32, job: &mut Job) -> Box<Invocation> {
         token,
         secrets: Vec::new(),
         concurrency: 1,
+        at_most_once: job.at_most_once,
     })
 }
 

@@ -12,6 +12,7 @@ const {
   withoutExtension,
 } = require("./.bessemer-loader/modules.cjs");
 const {
+  FEATURES,
   HOST,
   INTERRUPTS,
   Session,
@@ -315,7 +316,7 @@ function crash(error) {
 function exitIfDrained() {
   if ([...running.values()].some((task) => !task.uncaught)) return;
   // A concurrent task may be on its way, so the guard ends the process.
-  if (running.size === 0 && session.isAttributing) return;
+  if (running.size === 0 && session.hasShared) return;
   isCrashing = true;
   for (const { id, uncaught } of running.values()) stream.send("error", id, String(uncaught));
   if (socket.writableLength === 0) process.exit(1);
@@ -351,7 +352,7 @@ async function main() {
   if (isCrashing) return;
   isServing = true;
   connect();
-  stream.send("hello", VERSION, "{}");
+  stream.send("hello", VERSION, JSON.stringify({ features: FEATURES }));
 }
 
 process.on("uncaughtException", crash);

@@ -12,7 +12,10 @@ if TYPE_CHECKING:
     Frame = tuple[str, str, bytes, bytes]
 
 VERSION = "1"
+# The optional parts of the protocol that a session supports, for its `hello`.
+FEATURES = ["ping", "leftovers"]
 HEAD_BYTES_MAX = 1024
+LOG_FRAME_BYTES_MAX = 1 << 20
 
 
 class Disconnected(Exception):
@@ -54,6 +57,10 @@ class Connection:
 
     def send(self, kind: str, request_id: str, body: bytes = b"") -> None:
         self.write(encode_frame(kind, request_id, body))
+
+    def send_log(self, request_id: str, data: bytes) -> None:
+        for start in range(0, len(data), LOG_FRAME_BYTES_MAX):
+            self.send("log", request_id, data[start : start + LOG_FRAME_BYTES_MAX])
 
     def write(self, frames: bytes) -> None:
         with self.lock:

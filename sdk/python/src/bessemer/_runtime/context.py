@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 # The loader leaves this unset for a task that is alone, because only signals stop such a task.
 CURRENT: ContextVar[Task | None] = ContextVar("task", default=None)
+# Takes the output of a task that is alone, if earlier tasks have left other writers behind.
+OWN_LOG: ContextVar[Callable[[bytes], bool] | None] = ContextVar("own_log", default=None)
 
 
 class Context:

@@ -122,7 +122,7 @@ def main(is_forked: bool = False) -> None:
             connection.receive()
         sys.exit(1)
     # The other side already knows the functions, from the package or from `bessemer.describe`.
-    session.greet(b"{}")
+    session.greet({})
     try:
         session.run()
     except Disconnected as error:

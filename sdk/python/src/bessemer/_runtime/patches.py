@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from .context import CURRENT
+from .context import CURRENT, OWN_LOG
 from .stacks import is_interruptible
 from .threads import native_ident, plain_sleep
 
@@ -67,20 +67,25 @@ def make_sleep_interruptible(undo: contextlib.ExitStack) -> None:
 def attribute_output(undo: contextlib.ExitStack, is_attached: bool) -> None:
     """Changes the streams in place, because log handlers already refer to them.
 
-    A worker reads the output of the processes that it started, and so of a task that is alone. The
-    output of an attached process goes to the developer's terminal.
+    A worker reads the output of the processes that it started, and so of a task that is alone,
+    unless that has an `OWN_LOG`. The output of an attached process goes to the developer's terminal.
     """
 
     def write(plain: Callable[[bytes], int], data: bytes) -> int:
-        task = CURRENT.get()
-        if task is None:
+        task, own_log = CURRENT.get(), OWN_LOG.get()
+        if task is None and own_log is None:
             return plain(data)
         data = memoryview(data).tobytes()
-        count = plain(data) if is_attached or task.is_alone else len(data)
-        if is_attached or not task.is_alone:
+        count = len(data)
+        if task and is_attached:
+            count = plain(data)
             task.log(data[:count])
+        elif task and not task.is_alone:
+            task.log(data)
+        elif not (own_log and own_log(data)):
+            count = plain(data)
         # The watchdog finds a task that prints in a loop nowhere else.
-        if task.alarm and (task.interruption or is_interruptible(sys._getframe(1))):
+        if task and task.alarm and (task.interruption or is_interruptible(sys._getframe(1))):
             task.raise_alarm()
         return count
 

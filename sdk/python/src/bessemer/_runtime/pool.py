@@ -103,6 +103,16 @@ class Pool:
         finally:
             CURRENT.reset(previous)
 
+    def answer_ping(self, meta: dict[str, Any]) -> None:
+        """Responds from the event loop for an async function, because a task may block the loop."""
+        _, loop, is_async = self.loaded.get(self.functions.name_of(meta), (None, None, False))
+        with contextlib.suppress(RuntimeError):  # The application has closed its loop.
+            if is_async and loop.is_running():
+                # The second round lets the tasks that are already scheduled begin first.
+                loop.call_soon_threadsafe(loop.call_soon, self.connection.send, "pong", "-")
+                return
+        self.connection.send("pong", "-")
+
     def add_thread(self, task: Task) -> None:
         try:
             start_thread(self.work, str(self.threads + 1), task.meta["concurrency"])

@@ -20,7 +20,6 @@ from .threads import MAIN_WAIT_SECONDS_MAX, is_main_thread, native_ident, plain_
 if TYPE_CHECKING:
     from .pool import Pool
 
-LOG_FRAME_BYTES_MAX = 1 << 20
 OFFSHOOTS_PRUNED_EVERY = 1024
 # Only a task this short may share a write with later ones. A longer one would gain nothing, and
 # would be repeated if one of them crashed the process before that write.
@@ -86,7 +85,8 @@ class Task:
                 os._exit(error.code if isinstance(error.code, int) else bool(error.code))
             outcome = "error", report(error)
         is_short = plain_clock() - started < SHORT_SECONDS_MAX
-        self.pool.finish(self, outcome, is_short and outcome[0] == "response")
+        may_hold = is_short and outcome[0] == "response" and "at_most_once" not in self.meta
+        self.pool.finish(self, outcome, may_hold)
 
     async def run_async(self) -> None:
         self.future = sys.modules["asyncio"].current_task()
@@ -141,8 +141,7 @@ class Task:
         return sys.modules["asyncio"].run_coroutine_threadsafe(work, loop).result()
 
     def log(self, data: bytes) -> None:
-        for start in range(0, len(data), LOG_FRAME_BYTES_MAX):
-            self.pool.connection.send("log", self.id, data[start : start + LOG_FRAME_BYTES_MAX])
+        self.pool.connection.send_log(self.id, data)
 
     def adopt(self, is_running: Callable[[], bool]) -> None:
         with self.lock:

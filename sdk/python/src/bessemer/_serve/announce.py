@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Iterable, Iterator
 from types import ModuleType
@@ -38,13 +37,13 @@ class Announced(Functions):
                 f"or modules that define such functions{others and f', such as {others}'}."
             )
 
-    def hello(self) -> bytes:
+    def hello(self) -> dict[str, Any]:
         fields: dict[str, Any] = {"functions": list(map(announcement, self.by_name.values()))}
         if self.concurrency:
             fields["concurrency"] = self.concurrency
         if EXTRA_POOLS:
             fields["pools"] = sorted(EXTRA_POOLS)
-        return json.dumps(fields).encode()
+        return fields
 
     def name_of(self, meta: dict[str, Any]) -> str:
         name: str = meta["function"]
