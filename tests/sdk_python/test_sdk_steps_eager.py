@@ -248,3 +248,62 @@ def test_a_sleep_takes_a_time():
     assert sent == [pytest.approx(7_200_000, abs=600_000), 0]
     with pytest.raises(bessemer.StepError, match="time zone"):
         run(lambda: bessemer.sleep("pause", datetime.now()))
+
+
+@bessemer.task
+def keyed(value=None):
+    return [value, bessemer.current().key]
+
+
+def replayed(first, second):
+    """Waits for the first calls, fails, and waits for the second ones in its retry."""
+
+    def job():
+        is_retry = bessemer.current().retry
+        results = bessemer.wait_tasks("each", second if is_retry else first)
+        assert is_retry
+        return results
+
+    return [value for value, _ in run(job)]
+
+
+@pytest.mark.parametrize(
+    ("second", "change"),
+    [
+        ([keyed.call(0), keyed.call(1), keyed.call(2)], "'each' had 2 calls, and now has 3"),
+        ([], "'each' had 2 calls, and now has 0"),
+        ([keyed.call(1), keyed.call(3)], "'each' have changed: call 2 of 2, keyed, has other arg"),
+        ([keyed.call(1), keyed.call(1)], "call 2 of 2, keyed, has other arguments"),
+        ([keyed.options(key="k").call(1), keyed.call(2)], "call 1 of 2, keyed, has other"),
+        ([reciprocal.call(1), keyed.call(2)], "call 1 of 2, reciprocal, is to another function"),
+    ],
+)
+def test_a_wait_refuses_other_calls(second, change):
+    with pytest.raises(bessemer.StepError, match=f"{change}.*inputs in a step.*member"):
+        replayed([keyed.call(1), keyed.call(2)], second)
+
+
+def test_a_wait_recognizes_its_calls_in_spite_of_what_may_vary():
+    assert replayed([keyed.call(1), keyed.call(2)], [keyed.call(2), keyed.call(1)]) == [2, 1]
+    assert replayed([keyed.call({"a": 1, "b": 2})], [keyed.call({"b": 2, "a": 1})])
+    varied = keyed.options(delay=5, label="new", traceparent=f"00-{'1' * 32}-{'2' * 16}-01")
+    assert replayed([keyed.call(1)], [varied.call(1)]) == [1]
+    named = keyed.options(member="invoice")
+    assert replayed([named.call("at noon")], [named.call("at one")]) == ["at noon"]
+
+
+def test_children_inherit_the_key():
+    @bessemer.task
+    def parent():
+        return [
+            *bessemer.wait_tasks("each", [keyed.call()]),
+            keyed.invoke(),
+            keyed.options(key="globex").invoke(),
+            bessemer.group([keyed.call()]).then(keyed).submit().result(),
+        ]
+
+    with testing.eager(propagate=True):
+        keys = [key for _, key in parent.options(key="acme").invoke()]
+        assert keys == ["acme", "acme", "globex", "acme"]
+        assert keyed.invoke() == [None, None]
+        assert bessemer.delete_tasks(key="acme").deleted == 5

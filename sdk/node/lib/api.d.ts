@@ -13,7 +13,10 @@ export interface RequestOptions {
 }
 
 export interface SubmitOptions extends RequestOptions {
-  /** What `keyConcurrency` and `keyRate` count by, such as a tenant. */
+  /**
+   * What `keyConcurrency` and `keyRate` count by, such as a tenant. Inside a task, the default is
+   * that task's key, but without those limits.
+   */
   key?: string;
   delayMs?: number;
   /** Cancels the task if it has not started this long after the submit. */
@@ -28,7 +31,10 @@ export interface SubmitOptions extends RequestOptions {
   reference?: string;
   /** If a retained task has this value, a submit returns that task, even if it has ended. */
   once?: string;
-  /** If the function is not registered yet, the task waits up to 7 days for it. */
+  /**
+   * For `remote(name)`: if it is not registered yet, the task waits up to 7 days for it, as that of
+   * an imported function does.
+   */
   acceptUnknown?: boolean;
   priority?: Priority;
   pool?: string;
@@ -501,6 +507,8 @@ export interface Attempt {
   readonly signal: AbortSignal;
   /** The group's name, in a member or a callback. */
   readonly group: string | undefined;
+  /** The key that the task was given, or has inherited from the task that started it. */
+  readonly key?: string | undefined;
   /** The reference that the task was submitted with. */
   readonly reference?: string | undefined;
   /** Clamps to 0 to 100 percent, and only logs a failure. Outside a cluster it does nothing. */

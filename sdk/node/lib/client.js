@@ -18,6 +18,7 @@ const { exchange } = require("./http.js");
 const { decode } = require("./json.js");
 const { attemptTrace } = require("./metadata.js");
 const { FLAG, NAME, NAMES, between, check } = require("./options.js");
+const { imported, tasksOf, waitingForms } = require("./unregistered.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Config } from "./config.js" */
@@ -119,11 +120,11 @@ function classify(outcome) {
 }
 
 /**
- * The tasks that a request submits, or adds to a group.
- * @type {(request: Request<unknown>) => Record<string, unknown>[]}
+ * Whether a submit's function is not registered, or was not at an earlier submit of its key.
+ * @param {unknown} error
  */
-const tasksOf = ({ path, body }) =>
-  (/^\/task(s|-groups)/.test(path) && body && Reflect.get(body, "tasks")) || [];
+const mayWait = (error) =>
+  isRejected(error, "CodeMissing") || isRejected(error, "RetryKeyMismatch");
 
 /**
  * Whether the cluster recognizes a repetition also after the idempotency key has expired.
@@ -176,21 +177,38 @@ class Client {
   /**
    * @template T
    * @param {Request<T>} request
-   * @param {SendOptions} options
+   * @param {SendOptions} given
    * @returns {Promise<T>}
    */
-  async send(request, options = {}) {
-    const acceptsUnknown = this.#options.acceptUnknown ?? acceptsUnknownByDefault();
+  async send(request, given = {}) {
+    const options = { ...given, idempotencyKey: given.idempotencyKey ?? generateKey() };
+    const accepts = Client.waitsFor(this);
     try {
       return await this.#retry(request, options);
-    } catch (missing) {
-      const tasks = tasksOf(request).map((task) => ({ ...task, accept_unknown: true }));
-      if (!(isRejected(missing, "CodeMissing") && acceptsUnknown && tasks.length > 0))
-        throw missing;
-      // The field is part of what an idempotency key identifies. Only this second request has it,
-      // so that clients with and without the setting can repeat each other's submits.
-      return this.#retry({ ...request, body: { ...request.body, tasks } }, options);
+    } catch (first) {
+      let refusal = first;
+      // `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
+      // refusal, so that a repeat finds the first submit whether or not that had to wait.
+      for (const waiting of mayWait(first) ? waitingForms(request, accepts) : []) {
+        try {
+          return await this.#retry(waiting, options);
+        } catch (error) {
+          if (mayWait(error)) refusal = error;
+          // A node of 0.5.0 lacks some of the fields.
+          else if (!isRejected(error, "RequestMalformed")) throw error;
+        }
+      }
+      throw refusal;
     }
+  }
+
+  /**
+   * Selects the functions whose tasks wait for their registration.
+   * @param {api.Client} client @returns {(name: string) => boolean}
+   */
+  static waitsFor(client) {
+    const { acceptUnknown = acceptsUnknownByDefault() } = /** @type {Client} */ (client).#options;
+    return (name) => acceptUnknown || imported.has(name);
   }
 
   /** @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>} */
@@ -207,7 +225,7 @@ class Client {
     this.#config ??= loadConfig(this.#options);
     const config = this.#config;
     const { urls, ca } = config;
-    const key = request.method === "GET" ? undefined : (options.idempotencyKey ?? generateKey());
+    const key = request.method === "GET" ? undefined : options.idempotencyKey;
     const outgoing = this.#encode(request, config, key, options.token);
     Object.assign(outgoing.headers, options.trace ?? attemptTrace());
     let deadline = performance.now() + timeoutMs + waitMs;

@@ -144,4 +144,4 @@ function group(given, options = {}) {
   return build(calls, { ...options, client });
 }
 
-module.exports = { create, group, plans, requestsOf };
+module.exports = { contentName, create, group, plans, requestsOf };

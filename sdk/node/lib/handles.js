@@ -162,19 +162,30 @@ async function memberResult(wait, { task, state, message, ...member }) {
   });
 }
 
-/** @param {string} name @returns {Promise<any>} */
-async function memberResults(name, wait = new Wait(`group ${name}`)) {
-  const results = [];
+/** @param {string} name @param {Wait} wait */
+async function readMembers(name, wait) {
+  const members = [];
   /** @type {api.schemas.ListTaskGroupMembersQuery} */
   const query = { results: true, per_page: 100 };
   do {
     const page = await wait.read(() => operations.listTaskGroupMembers(name, query));
-    for (const member of page.members) results.push(await memberResult(wait, member));
+    members.push(...page.members);
     query.previous = page.next;
   } while (query.previous);
+  return members;
+}
+
+/** @param {api.schemas.TaskGroupMember[]} members @param {Wait} wait */
+async function resultsOf(members, wait) {
+  const results = [];
+  for (const member of members) results.push(await memberResult(wait, member));
   await readErrors(wait, results);
   return results;
 }
+
+/** @param {string} name @returns {Promise<any>} */
+const memberResults = async (name, wait = new Wait(`group ${name}`)) =>
+  resultsOf(await readMembers(name, wait), wait);
 
 /**
  * @param {string} id
@@ -297,6 +308,16 @@ class GroupHandle {
     return memberResults(this.name, (await this.#complete(options, true)).wait);
   }
 
+  /**
+   * Waits for the group, and returns the results of the members that `select` returns.
+   * @param {string} name
+   * @param {(members: api.schemas.TaskGroupMember[]) => api.schemas.TaskGroupMember[]} select
+   */
+  static async selectedResults(name, select) {
+    const { wait } = await new GroupHandle(name).#complete();
+    return resultsOf(select(await readMembers(name, wait)), wait);
+  }
+
   status() {
     return send(this.#client, operations.getTaskGroup(this.name));
   }
@@ -345,4 +366,13 @@ function submission(submit) {
   return Object.assign(handle, { result });
 }
 
-module.exports = { GroupHandle, TaskHandle, Wait, invoke, memberResults, readJournal, submission };
+module.exports = {
+  GroupHandle,
+  TaskHandle,
+  Wait,
+  invoke,
+  memberResults,
+  readJournal,
+  readMembers,
+  submission,
+};

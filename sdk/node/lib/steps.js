@@ -3,7 +3,8 @@
 
 const { AsyncLocalStorage, AsyncResource } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
-const { Call, collect } = require("./calls.js");
+const { collect } = require("./calls.js");
+const { readChildren, submitChildren } = require("./children.js");
 const { isPacked, unpack } = require("./codec.js");
 const {
   attemptVariables,
@@ -13,9 +14,7 @@ const {
   owningAttempt,
   withAttempt,
 } = require("./context.js");
-const { GroupFailed, StepError, TaskFailed, WaitTimeout, isRejected } = require("./errors.js");
-const { create, requestsOf } = require("./group.js");
-const { GroupHandle } = require("./handles.js");
+const { GroupFailed, StepError, TaskFailed, WaitTimeout } = require("./errors.js");
 const { journals } = require("./journal.js");
 const { decodeField, isJson } = require("./json.js");
 const { DELAY, FLAG, FUNCTION, check, expect } = require("./options.js");
@@ -106,26 +105,6 @@ function stepKey() {
 }
 
 /**
- * Returns their group. Members are named by position: another attempt may compute other arguments.
- * @param {Journal} journal @param {string} name @param {api.Call[]} calls
- */
-async function submitChildren(journal, name, calls) {
-  if (calls.length === 0) return undefined;
-  const group = `steps-${journal.run}-${journal.key(name)}`;
-  const members = calls.map(({ task, options }, index) => ({
-    ...task,
-    name: options.member ?? `child-${index}`,
-  }));
-  try {
-    await Call.submitting(calls, (outgoing) => create(group, requestsOf(group, members, outgoing)));
-  } catch (error) {
-    // An earlier attempt has sealed it with other members.
-    if (!isRejected(error, "TaskGroupClosed")) throw error;
-  }
-  return group;
-}
-
-/**
  * @param {string} name
  * @param {"sleep" | "signal" | "tasks"} kind
  * @param {number} [timeout_ms]
@@ -184,7 +163,7 @@ async function waitTasks(name, given, options = {}) {
   const { group } = await wait(name, "tasks", timeoutMs, calls);
   if (!group) return [];
   /** @type {unknown[]} */
-  const results = await new GroupHandle(group).results().catch((error) => {
+  const results = await readChildren(name, calls, group).catch((error) => {
     throw error instanceof GroupFailed ? permanent(error) : error;
   });
   const failure = results.find((result) => result instanceof TaskFailed);

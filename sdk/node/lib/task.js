@@ -9,6 +9,7 @@ const { DURATION, FUNCTION, NAME, check, expect, oneOf } = require("./options.js
 const { DEFINITION } = require("./runtime/modules.cjs");
 const { HOST } = require("./runtime/session.cjs");
 const { SETTINGS } = require("./settings.js");
+const { imported } = require("./unregistered.js");
 const { handleEvent, isLambdaContext } = require("./worker.js");
 
 /** @import * as api from "./api.js" */
@@ -96,6 +97,7 @@ function task(name, ...rest) {
     throw new TypeError(`softTimeoutMs of ${name} must be above 0 and below timeoutMs.`);
   }
   defined.set(name, definition);
+  imported.add(name);
   if (process.env.BESSEMER_DESCRIBING) definitions.push(definition);
   /** @param {any[]} args */
   const callable = (...args) =>

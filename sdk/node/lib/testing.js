@@ -2,6 +2,7 @@
 
 const { randomUUID } = require("node:crypto");
 const { substitutes } = require("./client.js");
+const { requestingAttempt } = require("./context.js");
 const { ConfigurationError, PermanentError, Rejected, StepError } = require("./errors.js");
 const { decodeArguments, expectJson } = require("./json.js");
 const { readHeaders, realTrace } = require("./metadata.js");
@@ -85,7 +86,10 @@ class Eager {
   }
 
   /** @type {(task: Json, group?: string) => api.Submitted} */
-  describe({ code, payload, name: _, traceparent, tracestate, ...fields }, group) {
+  describe(
+    { code, payload, name: _, inherited_key: _key, traceparent, tracestate, ...fields },
+    group,
+  ) {
     if (this.runs && !defined.has(code)) {
       throw new Rejected(404, "CodeMissing", `No function ${code} is defined. Import its module`);
     }
@@ -103,7 +107,9 @@ class Eager {
   }
 
   /** @type {(fields: Json, call: api.Submitted) => Json} */
-  create(fields, call) {
+  create({ inherited_key = requestingAttempt()?.TASK_KEY, ...given }, call) {
+    const inherits = inherited_key && !given.key;
+    const fields = inherits ? { ...given, key: inherited_key, is_key_inherited: true } : given;
     const { id, group } = call;
     const defaults = { state: "waiting", message: "", percent: 0, label: "", pool: "default" };
     this.calls.push(call);
@@ -157,6 +163,7 @@ class Eager {
       TASK_ORIGINAL_ID: task.original,
       TASK_RETRY: `${retry}`,
       TASK_RETRIES_LEFT: `${left}`,
+      TASK_KEY: task.key,
       TASK_GROUP: task.group,
       TASK_REFERENCE: task.reference,
       TRACEPARENT: task.traceparent,
@@ -256,9 +263,11 @@ class Eager {
 
   /** @type {(group: Json) => Json[]} */
   members(group) {
-    return [...group.members.values()].map((first) => {
-      const { id, state, message } = this.latest(first);
+    return [...group.members].map(([name, first]) => {
+      const { id, code, state, message } = this.latest(first);
       return {
+        name,
+        code,
         task: id,
         state: MEMBER_STATES[state] ?? state,
         message,
@@ -304,7 +313,7 @@ class Eager {
     }
     if (!head.then || !["sealed", "complete"].includes(status.state)) return;
     const payload = head.then_payload;
-    const fields = { ...head.then, ...trace, payload };
+    const fields = { ...head.then, ...trace, payload, inherited_key: head.then_inherited_key };
     const task = this.create(fields, this.describe(fields, name));
     task.payload = JSON.stringify({
       group: name,

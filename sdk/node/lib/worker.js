@@ -211,6 +211,7 @@ function current() {
     retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),
     retriesLeft: RESERVED_COUNT ? undefined : Number(TASK_RETRIES_LEFT),
     isEager,
+    key: variables.TASK_KEY,
     group: variables.TASK_GROUP,
     reference: variables.TASK_REFERENCE,
     /** @type {(percent: number, message?: string) => Promise<void>} */

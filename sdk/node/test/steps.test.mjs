@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import {
   current,
+  group,
   hooks,
   sleep,
   step,
@@ -265,4 +266,54 @@ test("with scripted nodes", async (t) => {
     assert.deepEqual(seen, [undefined, true]);
     assert.equal(JSON.stringify(reported), '{"$bessemer":"suspended","name":"nap"}');
   });
+});
+
+const keyed = task("keyed", (value = null) => [value, current().key ?? null]);
+
+/** Waits for the first calls, fails, and waits for the second ones in its retry. */
+const replayed = (first, second) =>
+  eager(async () => {
+    const results = await waitTasks("each", current().retry ? second : first);
+    assert.ok(current().retry);
+    return results.map(([value]) => value);
+  });
+const callsOf = (...values) => values.map((value) => keyed.prepare(value));
+
+test("a wait refuses other calls", async () => {
+  const other = task("other", (value) => value);
+  for (const [second, change] of [
+    [callsOf(0, 1, 2), "each had 2 calls, and now has 3"],
+    [[], "each had 2 calls, and now has 0"],
+    [callsOf(1, 3), "each have changed: call 2 of 2, keyed, has other arguments"],
+    [callsOf(1, 1), "call 2 of 2, keyed, has other arguments"],
+    [[other.prepare(1), ...callsOf(2)], "call 1 of 2, other, is to another function"],
+  ]) {
+    const message = new RegExp(`${change}.*inputs in a step.*member`);
+    await assert.rejects(replayed(callsOf(1, 2), second), { name: "StepError", message });
+  }
+});
+
+test("a wait recognizes its calls in spite of what may vary", async () => {
+  assert.deepEqual(await replayed(callsOf(1, 2), callsOf(2, 1)), [2, 1]);
+  const value = { a: 1, b: 2 };
+  assert.deepEqual(await replayed(callsOf(value), callsOf({ b: 2, a: 1 })), [value]);
+  const varied = keyed.options({ delayMs: 5, label: "new" });
+  assert.deepEqual(await replayed(callsOf(1), [varied.prepare(1)]), [1]);
+  const named = keyed.options({ member: "invoice" });
+  assert.deepEqual(await replayed([named.prepare("noon")], [named.prepare("one")]), ["noon"]);
+});
+
+test("children inherit the key", async () => {
+  const parent = task("parent", async () => [
+    ...(await waitTasks("each", callsOf(1))),
+    await keyed.invoke(),
+    await keyed.options({ key: "globex" }).invoke(),
+    await group(callsOf(1)).callback(keyed).submit().result(),
+  ]);
+  const check = async () => {
+    const keys = (await parent.options({ key: "acme" }).invoke()).map(([, key]) => key);
+    assert.deepEqual(keys, ["acme", "acme", "globex", "acme"]);
+    assert.deepEqual(await keyed.invoke(), [null, null]);
+  };
+  await testing.eager(check, { propagate: true });
 });

@@ -9,29 +9,48 @@ const { HEADER, NAME, OBJECT } = require("../options.js");
 /** @typedef {Record<string, any>} Json */
 /** @typedef {{ request: Request<unknown>, trace: { traceparent?: string, tracestate?: string } }} Traced */
 
-const VERSION = 1;
+/** Only a row with an inherited key has version 2, so that older sweepers still send the others. */
+const VERSIONS = [1, 2];
 const KEY_PREFIX = "bessemer-outbox:";
 const COMMON_FIELDS = [
   ...["code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"],
-  ...["traceparent", "tracestate", "accept_unknown"],
+  ...["traceparent", "tracestate", "accept_unknown", "inherited_key"],
 ];
 const TASK_FIELDS = [...COMMON_FIELDS, "expires_ms", "unique", "once", "reference"];
 const MEMBER_FIELDS = [...COMMON_FIELDS, "name"];
-const GROUP_FIELDS = ["name", "tasks", "seal", "then", "then_payload", "callback_on_success"];
+const GROUP_FIELDS = [
+  ...["name", "tasks", "seal"],
+  ...["then", "then_payload", "then_inherited_key", "callback_on_success"],
+];
 
 /** Python compares a path as text, and escapes more than `encodeURIComponent`. @param {string} path */
 const escapeReserved = (path) =>
   path.replace(/[!'()*]/g, (char) => `%${char.charCodeAt(0).toString(16).toUpperCase()}`);
 
-/** @param {Traced[]} requests */
-const encodeBody = (requests) =>
+/** @type {(body: Json, key: string) => Json} */
+const withInheritedKey = (body, key) => ({
+  ...body,
+  tasks: body.tasks.map((/** @type {Json} */ task) =>
+    task.key ? task : { ...task, inherited_key: key },
+  ),
+  then_inherited_key: body.then && key,
+});
+
+/** @param {Traced[]} requests @param {string} [key] */
+const encodeBody = (requests, key) =>
   JSON.stringify({
     requests: requests.map(({ request: { path, body }, trace }) => ({
       path: escapeReserved(path.slice(1)),
-      body,
+      body: key ? withInheritedKey(Object(body), key) : body,
       trace: trace.traceparent ? trace : undefined,
     })),
   });
+
+/** @param {Traced[]} requests @param {string} [key] That of the task that writes the row. */
+function encodeRow(requests, key) {
+  const body = encodeBody(requests, key);
+  return { body, version: key && body !== encodeBody(requests) ? 2 : 1 };
+}
 
 /** Returns a copy without absent values. @type {(what: string, value: any, allowed: string[]) => Json} */
 function only(what, value, allowed) {
@@ -106,4 +125,4 @@ function aged(task, ageMs) {
   };
 }
 
-module.exports = { VERSION, aged, decodeRow, encodeBody };
+module.exports = { VERSIONS, aged, decodeRow, encodeRow };

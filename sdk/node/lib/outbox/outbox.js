@@ -3,14 +3,16 @@
 const { randomBytes } = require("node:crypto");
 const { split } = require("../batches.js");
 const { Call } = require("../calls.js");
-const { CLIENT, substitutes } = require("../client.js");
+const { CLIENT, Client, clientOf, substitutes } = require("../client.js");
+const { requestingAttempt } = require("../context.js");
 const { BessemerError } = require("../errors.js");
 const { plans } = require("../group.js");
 const { attemptTrace } = require("../metadata.js");
 const operations = require("../operations.js");
 const { COUNT, ITERABLE, NAME, NAMES, SIGNAL, check, expect } = require("../options.js");
+const { withAcceptUnknown } = require("../unregistered.js");
 const { TEST_PROJECT, TestRows } = require("./eager.js");
-const { encodeBody } = require("./format.js");
+const { encodeRow } = require("./format.js");
 const { OutboxHandle } = require("./handle.js");
 const { HEAD_START_MS, Recent } = require("./recent.js");
 const { Sender, TIMEOUT_MS } = require("./sender.js");
@@ -169,11 +171,17 @@ class Outbox {
   async #write(table, id, requests) {
     const mode = substitutes.at(-1);
     const project = mode ? TEST_PROJECT : this.#sender.project;
-    const body = encodeBody(
-      requests.map(({ request, trace = attemptTrace() }) => ({ request, trace })),
+    // A sweeper has another client, token and imports, so the row has what they decide.
+    const accepts = mode ? () => false : Client.waitsFor(clientOf(this.#source.client));
+    const content = encodeRow(
+      requests.map(({ request, trace = attemptTrace() }) => ({
+        request: withAcceptUnknown(request, accepts),
+        trace,
+      })),
+      requestingAttempt()?.TASK_KEY,
     );
     const createdMs = Date.now();
-    await table.insert({ id, project, createdMs, dueMs: createdMs + HEAD_START_MS, body });
+    await table.insert({ id, project, createdMs, dueMs: createdMs + HEAD_START_MS, ...content });
     if (mode) this.#testRows.add(id, mode);
     else this.#recent.add(id);
   }

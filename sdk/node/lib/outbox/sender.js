@@ -20,8 +20,8 @@ const { aged, decodeRow } = require("./format.js");
  */
 
 const PARALLEL_ROWS = 32;
-/** With two timeouts, for the second request of `acceptUnknown`, it stays below a minute. */
-const READ_AGE_MS_MAX = 30_000;
+/** With the timeouts of a request and its two waiting forms, it stays below a minute. */
+const READ_AGE_MS_MAX = 25_000;
 const TIMEOUT_MS = 10_000;
 const BACKOFF_MS_MIN = 5000;
 const BACKOFF_MS_MAX = 600_000;

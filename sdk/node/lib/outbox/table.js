@@ -3,7 +3,7 @@
 
 const { ConfigurationError } = require("../errors.js");
 const { expect } = require("../options.js");
-const { VERSION } = require("./format.js");
+const { VERSIONS } = require("./format.js");
 
 /** @import * as api from "../api.js" */
 /** @typedef {(text: string, values: (string | number)[]) => Promise<Record<string, any>[]>} Query */
@@ -28,7 +28,7 @@ const ROWS_MAX = 500;
 /** A sweeper takes no further row once its batch has this size. */
 const CLAIM_BYTES_MAX = 16 * 2 ** 20;
 const ERROR_CHARS_MAX = 1000;
-const OWN = `project = $1 AND version = ${VERSION}`;
+const OWN = `project = $1 AND version IN (${VERSIONS})`;
 /** A connection in a transaction that has written would also see that transaction's rows. */
 const COMMITTED = "(SELECT txid_current_if_assigned()) IS NULL";
 /** By SQLSTATE. @type {Record<string, string>} */
@@ -105,15 +105,15 @@ class Table {
     return rows;
   }
 
-  /** @param {Pick<api.OutboxRow, "id" | "project" | "createdMs" | "dueMs" | "body">} row */
-  async insert({ id, project, createdMs, dueMs, body }) {
+  /** @param {Pick<api.OutboxRow, "id" | "version" | "project" | "createdMs" | "dueMs" | "body">} row */
+  async insert({ id, version, project, createdMs, dueMs, body }) {
     // The INSERT takes the same lock, but only this statement fails outside a transaction.
     await this.#query("LOCK TABLE bessemer_outbox IN ROW EXCLUSIVE MODE", []);
     await this.#query(
       `INSERT INTO bessemer_outbox
          (id, version, project, reference, created_ms, due_ms, tries, refused, error, body)
-       VALUES ($1, ${VERSION}, $2, NULL, $3, $4, 0, false, '', $5)`,
-      [id, project, createdMs, dueMs, body],
+       VALUES ($1, $6, $2, NULL, $3, $4, 0, false, '', $5)`,
+      [id, project, createdMs, dueMs, body, version],
     );
   }
 

@@ -15,6 +15,7 @@ import ssl
 import string
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, ClassVar, TypeVar, cast
 from urllib.parse import quote
 
@@ -23,7 +24,7 @@ from ._config import Config, is_in_task, is_on, refuse_while_describing
 from ._errors import NotApplied, OutcomeUnknown, Rejected, TaskFailed, Unavailable
 from ._http import Node, Response
 from ._io import Io
-from ._request import Request, segment
+from ._request import IMPORTED, Request, segment
 from ._values import Duration, decode, encode, milliseconds
 
 T = TypeVar("T")
@@ -39,6 +40,8 @@ TRANSIENT = (TimeoutError, ConnectionResetError, ssl.SSLEOFError)
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 1.0
 # Refusals that can precede the lookup of the idempotency key, so they say nothing of earlier tries.
 BEFORE_THE_LOG = {"Unauthorized", "Forbidden", "RequestTooLarge", "TlsRequired", "AttemptEnded", ""}
+# Refusals of a submit whose function is not registered, or was not at an earlier submit of its key.
+MAY_WAIT = {"CodeMissing", "RetryKeyMismatch"}
 # Unaffected by the application's seed and by `fork`.
 RANDOM = random.SystemRandom()
 
@@ -146,8 +149,9 @@ class Client:
     """Access to one project. It is safe in threads, in event loops and after `fork`.
 
     An omitted argument comes from its `BESSEMER_*` variable. `timeout` bounds the retries of one
-    request, and is at most 240 seconds. With `accept_unknown`, a submitted task waits for a
-    function that is not registered yet. Clients share their connections, and need no closing.
+    request, and is at most 240 seconds. With `accept_unknown`, a task that is submitted by name
+    waits for a function that is not registered yet. Clients share their connections, and need no
+    closing.
     """
 
     _substitute: ClassVar[Client | None] = None
@@ -187,14 +191,27 @@ class Client:
         if Client._substitute:
             return await Client._substitute._send(io, request, until)
         refuse_while_describing()
+        if request.method == "POST" and not request.idempotency_key:
+            request = replace(request, idempotency_key=generate_key())
         try:
             return await self._retry(io, request, until)
         except Rejected as error:
-            if not (error.code == "CodeMissing" and self._accepts_unknown and request.tasks()):
-                raise
-        # The field is part of what an idempotency key identifies. Only this second request has it,
-        # so that clients with and without the setting can repeat each other's submits.
-        return await self._retry(io, request.with_accept_unknown(), until)
+            refusal = error
+        # `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
+        # refusal, so that a repeat finds the first submit whether or not that had to wait.
+        if refusal.code in MAY_WAIT:
+            for waiting in request.waiting_forms(self._waits_for):
+                try:
+                    return await self._retry(io, waiting, until)
+                except Rejected as error:
+                    if error.code in MAY_WAIT:
+                        refusal = error
+                    elif error.code != "RequestMalformed":  # A node of 0.5.0 lacks some fields.
+                        raise
+        raise refusal
+
+    def _waits_for(self, function: str) -> bool:
+        return self._accepts_unknown or function in IMPORTED
 
     async def _retry(self, io: Io, request: Request[Any], until: float) -> Response:
         is_read = request.is_read or request.method == "GET"

@@ -57,6 +57,8 @@ class Attempt:
         """0 in the last try. None for a message."""
         self.is_eager = "BESSEMER_EAGER" in variables
         """Whether `testing.eager` is running it in its submitter."""
+        self.key = variables.get("TASK_KEY")
+        """The key that the task was given, or has inherited from the task that started it."""
         self.group = variables.get("TASK_GROUP")
         self.reference = variables.get("TASK_REFERENCE")
 

@@ -17,6 +17,7 @@ from . import _metadata as metadata
 from . import hooks
 from ._client import LOG, Client
 from ._codec import envelope
+from ._context import current
 from ._eager_loop import EAGER_LOOP, in_thread
 from ._errors import ConfigurationError, PermanentError, Rejected, StepError
 from ._functions import DEFINED
@@ -78,7 +79,7 @@ async def dispatch(io: Io, handler: Handler, event: Any, variables: dict[str, st
 
 class EagerClient(Client):
     def __init__(self, *, runs: bool, propagate: bool, signals: Json | None = None) -> None:
-        self._traceparent, self._project, self._accepts_unknown = None, "test", False
+        self._traceparent, self._project = None, "test"
         self.runs, self.propagate = runs, propagate
         self.signals = {name: encode(value) for name, value in (signals or {}).items()}
         self.journals: dict[str, dict[str, Json]] = {}
@@ -141,7 +142,8 @@ class EagerClient(Client):
         if self.runs and code not in DEFINED:
             raise Rejected(f"No function {code} is defined. Import its module.", "CodeMissing", 404)
         args, kwargs = envelope(decode(fields.pop("payload")), True) or ((), {})
-        fields.update(name=None, traceparent=metadata.real_parent(fields.get("traceparent")))
+        fields.update(name=None, inherited_key=None)
+        fields["traceparent"] = metadata.real_parent(fields.get("traceparent"))
         options, headers = given_options(fields), metadata.read_headers(state)
         return Submitted(code, tuple(args), kwargs, options, headers, os.urandom(12).hex(), group)
 
@@ -149,6 +151,9 @@ class EagerClient(Client):
         self.calls.append(call)
         task = {"label": "", "pool": "default", **new, "id": call.id, "created_at_ms": now_ms()}
         task.update(state="waiting", message="", percent=0, revision=1)
+        inherited = task.pop("inherited_key", None) or current().key
+        if inherited and not task.get("key"):
+            task.update(key=inherited, is_key_inherited=True)
         self.tasks[call.id] = {**task, "group": call.group} if call.group else task
         return self.tasks[call.id]
 
@@ -207,6 +212,7 @@ class EagerClient(Client):
             "TASK_ORIGINAL_ID": task.get("original"),
             "TASK_RETRY": str(retry),
             "TASK_RETRIES_LEFT": str(left),
+            "TASK_KEY": task.get("key"),
             "TASK_GROUP": task.get("group"),
             "TASK_REFERENCE": task.get("reference"),
             "TRACEPARENT": task.get("traceparent"),
@@ -344,6 +350,7 @@ class EagerClient(Client):
                 status.update(state="failed", message=f"{failed} of its members did not complete")
         if "then" in head and status["state"] in ("sealed", "complete"):
             new = {**head["then"], **group["trace"], "payload": head["then_payload"]}
+            new["inherited_key"] = head.get("then_inherited_key")
             event = {"group": name, "total": len(group["members"]), "results_dropped": 0}
             task = self.create(new, self.describe(new, name))
             task["payload"] = encode({**event, "payload": new["payload"]})

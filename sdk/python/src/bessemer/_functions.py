@@ -26,7 +26,7 @@ from ._client import Client
 from ._codec import check_flat, pack
 from ._limits import KeyControls
 from ._options import CallOptions, api_fields, code_settings
-from ._request import Request
+from ._request import IMPORTED, Request
 from ._settings import Settings
 from ._tasks import Call, TaskHandle
 from ._values import encode
@@ -141,6 +141,7 @@ class Function(KeyControls, Generic[P, R, V]):
     def _define(self) -> None:
         if self.__wrapped__ is not deployed_elsewhere:
             DEFINED[self.name] = self
+            IMPORTED.add(self.name)
 
     def _encode(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], supplied: Sequence[Any] = ()

@@ -94,17 +94,26 @@ async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
     return decode_result(bytes_field(member, "result"), True)
 
 
-async def read_results(wait: Wait, name: str) -> list[Any]:
-    results: list[Any] = []
+async def read_members(wait: Wait, name: str) -> list[schemas.TaskGroupMember]:
+    members: list[schemas.TaskGroupMember] = []
     previous = None
     while True:
         page = await wait.read(
             operations.list_task_group_members(name, previous=previous, per_page=1000, results=True)
         )
-        results += [await member_result(wait, member) for member in page["members"]]
+        members += page["members"]
         if not (previous := page.get("next")):
-            await read_errors(wait, results)
-            return results
+            return members
+
+
+async def results_of(wait: Wait, members: list[schemas.TaskGroupMember]) -> list[Any]:
+    results = [await member_result(wait, member) for member in members]
+    await read_errors(wait, results)
+    return results
+
+
+async def read_results(wait: Wait, name: str) -> list[Any]:
+    return await results_of(wait, await read_members(wait, name))
 
 
 class GroupHandle(Generic[M, V]):

@@ -17,8 +17,8 @@ Priority = Literal["low", "medium", "high"]
 
 class CallOptions(TypedDict, total=False):
     key: str | int | None
-    """Key for per-key limits and fair turns, up to 255 bytes. Default: none, so no per-key
-    limit."""
+    """Key for per-key limits and fair turns, up to 255 bytes. Default: inside a task, that task's
+    key, but without per-key limits."""
     delay: Duration | datetime | None
     """Time until the task may start, up to 366 days. Seconds, a timedelta, or text such as "30s".
     A datetime with a time zone or an HTTP date also works. Default: 0."""
@@ -40,8 +40,8 @@ class CallOptions(TypedDict, total=False):
     """Returns the function's retained task with this value, even if it has ended, instead of
     creating one. Default: none."""
     accept_unknown: bool | None
-    """If the function is not registered yet, the task waits up to 7 days for it. Default: the
-    client's setting, and otherwise the submit raises Rejected."""
+    """For `bessemer.function(name)`: if it is not registered yet, the task waits up to 7 days for
+    it, as that of an imported function does. Default: the client's setting."""
     priority: Priority | None
     """Priority among the project's waiting tasks. Default: the function's."""
     pool: str | None

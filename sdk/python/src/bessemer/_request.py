@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 T = TypeVar("T")
+
+# The functions that this program defines. Their names cannot be misspelled, so their tasks wait
+# for a worker that has not registered them yet.
+IMPORTED: set[str] = set()
 
 
 def segment(text: str) -> str:
@@ -32,9 +37,22 @@ class Request(Generic[T]):
         tasks = self.body.get("tasks") if isinstance(self.body, dict) else None
         return list(tasks or ()) if self.path.startswith(("/tasks", "/task-groups")) else []
 
-    def with_accept_unknown(self) -> Request[T]:
-        tasks = [{**task, "accept_unknown": True} for task in self.tasks()]
-        return replace(self, body={**self.body, "tasks": tasks})
+    def with_accept_unknown(self, accepts: Callable[[str], bool] = bool) -> Request[T]:
+        """Lets the tasks of the selected functions, by default all, wait for their registration."""
+        flag = {"accept_unknown": True}
+        if self.path.startswith("/codes/") and self.path.endswith("/invoke"):
+            is_selected = accepts(unquote(self.path.split("/")[2]))
+            return replace(self, query=self.query | flag) if is_selected else self
+        tasks = [task | flag if accepts(task.get("code", "")) else task for task in self.tasks()]
+        return replace(self, body={**self.body, "tasks": tasks}) if tasks else self
+
+    def waiting_forms(self, accepts: Callable[[str], bool]) -> Iterator[Request[T]]:
+        """The same request, first with tasks that wait, and then also with a callback that does."""
+        if (request := self.with_accept_unknown(accepts)) != self:
+            yield request
+        callback = self.path == "/task-groups" and self.body and self.body.get("then")
+        if callback and accepts(callback.get("code", "")):
+            yield replace(request, body={**request.body, "then_accept_unknown": True})
 
     def is_repeatable(self) -> bool:
         """Whether the cluster recognizes a repetition even after its idempotency key expires."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import functools
 import inspect
 import json
@@ -15,18 +14,17 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from . import _operations as operations
 from . import _schemas as schemas
+from ._children import read_children, submit_children
 from ._client import LOG
 from ._codec import check_flat, is_packed, pack, unpack
 from ._config import is_in_task
 from ._context import ATTEMPT, Attempt, current
-from ._errors import GroupFailed, Rejected, StepError, TaskFailed, WaitTimeout
-from ._groups import GroupHandle, group
+from ._errors import GroupFailed, StepError, TaskFailed, WaitTimeout
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import Journal, Suspended, check_name, uses_django
 from ._request import Request
 from ._tasks import Call, collect
 from ._values import Delay, delay_milliseconds, encode
-from ._wait import Wait
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -243,20 +241,6 @@ def wait_milliseconds(name: str, duration: Delay) -> int:
     return ms
 
 
-async def submit_children(io: Io, journal: Journal, name: str, calls: list[Call[Any]]) -> str:
-    """Members are named by position, because a later attempt may compute other arguments."""
-    members = [copy.copy(call) for call in calls]
-    for index, member in enumerate(members):
-        member._member = member._member or f"child-{index}"
-    group_name = f"steps-{journal.run}-{journal.key(name)}"
-    try:
-        await group(members, name=group_name)._submit(io, None)
-    except Rejected as error:
-        if error.code != "TaskGroupClosed":  # An earlier attempt sealed it with other members.
-            raise
-    return group_name
-
-
 async def wait(
     io: Io, name: str, kind: str, timeout: Delay | None, calls: list[Call[Any]] | None = None
 ) -> schemas.Step | None:
@@ -338,10 +322,12 @@ async def child_results(
         raise StepError(f"The calls of {name!r} use the task's token. Remove the option client.")
     if not (row := await wait(io, name, "tasks", timeout, children)):
         return []
-    handle: GroupHandle[Any, Any] = GroupHandle(row["group"], client=current().client)
     try:
-        read = handle._results if with_failures else handle._result
-        return await read(Wait(io, handle._client, None))
+        results = await read_children(io, name, children, row["group"])
+        for result in () if with_failures else results:
+            if isinstance(result, TaskFailed):
+                raise result
+        return results
     except (TaskFailed, GroupFailed) as error:
         vars(error)["bessemer_retry"] = False  # A retry would get the same outcome.
         raise
@@ -373,7 +359,8 @@ def wait_tasks(
     """Submits the calls once, suspends the task until all have ended, and returns their results.
 
     Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
-    After `timeout` it raises WaitTimeout, and the children continue.
+    After `timeout` it raises WaitTimeout, and the children continue. It raises StepError if the
+    calls differ from those of an earlier attempt.
     """
     return run(child_results(BLOCKING, name, calls, timeout, return_exceptions))
 
@@ -404,6 +391,7 @@ async def await_tasks(
     """Submits the calls once, suspends the task until all have ended, and returns their results.
 
     Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
-    After `timeout` it raises WaitTimeout, and the children continue.
+    After `timeout` it raises WaitTimeout, and the children continue. It raises StepError if the
+    calls differ from those of an earlier attempt.
     """
     return await child_results(ASYNCIO, name, calls, timeout, return_exceptions)

@@ -26,7 +26,7 @@ from .._codec import envelope
 from .._context import default_client
 from .._eager import EagerClient
 from .._functions import EXTRA_POOLS
-from .._options import Priority, check_option, code_settings
+from .._options import Priority, code_settings
 from .._settings import Settings
 from .._values import decode
 from . import _in_outbox
@@ -84,7 +84,7 @@ def submit_with_reference(function: Function[..., Any, Any], call: Call[Any], id
 
 
 class Backend(BaseTaskBackend):
-    """`OPTIONS` are `accept_unknown`, `outbox`, and settings of `bessemer.task` for all tasks."""
+    """`OPTIONS` are `outbox`, and settings of `bessemer.task` for all tasks."""
 
     options: Any
     supports_async_task = supports_defer = supports_get_result = supports_priority = True
@@ -97,11 +97,10 @@ class Backend(BaseTaskBackend):
         self.unserved_queues: set[str] = set()
         self.waits_for_commit = bool(params.get("ENQUEUE_ON_COMMIT"))
         self.options = dict(self.options)
-        self.accepts_unknown = self.options.pop("accept_unknown", False)
+        self.options.pop("accept_unknown", None)  # Every task waits for its function.
         outbox = self.options.pop("outbox", False)
         self.outbox_alias = DEFAULT_DB_ALIAS if outbox is True else outbox
         try:
-            check_option("accept_unknown", self.accepts_unknown, "flag")
             if not isinstance(outbox, (bool, str)):
                 raise ValueError(f"outbox must be True or a database's alias, not {outbox!r}")
             if fixed := sorted({"name", "pool", "priority", "codec"}.intersection(self.options)):
@@ -145,7 +144,6 @@ class Backend(BaseTaskBackend):
             priority=priority_of(task) if task.priority != declared.priority else None,
             pool=task.queue_name if task.queue_name != declared.queue_name else None,
             delay=task.run_after.timestamp() - time.time() if task.run_after else None,
-            accept_unknown=self.accepts_unknown or None,
         )
         call = function.call(*with_string_keys(result.args), **with_string_keys(result.kwargs))
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from .._context import default_client
 from .._errors import Error
-from ._format import VERSION, Row, now_ms, stored_requests
+from ._format import VERSIONS, Row, now_ms, stored_requests
 from ._outbox import Outbox
 
 DESCRIPTION = "Sends, lists, retries or discards the jobs that wait in an outbox."
@@ -35,7 +35,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def describe(row: Row, project: str) -> str:
     state = "refused" if row.refused else "waiting"
-    if row.version != VERSION:
+    if row.version not in VERSIONS:
         return f"{row.id}  has format {row.version}, which needs a newer SDK"
     if row.project != project:
         state = f"belongs to the project {row.project}"

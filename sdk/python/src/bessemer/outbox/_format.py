@@ -1,4 +1,4 @@
-"""Version 1 of a row: how requests are stored, which are allowed, and how they age."""
+"""The format of a row: how requests are stored, which are allowed, and how they age."""
 
 from __future__ import annotations
 
@@ -11,16 +11,20 @@ from typing import Any, NamedTuple
 from .._client import LOG
 from .._request import Request, segment
 
-VERSION = 1
+# Only a row with an inherited key has version 2, so that older sweepers still send the others.
+VERSIONS = (1, 2)
 KEY_PREFIX = "bessemer-outbox:"
 
 TASK_FIELDS = {
     *("code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"),
-    *("traceparent", "tracestate", "accept_unknown"),
+    *("traceparent", "tracestate", "accept_unknown", "inherited_key"),
 }
 SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "once", "reference"}
 MEMBER_FIELDS = {*TASK_FIELDS, "name"}
-GROUP_FIELDS = {"name", "tasks", "seal", "then", "then_payload", "callback_on_success"}
+GROUP_FIELDS = {
+    *("name", "tasks", "seal"),
+    *("then", "then_payload", "then_inherited_key", "callback_on_success"),
+}
 UNORDERED = "Rows are sent in any order, so a late one could overwrite newer arguments."
 REASONS = {
     "replace": UNORDERED,
@@ -59,20 +63,31 @@ def not_allowed(name: str, place: str = "") -> ValueError:
     return ValueError(f"An outbox does not take {name!r}{place}. {REASONS.get(name, '')}".strip())
 
 
+def with_inherited_key(body: dict[str, Any], key: str) -> dict[str, Any]:
+    tasks = [one if one.get("key") else {**one, "inherited_key": key} for one in body["tasks"]]
+    return {**body, "tasks": tasks, **({"then_inherited_key": key} if body.get("then") else {})}
+
+
 def new_row(
-    project: str, requests: Sequence[Request[Any]], reference: str | None, wait_ms: int
+    project: str,
+    requests: Sequence[Request[Any]],
+    reference: str | None,
+    wait_ms: int,
+    key: str | None = None,
 ) -> Row:
-    """Raises ValueError for a request that a sender would refuse."""
+    """`key` is that of the writing task. Raises ValueError for a request that a sender refuses."""
+    bodies = [with_inherited_key(one.body, key) if key else one.body for one in requests]
+    version = 1 if bodies == [one.body for one in requests] else 2
     stored = [
-        {"path": one.path[1:], "body": one.body, **({"trace": one.trace} if one.trace else {})}
-        for one in requests
+        {"path": one.path[1:], "body": body, **({"trace": one.trace} if one.trace else {})}
+        for one, body in zip(requests, bodies)
     ]
     check_requests(stored)
     # ASCII fits a database with any character set.
     body = json.dumps({"requests": stored}, separators=(",", ":"))
     now = now_ms()
     id = os.urandom(16).hex()
-    return Row(id, VERSION, project, reference, now, now + wait_ms, 0, False, "", body)
+    return Row(id, version, project, reference, now, now + wait_ms, 0, False, "", body)
 
 
 def check_fields(value: object, allowed: Collection[str], place: str = "") -> dict[str, Any]:

@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from .._errors import ConfigurationError
-from ._format import VERSION, Row, now_ms
+from ._format import VERSIONS, Row, now_ms
 
 Execute = Callable[[str, Sequence[Any]], Sequence[Sequence[Any]]]
 """Runs one statement, whose parameters are written `%s`, and returns its rows."""
 
 NAME = "bessemer_outbox"
 COLUMNS = ", ".join(Row._fields)
-OWN = f"project = %s AND version = {VERSION}"
+OWN = f"project = %s AND version IN {VERSIONS}"
 BATCH_ROWS_MAX, BATCH_BYTES_MAX = 500, 8 << 20
 LIST_ROWS_MAX = 100
 ERROR_LENGTH_MAX = 1000

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from .._client import LOG, Client
-from .._context import default_client
+from .._context import current, default_client
 from .._io import BLOCKING, Io, run
 from .._request import Request
 from ._format import Row, new_row, stored_requests
@@ -59,15 +59,16 @@ class Writer:
         will_send: bool,
         reference: str | None = None,
     ) -> Row:
-        """A sweeper has another client, so the row includes the settings of this one."""
+        """A sweeper has another client, token and imports, so the row has what they decide."""
         client, finished = default_client(), []
         for request in requests:
-            if client._accepts_unknown:
-                request = request.with_accept_unknown()
+            if not Client._substitute:
+                request = request.with_accept_unknown(client._waits_for)
             if client._traceparent and not request.trace:
                 request.trace = {"traceparent": client._traceparent}
             finished.append(request)
-        row = new_row(client._project, finished, reference, HEAD_START_MS if will_send else 0)
+        wait_ms = HEAD_START_MS if will_send else 0
+        row = new_row(client._project, finished, reference, wait_ms, current().key)
         table.insert(row)
         return row
 
