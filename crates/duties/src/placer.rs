@@ -261,10 +261,9 @@ impl Placer {
     async fn expire(&self, Expiry { runner, joins, grace, is_planned }: Expiry) {
         let name = runner.clone();
         let (command, warning) = match grace {
-            Some(grace) => (
-                WorkCommand::EndGrace { runner, joins, grace },
-                "a runner's disconnect_grace ended",
-            ),
+            Some(grace) => {
+                (WorkCommand::EndGrace { runner, joins, grace }, "a grace of a lost runner ended")
+            }
             None => (WorkCommand::LoseRunner { runner, joins }, "a runner's lease expired"),
         };
         if self.propose(command).await.is_some() && !is_planned {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Architecture, Capabilities, End, Event, GraceDefaults, Grant, HeldTask, Job, JobProblem, Login,
-    LossCause, Offer, Program, Ran, Report, RetryHint, RunnerMemory, Sensitive, SharedSlot,
-    TaskCredential, TaskLimits, TaskResult, Terms, Took,
+    Architecture, Capabilities, End, Event, GraceDefaults, GraceRequest, Grant, GrantedGrace,
+    HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report, RetryHint,
+    RunnerMemory, Sensitive, SharedSlot, TaskCredential, TaskLimits, TaskResult, Terms, Took,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -52,6 +52,7 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             threads,
             architecture,
             graces,
+            grace_request,
             mixed_concurrency,
             // A node derives it from the token.
             worker: _,
@@ -72,6 +73,10 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             concurrent_instances,
             threads,
             mixed_concurrency,
+            grace_request: grace_request.map(|request| v1::RunnerGraceRequest {
+                clock_ms: request.clock.0,
+                grace_ms: request.grace.map(|grace| grace.0),
+            }),
             graces: graces.map(|GraceDefaults { rerun, at_most_once }| v1::RunnerGraces {
                 rerun_ms: rerun.0,
                 at_most_once_ms: at_most_once.0,
@@ -119,6 +124,7 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             concurrent_instances,
             threads,
             graces,
+            grace_request,
             mixed_concurrency,
         } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
@@ -139,6 +145,10 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             concurrent_instances,
             threads,
             mixed_concurrency,
+            grace_request: grace_request.map(|request| GraceRequest {
+                clock: Millis(request.clock_ms),
+                grace: request.grace_ms.map(Millis),
+            }),
             graces: graces.map(|v1::RunnerGraces { rerun_ms, at_most_once_ms }| GraceDefaults {
                 rerun: Millis(rerun_ms),
                 at_most_once: Millis(at_most_once_ms),
@@ -162,8 +172,23 @@ pub fn grant(joined: v1::RunnerJoinResponse) -> Result<Grant, Unreadable> {
 pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
     let held = |task| {
         let HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted, terms } = task;
-        let Terms { confirms_start, grace: Millis(grace_ms) } = terms;
-        v1::HeldTask { task, attempt, incarnation, cancelled, evicted, confirms_start, grace_ms }
+        let Terms { confirms_start, grace: Millis(grace_ms), granted } = terms;
+        let granted_grace = granted.map(|grace| v1::GrantedGrace {
+            min_ms: grace.min.0,
+            max_ms: grace.max.0,
+            run_max_ms: grace.run_max.0,
+            started_at_ms: grace.started_at.map(|at| at.0),
+        });
+        v1::HeldTask {
+            task,
+            attempt,
+            incarnation,
+            cancelled,
+            evicted,
+            confirms_start,
+            grace_ms,
+            granted_grace,
+        }
     };
     v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect(), ..Default::default() }
 }
@@ -178,8 +203,15 @@ pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
             evicted,
             confirms_start,
             grace_ms,
+            granted_grace,
         } = task;
-        let terms = Terms { confirms_start, grace: Millis(grace_ms) };
+        let granted = granted_grace.map(|grace| GrantedGrace {
+            min: Millis(grace.min_ms),
+            max: Millis(grace.max_ms),
+            run_max: Millis(grace.run_max_ms),
+            started_at: grace.started_at_ms.map(Millis),
+        });
+        let terms = Terms { confirms_start, grace: Millis(grace_ms), granted };
         HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted, terms }
     };
     list.tasks.into_iter().map(held).collect()
@@ -500,19 +532,20 @@ fn report_of(report: Report) -> v1::AttemptReport {
 }
 
 fn steps_of(took: Took) -> v1::AttemptSteps {
-    let Took { code, create, release, run, is_cold_start: cold_start } = took;
+    let Took { code, create, release, run, is_cold_start: cold_start, clock } = took;
     v1::AttemptSteps {
         code_ms: code.0,
         create_ms: create.0,
         release_ms: release.0,
         run_ms: run.0,
         cold_start,
+        clock_ms: clock.map(|clock| clock.0),
     }
 }
 
 /// Zeros for a runner that does not say.
 fn steps(steps: Option<v1::AttemptSteps>) -> Took {
-    let v1::AttemptSteps { code_ms, create_ms, release_ms, run_ms, cold_start } =
+    let v1::AttemptSteps { code_ms, create_ms, release_ms, run_ms, cold_start, clock_ms } =
         steps.unwrap_or_default();
     let (code, create) = (Millis(code_ms), Millis(create_ms));
     Took {
@@ -521,6 +554,7 @@ fn steps(steps: Option<v1::AttemptSteps>) -> Took {
         release: Millis(release_ms),
         run: Millis(run_ms),
         is_cold_start: cold_start,
+        clock: clock_ms.map(Millis),
     }
 }
 

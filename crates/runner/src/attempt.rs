@@ -13,7 +13,7 @@ use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE
 use bessemer_model::text::abridged;
 use bessemer_model::work::failure::with_log;
 use bessemer_model::work::{
-    End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, LossCause, Ran, Took,
+    End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, LossCause, Ran, Terms, Took,
 };
 use bessemer_model::{Millis, PackageId};
 use bessemer_seam::BoxFuture;
@@ -23,7 +23,7 @@ use futures_util::future::{Either, join, select};
 
 use crate::backend::{Finish, Log, NoPlace, Package, Place, Times};
 use crate::live::Live;
-use crate::orders::{Order, Orders, Wish};
+use crate::orders::{Order, Orders, Wish, clock};
 use crate::report::{Reporter, ms};
 use crate::runner::Shared;
 
@@ -62,6 +62,8 @@ pub(crate) struct Attempt {
     project: Option<u64>,
     /// Why it was lost, if the cluster would assume the other cause.
     loss: OnceLock<LossCause>,
+    /// The runner's lease has ended at some time while it ran.
+    outlasted_lease: AtomicBool,
 }
 
 impl Attempt {
@@ -78,6 +80,7 @@ impl Attempt {
             awaited: AtomicBool::new(false),
             project: None,
             loss: OnceLock::new(),
+            outlasted_lease: AtomicBool::new(false),
         }
     }
 
@@ -154,7 +157,7 @@ impl Attempt {
     /// told again, which changes nothing.
     pub async fn go_on(self, mut place: Box<dyn Place>) {
         // What it was told last is not known.
-        let told = Order { wish: Wish::Run, until: Duration::ZERO };
+        let told = Order { wish: Wish::Run, until: Duration::ZERO, granted_until: Duration::ZERO };
         if mutants::on(Mutant::FoundBeginsAgain) {
             place.start(self.orders.newest().until).await;
         }
@@ -162,7 +165,9 @@ impl Attempt {
         self.orders.note_start(true);
         let (mut live, took) =
             (Live::new(&self.shared, &self.reporter, self.concurrency), Took::default());
-        let finish = self.accompany(&mut *place, &mut live, took, told).await;
+        // Its start is no longer known, so an unrecorded attempt counts its grace from now.
+        let start = Took { clock: self.start_clock(), ..took };
+        let finish = self.accompany(&mut *place, &mut live, start, told).await;
         self.close(place, live, finish, took).await;
     }
 
@@ -203,9 +208,15 @@ impl Attempt {
     ) {
         // A worker whose connections were cut may fail before the order to give it back arrives.
         let is_blocked = || self.project.is_some_and(|project| self.shared.backend.blocks(project));
+        let has_lost_egress =
+            || self.outlasted_lease.load(Ordering::Relaxed) && self.shared.backend.leases_egress();
         let finish = finish.filter(|finish| match self.orders.newest().wish {
             Wish::GiveBack => finish.end == End::Complete,
-            Wish::Run => finish.end != End::Error || !is_blocked(),
+            Wish::Run => match finish.end {
+                End::Error => !is_blocked() && !has_lost_egress(),
+                End::TimedOut => !has_lost_egress(),
+                End::Complete | End::Cancelled => true,
+            },
             Wish::Stop | Wish::Gone => true,
         });
         let finish = match finish {
@@ -302,7 +313,11 @@ impl Attempt {
 
     /// Starts the worker, unless nobody wants it any more, and waits for its end.
     async fn work(&self, place: &mut dyn Place, live: &mut Live<'_>, took: Took) -> Option<Finish> {
-        let confirms = self.held.terms.confirms_start;
+        let Terms { confirms_start: confirms, granted, .. } = self.held.terms;
+        let took = Took { clock: self.start_clock(), ..took };
+        if let Some((start, grace)) = took.clock.zip(granted) {
+            place.limit_graces(Duration::from_millis(start.after(grace.run_max).0));
+        }
         let may_start = !confirms || self.confirm_start(self.before_start(place), took).await;
         let order = self.orders.newest();
         match order.wish {
@@ -312,10 +327,16 @@ impl Attempt {
         }
         self.orders.note_start(self.concurrency > 1);
         place.start(order.until).await;
+        let told = Order { granted_until: Duration::ZERO, ..order };
         match confirms {
-            true => self.watch_over(place, live, order).await,
-            false => self.accompany(place, live, took, order).await,
+            true => self.watch_over(place, live, told).await,
+            false => self.accompany(place, live, took, told).await,
         }
+    }
+
+    /// `Took::clock` of a start at this moment.
+    fn start_clock(&self) -> Option<Millis> {
+        self.held.terms.granted.map(|_| clock(self.shared.runtime.elapsed()))
     }
 
     /// The events that are reported together with the start.
@@ -338,10 +359,11 @@ impl Attempt {
         if !matches!(select(answered, unwanted).await, Either::Left((true, _))) {
             return false;
         }
+        self.orders.record_start(took.clock);
         // After an outage, the response can arrive before the lease is renewed.
         order = self.orders.newest();
         while order.wish == Wish::Run
-            && order.until + self.orders.grace < self.shared.runtime.elapsed() + START_MARGIN
+            && order.until + self.orders.fixed_grace < self.shared.runtime.elapsed() + START_MARGIN
         {
             order = self.orders.other_than(order).await;
         }
@@ -357,6 +379,8 @@ impl Attempt {
         told: Order,
     ) -> Option<Finish> {
         let mut events = self.before_start(place);
+        // An earlier start of the runner may have reported an earlier clock, which then counts.
+        let is_new = !told.until.is_zero();
         let mut watching = pin!(self.watch_over(place, live, told));
         if let Some(deferral) = self.start_deferral.filter(|_| events.is_empty()) {
             self.reporter.defer_start(took);
@@ -367,14 +391,22 @@ impl Attempt {
         } else {
             events.push(Event::Running(took));
         }
-        join(watching, self.reporter.tell(events)).await.0
+        let reported = async {
+            // Otherwise the list of held tasks shows when the start is recorded.
+            let Some(receipt) = self.reporter.post(events) else { return };
+            if receipt.answered().await && is_new {
+                self.orders.record_start(took.clock);
+            }
+        };
+        join(watching, reported).await.0
     }
 
     /// Finds out why its place has vanished, and logs that.
     fn note_loss(&self, told: Order) {
         let HeldTask { task, attempt, .. } = self.held;
         let is_shared = self.concurrency > 1;
-        let is_leased = self.shared.runtime.elapsed() < told.until + self.orders.grace;
+        let ends_at = told.granted_until.max(told.until + self.orders.fixed_grace);
+        let is_leased = self.shared.runtime.elapsed() < ends_at;
         let is_worker = self.shared.offer.capabilities.as_ref().is_some_and(|it| it.threads > 0);
         if is_leased && (is_shared || is_worker) {
             tracing::warn!(%task, attempt, "task lost with its instance");
@@ -386,9 +418,8 @@ impl Attempt {
         tracing::warn!(
             %task,
             attempt,
-            "task stopped because the runner's lease expired; it will run again, unless it has \
-             at_most_once. To keep tasks running while the cluster is unreachable, raise their \
-             disconnect_grace"
+            "task stopped because the runner's lease expired, and its grace is over; it will run \
+             again, unless it has at_most_once"
         );
         if is_shared {
             self.loss.get_or_init(|| LossCause::Lease);
@@ -405,7 +436,12 @@ impl Attempt {
         loop {
             let newest = {
                 let next = pin!(self.next(told, live));
-                match select(place.ended(), next).await {
+                let event = select(place.ended(), next).await;
+                // Zero means that it was adopted, and has no lease of this runner yet.
+                if !told.until.is_zero() && self.shared.runtime.elapsed() >= told.until {
+                    self.outlasted_lease.store(true, Ordering::Relaxed);
+                }
+                match event {
                     Either::Left((None, _)) => {
                         self.note_loss(told);
                         return None;
@@ -425,6 +461,9 @@ impl Attempt {
             }
             if newest.until != told.until {
                 place.prolong(newest.until).await;
+            }
+            if newest.granted_until != told.granted_until {
+                place.grant(newest.granted_until).await;
             }
             told = newest;
         }

@@ -64,6 +64,11 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Whether the connections of tasks are blocked when the runner's lease ends.
+    fn leases_egress(&self) -> bool {
+        false
+    }
+
     /// Whether there is any sense in giving it tasks now. Asked with each sign of life, so it answers soon.
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(ready(true))
@@ -113,12 +118,21 @@ pub struct Found {
 
 /// The place of one attempt, with everything ready. All times are by the runtime's `elapsed`.
 pub trait Place: Send {
+    /// Called before `start`. If the attempt still runs in a shared process at `at`, the graces of
+    /// that process end. An attempt with its own process needs no more than its `grant`.
+    fn limit_graces(&mut self, _at: Duration) {}
+
     /// Starts the worker. Whatever becomes of the runner, it ends at `until` plus its job's
-    /// `disconnect_grace`. In a shared process, the longest grace of the running attempts counts.
+    /// `Terms::grace`. In a shared process, the longest grace of the running attempts counts.
     fn start(&mut self, until: Duration) -> BoxFuture<'_, ()>;
 
     /// It may run until then.
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()>;
+
+    /// Its `Terms::granted` ends at `until`. It may run until then, even without a lease.
+    fn grant(&mut self, _until: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(ready(()))
+    }
 
     /// Asks the worker to end, and ends it when it does not.
     fn stop(&mut self) -> BoxFuture<'_, ()>;

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use bessemer_model::Millis;
 use bessemer_model::work::Terms;
 use futures_util::task::AtomicWaker;
 
@@ -26,24 +27,45 @@ pub(crate) struct Order {
     pub wish: Wish,
     /// The end of the runner's lease, by the runtime's `elapsed`.
     pub until: Duration,
+    /// The end of its `Terms::granted`, by the same clock. Zero while it has none.
+    pub granted_until: Duration,
+}
+
+/// The newest grant of a runner. Both times are by the runtime's `elapsed`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Lease {
+    /// When its join was sent.
+    pub renewed_at: Duration,
+    pub until: Duration,
+}
+
+/// A time of the runtime's `elapsed`, as the cluster gets it.
+pub(crate) fn clock(time: Duration) -> Millis {
+    Millis(time.as_millis() as u64)
+}
+
+struct State {
+    wish: Wish,
+    lease: Lease,
+    terms: Terms,
 }
 
 /// Written by the runner's loop, read by one attempt.
 pub(crate) struct Orders {
-    newest: Mutex<Order>,
+    state: Mutex<State>,
     changed: AtomicWaker,
     /// As `Terms::grace`.
-    pub grace: Duration,
+    pub fixed_grace: Duration,
     /// The attempt has started in a process that others may use too.
     shares_process: AtomicBool,
 }
 
 impl Orders {
-    pub fn new(first: Order, terms: Terms) -> Orders {
+    pub fn new(wish: Wish, lease: Lease, terms: Terms) -> Orders {
         Orders {
-            newest: Mutex::new(first),
+            state: Mutex::new(State { wish, lease, terms }),
             changed: AtomicWaker::new(),
-            grace: Duration::from_millis(terms.grace.0),
+            fixed_grace: Duration::from_millis(terms.grace.0),
             shares_process: AtomicBool::new(false),
         }
     }
@@ -58,15 +80,21 @@ impl Orders {
 
     /// Whether the attempt has a grace that has not ended at `now`.
     pub fn is_in_grace(&self, now: Duration) -> bool {
-        !self.grace.is_zero() && now < self.newest().until + self.grace
+        let Order { until, granted_until, .. } = self.newest();
+        now < granted_until || !self.fixed_grace.is_zero() && now < until + self.fixed_grace
     }
 
-    fn lock(&self) -> MutexGuard<'_, Order> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn newest(&self) -> Order {
-        *self.lock()
+        let State { wish, lease: Lease { renewed_at, until }, terms } = *self.lock();
+        let granted_until = match terms.granted.map(|grace| grace.length(clock(renewed_at))) {
+            None | Some(Millis::ZERO) => Duration::ZERO,
+            Some(grace) => until + Duration::from_millis(grace.0),
+        };
+        Order { wish, until, granted_until }
     }
 
     /// What is gone stays gone, and a worker that is being given back is not resumed.
@@ -81,8 +109,14 @@ impl Orders {
         self.changed.wake();
     }
 
-    pub fn prolong(&self, until: Duration) {
-        self.lock().until = until;
+    /// The cluster has committed the start with this `Took::clock`, so the grace applies.
+    pub fn record_start(&self, clock: Option<Millis>) {
+        self.lock().terms.record_start(clock);
+        self.changed.wake();
+    }
+
+    pub fn prolong(&self, lease: Lease) {
+        self.lock().lease = lease;
         self.changed.wake();
     }
 

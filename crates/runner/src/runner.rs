@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_model::limits::RUNNER_JOIN_PERIOD;
-use bessemer_model::work::{Architecture, Capabilities, Grant, HeldTask, Offer};
+use bessemer_model::work::{Architecture, Capabilities, GraceRequest, Grant, HeldTask, Offer};
 use bessemer_model::{Failure, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::Dispatcher;
@@ -22,7 +22,7 @@ use futures_util::future::{Either, select};
 use crate::activity::Activity;
 use crate::attempt::Attempt;
 use crate::backend::{Backend, Place};
-use crate::orders::{Order, Orders, Wish};
+use crate::orders::{Lease, Orders, Wish, clock};
 use crate::outbox::Outbox;
 use crate::warm_plan::PlanFollower;
 
@@ -63,15 +63,17 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// What each join reports.
-    fn capabilities(&self, stopping: bool) -> Capabilities {
+    /// What a join reports that is sent at `sent`.
+    fn capabilities(&self, stopping: bool, sent: Duration) -> Capabilities {
         let version = env!("CARGO_PKG_VERSION").into();
         let memory = self.offer.capabilities.as_ref().and_then(|offered| offered.memory);
         let transient = self.offer.capabilities.as_ref().is_some_and(|offered| offered.transient);
-        let graces = self.offer.capabilities.as_ref().and_then(|offered| offered.graces);
+        let grace = self.offer.capabilities.as_ref().and_then(|it| it.grace_request?.grace);
+        let request = GraceRequest { clock: clock(sent), grace };
         Capabilities {
             version,
-            graces: Some(graces.unwrap_or_default()),
+            graces: Some(request.as_fixed()),
+            grace_request: Some(request),
             mixed_concurrency: Capabilities::mixes(self.offer.capabilities.as_ref()),
             handlers: true,
             lambda_compat: true,
@@ -134,8 +136,7 @@ struct Runner {
     found: Option<BTreeMap<Key, Box<dyn Place>>>,
     /// Attempts of an earlier one are its own only if a grace has kept them.
     incarnation: Option<u64>,
-    /// The end of its lease, by the runtime's `elapsed`.
-    until: Duration,
+    lease: Lease,
     /// When the newest join ended, or was sent if it failed, and whether it failed.
     last_join: (Duration, bool),
     known: BTreeMap<Key, Arc<Orders>>,
@@ -194,7 +195,7 @@ enum Event {
 
 impl Runner {
     fn new(shared: Arc<Shared>) -> Runner {
-        let (boot, until, known) = (shared.offer.boot, Duration::ZERO, BTreeMap::new());
+        let (boot, lease, known) = (shared.offer.boot, Lease::default(), BTreeMap::new());
         let (last_join, tidy_at) = ((Duration::ZERO, false), Duration::ZERO);
         let plans = PlanFollower::new(shared.clone());
         Runner {
@@ -205,7 +206,7 @@ impl Runner {
             found: None,
             early: Vec::new(),
             incarnation: None,
-            until,
+            lease,
             last_join,
             known,
             tidy_at,
@@ -315,9 +316,9 @@ impl Runner {
             self.end().await;
         }
         let boot = if keeps { self.boot } else { self.boot.wrapping_add(1) };
-        let capabilities = Some(self.shared.capabilities(true));
-        let offer = Offer { boot, slots: 0, capabilities, ..self.shared.offer.clone() };
         let sent = self.shared.runtime.elapsed();
+        let capabilities = Some(self.shared.capabilities(true, sent));
+        let offer = Offer { boot, slots: 0, capabilities, ..self.shared.offer.clone() };
         // Unheard, it is lost when its lease is over.
         let joined = self.shared.dispatcher.join(offer).await;
         if keeps {
@@ -340,7 +341,7 @@ impl Runner {
             let is_fit = shared.backend.is_fit().await;
             let slots = if is_fit && !stopping { shared.offer.slots } else { 0 };
             let sent = shared.runtime.elapsed();
-            let capabilities = Some(shared.capabilities(stopping));
+            let capabilities = Some(shared.capabilities(stopping, sent));
             let offer = Offer { boot, slots, capabilities, ..shared.offer.clone() };
             (sent, shared.dispatcher.join(offer).await)
         }))
@@ -379,21 +380,22 @@ impl Runner {
                 }
                 self.incarnation = Some(incarnation);
                 let leases = if mutants::on(Mutant::LeaseKeptTooLong) { 3 } else { 1 };
-                self.until = sent + Duration::from_millis(lease.0) * leases;
-                self.shared.backend.lease_renewed(self.until, egress);
-                self.plans.set_lease(self.until);
-                self.known.values().for_each(|orders| orders.prolong(self.until));
+                let until = sent + Duration::from_millis(lease.0) * leases;
+                self.lease = Lease { renewed_at: sent, until };
+                self.shared.backend.lease_renewed(until, egress);
+                self.plans.set_lease(until);
+                self.known.values().for_each(|orders| orders.prolong(self.lease));
                 if mutants::on(Mutant::AttemptBeginsAgain) {
                     self.known.clear();
                 }
             }
             // Tasks go on until the lease ends.
-            Err(_) if self.has_any() && self.shared.runtime.elapsed() < self.until => {
-                let lease_left = self.until.saturating_sub(self.shared.runtime.elapsed());
+            Err(_) if self.has_any() && self.shared.runtime.elapsed() < self.lease.until => {
+                let lease_left = self.lease.until.saturating_sub(self.shared.runtime.elapsed());
                 tracing::warn!(
                     lease_left_ms = lease_left.as_millis() as u64,
                     "cannot renew the runner's lease; its tasks are stopped when the lease and \
-                     their disconnect_grace have expired"
+                     their graces have expired"
                 );
             }
             Err(error) => tracing::debug!(%error, "the runner's join request failed"),
@@ -416,7 +418,7 @@ impl Runner {
 
     /// Registers an attempt, for the caller to spawn.
     fn admit(&mut self, task: HeldTask, wish: Wish) -> Attempt {
-        let orders = Arc::new(Orders::new(Order { wish, until: self.until }, task.terms));
+        let orders = Arc::new(Orders::new(wish, self.lease, task.terms));
         self.known.insert((task.task, task.attempt), orders.clone());
         Attempt::new(self.shared.clone(), task, orders)
     }
@@ -433,7 +435,7 @@ impl Runner {
         if incarnation.is_none() || is_partial && self.found.is_some() {
             return false;
         }
-        let has_lease = self.shared.runtime.elapsed() < self.until;
+        let has_lease = self.shared.runtime.elapsed() < self.lease.until;
         let mut waits = false;
         let own = tasks.into_iter().filter(|task| Some(task.incarnation) <= incarnation);
         let own: BTreeMap<Key, HeldTask> =
@@ -462,7 +464,10 @@ impl Runner {
             let is_dropped =
                 |orders: &Arc<Orders>| is_over(orders) && orders.newest().wish == Wish::Gone;
             match self.known.get(&key).filter(|orders| !(is_kept && is_dropped(orders))) {
-                Some(orders) => orders.wish(wish),
+                Some(orders) => {
+                    orders.wish(wish);
+                    orders.record_start(task.terms.granted.and_then(|grace| grace.started_at));
+                }
                 // The list comes again.
                 None if !has_lease => waits = true,
                 None => {

@@ -197,6 +197,8 @@ mutants! {
         "A runner that reconnects after its lease has expired stops the attempts with a grace." "";
     GraceEndsTooSoon "grace-ends-too-soon" "duties/liveness.rs"
         "The cluster runs a task again while its disconnected runner is within its grace." "";
+    DefaultGraceIgnored "default-grace-ignored" "engine/runner/grace.rs"
+        "The cluster gives up an attempt with the lease, although it has a default grace." "";
     StepForgotten "step-forgotten" "engine/task/life.rs"
         "An automatic retry gets an empty journal, and runs saved steps again." "";
     WaitEndsTwice "wait-ends-twice" "engine/step/mod.rs"

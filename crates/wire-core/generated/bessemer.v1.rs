@@ -10354,8 +10354,21 @@ pub struct RunnerCapabilities {
     /// A worker's functions may share a process even if their `instance_concurrency` differs.
     #[prost(bool, tag = "140")]
     pub mixed_concurrency: bool,
+    /// Present if it follows `granted_grace` of its tasks. Ignored below cluster version 6.
+    #[prost(message, optional, tag = "210")]
+    pub grace_request: ::core::option::Option<RunnerGraceRequest>,
 }
-/// A runner's graces for code packages without `disconnect_grace_ms`.
+/// Makes a join grant the graces of the runner's attempts. It replaces `graces`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerGraceRequest {
+    /// The runner's monotonic clock when it sent the join.
+    #[prost(uint64, tag = "1")]
+    pub clock_ms: u64,
+    /// The grace for code packages without `disconnect_grace_ms`, if its operator has set one.
+    #[prost(uint64, optional, tag = "2")]
+    pub grace_ms: ::core::option::Option<u64>,
+}
+/// A runner's fixed graces for code packages without `disconnect_grace_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunnerGraces {
     /// For code packages without `at_most_once`.
@@ -10541,6 +10554,24 @@ pub struct HeldTask {
     /// How long the task may continue after the runner's lease has expired.
     #[prost(uint64, tag = "131")]
     pub grace_ms: u64,
+    /// Replaces `grace_ms` for a runner that has sent `grace_request`.
+    #[prost(message, optional, tag = "210")]
+    pub granted_grace: ::core::option::Option<GrantedGrace>,
+}
+/// A grace that each join grants: the time from `started_at_ms` to that join's `clock_ms`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantedGrace {
+    /// The bounds of its length.
+    #[prost(uint64, tag = "1")]
+    pub min_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub max_ms: u64,
+    /// It ends this long after the start at the latest.
+    #[prost(uint64, tag = "3")]
+    pub run_max_ms: u64,
+    /// The `clock_ms` of the attempt's start. The attempt has no grace until that is recorded.
+    #[prost(uint64, optional, tag = "4")]
+    pub started_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetJobRequest {
@@ -10875,6 +10906,9 @@ pub struct AttemptSteps {
     /// A warm instance was started for the attempt.
     #[prost(bool, tag = "5")]
     pub cold_start: bool,
+    /// In the start of an attempt with `granted_grace`: the runner's monotonic clock at that start.
+    #[prost(uint64, optional, tag = "210")]
+    pub clock_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptLost {

@@ -18,6 +18,8 @@ pub struct Cluster {
     pub calls: Runner,
     /// The Raft group of the project.
     pub group: u32,
+    /// Its id.
+    pub project: String,
     pub token: String,
     /// For the SDK in the application's processes.
     pub variables: Vec<(String, String)>,
@@ -47,7 +49,7 @@ impl Cluster {
         let (session, mut variables) =
             (session.in_project_with_id(&project), target.variables(&project)?);
         variables.push(("BESSEMER_WORKER".into(), "1".into()));
-        Ok(Cluster { session, calls, group, token: target.token()?, variables })
+        Ok(Cluster { session, calls, group, project, token: target.token()?, variables })
     }
 }
 

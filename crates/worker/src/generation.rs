@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::refused;
 use crate::health::Health;
-use crate::offer::ready_line;
+use crate::offer::{inherit_name, ready_line};
 use crate::output::{Printing, status};
 use crate::parent::Parent;
 use crate::scratch::Scratch;
@@ -62,10 +62,11 @@ impl Generation {
         let mut found = spawn_blocking(|| application.find()).await??;
         found.launch.env.extend(cluster.variables.iter().cloned());
         found.launch.env.extend(celery::variable(worker, scratch.path()).await?);
-        let started = match &found.launch.modules {
+        let mut started = match &found.launch.modules {
             Some(modules) => start_loaders(worker, &found, modules, &scratch).await?,
             None => start_command(worker, &found, &scratch).await?,
         };
+        inherit_name(worker, &mut started.offer, &started.registration, &scratch)?;
         Ok(Generation::join(worker, started, scratch))
     }
 
@@ -178,6 +179,10 @@ impl Generation {
         self.dispatcher.interrupt_all();
         if let Some(parent) = self.parent {
             parent.stop().await;
+        }
+        // The cluster has not heard of this stop, and keeps the tasks for their graces.
+        if self.joins.borrow().as_ref().is_some_and(|error| error.outcome != Outcome::Refused) {
+            self.scratch.keep();
         }
     }
 }

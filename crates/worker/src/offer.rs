@@ -9,17 +9,16 @@ use bessemer_host::tokio_runtime::cores;
 use bessemer_model::limits::{
     INSTANCE_CONCURRENCY_MAX, RUNNER_POOLS_MAX, RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX,
 };
-use bessemer_model::work::{Capabilities, GraceDefaults, Offer};
+use bessemer_model::work::{Capabilities, GraceRequest, Offer};
 use bessemer_model::{Millis, PoolName, RunnerId};
 use bessemer_seam::runtime::Runtime;
 
 use crate::Worker;
 use crate::application::{Configured, Registration};
+use crate::scratch::Scratch;
 
 /// Each process has its own copy of the application, and its own database connections.
 const PROCESSES_DEFAULT_MAX: usize = 8;
-/// A Celery task without `acks_late` cannot run again, so stopping it would only lose it.
-const CELERY_GRACE: Millis = Millis::from_secs(600);
 
 pub fn process_count(worker: &Worker<'_>, configured: &Configured) -> u32 {
     let given = configured.processes.or(worker.args.processes);
@@ -60,11 +59,6 @@ pub fn offer(worker: &Worker<'_>, registration: &Registration) -> anyhow::Result
     }
     let shared = BTreeSet::from_iter(concurrencies.filter(|concurrency| *concurrency > 1));
     let grace = worker.args.disconnect_grace_secs.map(Millis::from_secs);
-    let for_celery = worker.args.application.celery.as_ref().map(|_| CELERY_GRACE);
-    let graces = GraceDefaults {
-        rerun: grace.unwrap_or_default(),
-        at_most_once: grace.or(for_celery).unwrap_or_default(),
-    };
     Ok(Offer {
         runner: RunnerId::new(format!("{name}-{}", random_hex::<4>()).as_str()),
         boot: worker.runtime.random(),
@@ -74,12 +68,26 @@ pub fn offer(worker: &Worker<'_>, registration: &Registration) -> anyhow::Result
             transient: true,
             concurrent_instances: true,
             threads,
-            graces: Some(graces),
+            grace_request: Some(GraceRequest { grace, ..GraceRequest::default() }),
             // A mixed slot is never full, which makes placement do more work.
             mixed_concurrency: shared.len() > 1,
             ..Capabilities::default()
         }),
     })
+}
+
+/// Replaces the offer's new name with that of a killed predecessor, if there is one.
+pub fn inherit_name(
+    worker: &Worker<'_>,
+    offer: &mut Offer,
+    registration: &Registration,
+    scratch: &Scratch,
+) -> std::io::Result<()> {
+    let (prefix, _random) = offer.runner.as_str().rsplit_once('-').unwrap_or_default();
+    let (project, application) = (&worker.cluster.project, registration.version.id.application());
+    let role = format!("{:?}", (project, application, prefix, &offer.pools));
+    offer.runner = RunnerId::new(scratch.take_name(&role, offer.runner.to_string())?);
+    Ok(())
 }
 
 /// A worker that can still run some functions only gets a warning.

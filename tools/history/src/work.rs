@@ -75,7 +75,7 @@ pub struct Run {
     pub completed: bool,
 }
 
-/// An attempt that had a `disconnect_grace`. Its times are those of its machine's clock.
+/// An attempt that had a grace. Its times are those of its machine's clock.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Grace {
     pub task: TaskId,

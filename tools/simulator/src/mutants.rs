@@ -119,7 +119,9 @@ fn hint(mutant: Mutant) -> Hint {
             (&[Isolate, Pause], More::Tasks)
         }
         M::UnconfirmedTaskFails => (&[Isolate, Pause, KillOne], More::Tasks),
-        M::GraceNotApplied | M::GraceEndsTooSoon => (&[Transfer], More::Graces),
+        M::GraceNotApplied | M::GraceEndsTooSoon | M::DefaultGraceIgnored => {
+            (&[Transfer], More::Graces)
+        }
         M::RefillOfUnavailableNode => (&[Isolate, KillOne], More::Tasks),
         M::NewLeaderLosesAll => (&[Transfer, KillOne], More::Tasks),
         M::BootNotCompared | M::LostWithItsRunner | M::FoundBeginsAgain => {

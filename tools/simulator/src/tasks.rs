@@ -34,6 +34,7 @@ const LIMITS: [Option<usize>; 3] = [None, Some(1), Some(2)];
 /// The same of each project.
 const PROJECT_LIMITS: [Option<u32>; TENANTS as usize] = [None, Some(3)];
 /// The `disconnect_grace` of the first project's code packages. It is shorter than some faults.
+/// The other project has the default graces.
 const GRACE: Millis = Millis::from_secs(15);
 /// The only code package with `at_most_once`.
 const AT_MOST_ONCE: CodeNumber = LIMITS.len() + 1;
@@ -323,7 +324,7 @@ async fn submit(workload: &Workload, tenant: Tenant, rng: &mut Rng) {
         (0..1 + rng.below(4)).map(|_| Errand::new(workload.uid(), tenant, rng)).collect();
     let delay = if rng.chance(200_000) { rng.below(5_000) } else { 0 };
     let on_machine = workload.is_machine_shared() && rng.chance(300_000);
-    if on_machine && tenant == 0 && rng.chance(300_000) {
+    if on_machine && rng.chance(300_000) {
         // It is still running when a disconnected machine returns within the grace.
         errands[0].lasts = Duration::from_secs(28);
     }

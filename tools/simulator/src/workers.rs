@@ -220,8 +220,10 @@ fn newest(doors: &Doors, node: NodeId, group: usize) -> Millis {
 /// What a guard was told, and what it tells.
 #[derive(Default)]
 struct Orders {
-    /// The end of the lease, plus the grace.
+    /// The end of the lease, plus the fixed grace.
     until: Duration,
+    /// The end of the granted grace.
+    granted_until: Duration,
     /// As `Grace::killed_at`.
     killed_at: Option<Duration>,
     /// When the worker began, and how long it ran.
@@ -252,7 +254,7 @@ struct Worker {
     result: Option<TaskResult>,
     is_cold_start: bool,
     timeout: Duration,
-    /// Its `disconnect_grace`.
+    /// Its fixed grace.
     grace: Duration,
     /// As it begins.
     run: Run,
@@ -328,8 +330,9 @@ impl Worker {
         let completed = finish.as_ref().is_some_and(|finish| finish.end == End::Complete);
         let ended_ns = self.sim.now().as_nanos() as u64;
         self.record.run_ends(self.group, place, ended_ns, completed);
-        if !self.grace.is_zero() {
-            let Orders { until: ends_at, killed_at, .. } = *self.lock();
+        let Orders { until, granted_until, killed_at, .. } = *self.lock();
+        if !self.grace.is_zero() || !granted_until.is_zero() {
+            let ends_at = if self.grace.is_zero() { granted_until } else { until };
             let killed_at = killed_at.filter(|_| finish.is_none());
             let Run { task, attempt, .. } = self.run;
             self.record.grace(self.group, Grace { task, attempt, ends_at, killed_at });
@@ -365,7 +368,8 @@ impl Worker {
         let orders = self.lock();
         let finish = |end| Ok(Some(Finish { end, why: String::new() }));
         let done = began + self.errand.lasts;
-        if orders.gone || now >= orders.until {
+        let until = orders.until.max(orders.granted_until);
+        if orders.gone || now >= until {
             return Ok(None);
         }
         let killed_at = orders.asked_at.map(|asked_at| asked_at + GRACE);
@@ -380,7 +384,7 @@ impl Worker {
         if now >= began + self.timeout {
             return finish(End::TimedOut);
         }
-        let next = done.min(orders.until).min(began + self.timeout);
+        let next = done.min(until).min(began + self.timeout);
         Err(killed_at.map_or(next, |killed_at| next.min(killed_at)))
     }
 }
@@ -411,6 +415,11 @@ impl Place for Attempt {
 
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()> {
         self.worker.order(|orders| orders.until = until + self.worker.grace);
+        Box::pin(async {})
+    }
+
+    fn grant(&mut self, until: Duration) -> BoxFuture<'_, ()> {
+        self.worker.order(|orders| orders.granted_until = until);
         Box::pin(async {})
     }
 

@@ -59,8 +59,6 @@ retries = 3
 const DEFAULTS: &str = r#"[defaults]
 # Waiting tasks and retries follow each deploy and rollback.
 revision = "latest"
-# Running tasks outlast an outage of this length. Those of a dead machine rerun that much later.
-disconnect_grace = "5m"
 "#;
 
 const SCHEDULE: &str = r#"# [schedules.morning]

@@ -17,12 +17,15 @@ const COLD_START: u8 = 32;
 const RETRY_HINT: u8 = 33;
 /// Follows that in an end with a successor, and is no event's number.
 const SUCCESSOR: u8 = 34;
+/// Precedes all of these in a start with `Took::clock`, and is no event's number.
+const START_CLOCK: u8 = 210;
 
 pub(super) fn put_report(writer: &mut Writer, report: &Report) {
     writer.fixed(report.task.0);
     writer.var(u64::from(report.attempt));
     writer.text(report.runner.as_str());
     writer.var(report.incarnation);
+    writer.field(START_CLOCK, report.event.start_clock().map(|clock| clock.0), Writer::var);
     writer.flag_field(COLD_START, report.event.is_cold_start());
     writer.field(RETRY_HINT, report.event.retry_hint(), put_retry_hint);
     writer.field(SUCCESSOR, report.event.successor(), put_successor);
@@ -65,6 +68,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
 pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError> {
     let (task, attempt) = (TaskId(reader.fixed()?), reader.var32()?);
     let (runner, incarnation) = (RunnerId::new(reader.text()?), reader.var()?);
+    let clock = reader.field(START_CLOCK, Reader::var)?.map(Millis);
     let is_cold_start = reader.flag_field(COLD_START)?;
     let retry = reader.field(RETRY_HINT, take_retry_hint)?;
     let successor = reader.field(SUCCESSOR, take_successor)?.map(Box::new);
@@ -76,7 +80,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         (1, None) => Event::Preparing,
         (9, None) => Event::Awaiting(reader.text()?.into()),
         (10, None) => Event::Pinned(reader.text()?.into()),
-        (2, None) => Event::Running(take_took(reader)?),
+        (2, None) => Event::Running(Took { clock, ..take_took(reader)? }),
         (7, None) => Event::Logged { from: reader.var()?, bytes: reader.slice()?.to_vec() },
         (8, None) => Event::Lost,
         (13, None) => Event::LostBy(LossCause::Lease),
@@ -88,7 +92,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         }
         (other, _) => return Err(reader.unknown(other)),
     };
-    if event.retry_hint() != retry {
+    if event.start_clock() != clock || event.retry_hint() != retry {
         return Err(reader.malformed());
     }
     match &mut event {
@@ -135,5 +139,6 @@ pub(crate) fn take_took(reader: &mut Reader<'_>) -> Result<Took, DecodeError> {
         run: Millis(reader.var()?),
         // Reports and rows have a field for it.
         is_cold_start: false,
+        clock: None,
     })
 }

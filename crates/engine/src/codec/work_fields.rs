@@ -5,7 +5,8 @@
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{
-    Architecture, Capabilities, CodeSettings, GraceDefaults, Headers, RunnerMemory, TaskDefaults,
+    Architecture, Capabilities, CodeSettings, GraceDefaults, GraceRequest, Headers, RunnerMemory,
+    TaskDefaults,
 };
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, WorkCommand};
 
@@ -73,6 +74,7 @@ const CONCURRENT_INSTANCES: u8 = 33;
 const THREADS: u8 = 34;
 const GRACES: u8 = 130;
 const MIXED_CONCURRENCY: u8 = 140;
+const GRACE_REQUEST: u8 = 210;
 /// Tag of assignments.
 const SLOTS: u8 = 33;
 
@@ -328,6 +330,10 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
         writer.var(graces.at_most_once.0);
     });
     writer.flag_field(MIXED_CONCURRENCY, Capabilities::mixes(capabilities));
+    writer.field(GRACE_REQUEST, capabilities.and_then(|it| it.grace_request), |writer, request| {
+        writer.var(request.clock.0);
+        writer.option_var(request.grace.map(|grace| grace.0));
+    });
 }
 
 pub(crate) fn take_capabilities(
@@ -371,6 +377,10 @@ pub(crate) fn take_capabilities(
                 Ok(GraceDefaults { rerun, at_most_once })
             })?,
             mixed_concurrency: reader.flag_field(MIXED_CONCURRENCY)?,
+            grace_request: reader.field(GRACE_REQUEST, |reader| {
+                let clock = Millis(reader.var()?);
+                Ok(GraceRequest { clock, grace: reader.option_var()?.map(Millis) })
+            })?,
         })
     })
 }

@@ -96,7 +96,7 @@ impl Life {
     /// Steps as they were measured, one after the other, as far as there was time for them until `to`. The
     /// rest was needed to tell of them.
     fn steps(&mut self, took: Took, to: Millis) {
-        let Took { code, create, release, run, is_cold_start } = took;
+        let Took { code, create, release, run, is_cold_start, .. } = took;
         let start = if is_cold_start { Part::ColdStart } else { Part::Release };
         for (part, ms) in
             [(Part::Code, code), (Part::Create, create), (start, release), (Part::Run, run)]

@@ -12,7 +12,7 @@ use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::grace::check_grace;
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::{Capabilities, LostReason};
-use bessemer_model::{ClusterVersion, Effect, PoolName, Rejection, RunnerId, WorkOutcome};
+use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, Rejection, RunnerId, WorkOutcome};
 
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -91,6 +91,7 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
     if let Some(graces) = capabilities.as_ref().and_then(|known| known.graces) {
         check_grace(graces.rerun.max(graces.at_most_once))?;
     }
+    capabilities.as_ref().and_then(|it| it.grace_request?.grace).map_or(Ok(()), check_grace)?;
     let known = state.find_runner(runner)?;
     worker::check(state, runner, known.as_ref(), offer)?;
     Ok(known)
@@ -118,7 +119,11 @@ fn change(
         Some(row) => row,
         None => lose::take_departed(state, runner)?.unwrap_or_default(),
     };
-    let Offer { boot, slots, pools, capabilities } = offer;
+    let Offer { boot, slots, pools, mut capabilities } = offer;
+    let request = capabilities.as_mut().and_then(|it| it.grace_request.as_mut());
+    let clock = request.map_or(Millis::ZERO, |request| std::mem::take(&mut request.clock));
+    // A delayed join must not take back what a later one has granted.
+    let renewed_at = if boot == known.boot { known.renewed_at.max(clock) } else { clock };
     // A pause does not outlast the worker's change to no version.
     let drained = is_paused.unwrap_or(known.drained && known.version().is_none());
     let is_news = known.lost
@@ -139,6 +144,7 @@ fn change(
         drained,
         joined_at,
         grace: None,
+        renewed_at,
         ..known
     };
     state.save_runner(runner, row.clone());

@@ -93,7 +93,7 @@ fn lose_tasks(
         state.find_task(id)?.map(|task| (id, task)).ok_or_else(missing)
     };
     let rows = tasks.iter().map(|(key, _)| find(state, key)).collect::<Result<Vec<_>, _>>()?;
-    let graces = grace::of_each(rows.iter().map(|(_, task)| task));
+    let graces = grace::of_each(&row, rows.iter().map(|(_, task)| task));
     row.grace = graces.iter().copied().filter(|grace| *grace > overdue).min();
     let mut codes: BTreeMap<CodeId, OpenCode> = BTreeMap::new();
     for ((key, _), _) in tasks.iter().zip(graces).filter(|(_, grace)| *grace <= overdue) {

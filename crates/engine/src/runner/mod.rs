@@ -4,7 +4,7 @@ pub(crate) mod assign;
 pub(crate) mod assign_messages;
 pub(crate) mod drain;
 pub(crate) mod egress;
-mod grace;
+pub(crate) mod grace;
 pub(crate) mod image;
 pub(crate) mod join;
 pub(crate) mod lookup;

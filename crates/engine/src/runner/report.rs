@@ -140,7 +140,8 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
         }
         // It may come late.
         Event::Awaiting(message) if row.state != TaskState::Running => row.message = message,
-        Event::Running(took) if row.state != TaskState::Running => {
+        Event::Running(mut took) if row.state != TaskState::Running => {
+            row.flow.terms.record_start(took.clock.take());
             row.state = TaskState::Running;
             (attempt.started_at, attempt.took) = (now, took);
             if state.is_at_least(ClusterVersion::V3) {

@@ -28,6 +28,8 @@ const SHARED: u8 = 35;
 const GRACE: u8 = 131;
 const SHARES_GRACES: u8 = 132;
 const MIXED: u8 = 141;
+/// Added by format 6.
+const RENEWED_AT: u8 = 211;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -58,8 +60,10 @@ pub(crate) struct RunnerRow {
     pub shared: SharedSlots,
     /// Set while it is lost and graces may keep attempts: the shortest of those graces.
     pub grace: Option<Millis>,
-    /// An attempt with a grace has been in a shared slot since the runner last had no such slot.
+    /// An attempt with a fixed grace has been in a shared slot since the runner last had no such slot.
     pub shares_graces: bool,
+    /// The highest `GraceRequest::clock` of its present start, so no grant was for a later one.
+    pub renewed_at: Millis,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
@@ -81,6 +85,7 @@ impl Default for RunnerRow {
             shared: SharedSlots::default(),
             grace: None,
             shares_graces: false,
+            renewed_at: Millis::ZERO,
         }
     }
 }
@@ -213,6 +218,7 @@ impl RunnerRow {
         put_list_field(&mut writer, MIXED, &Vec::from_iter(classes), |writer, class| {
             class.iter().for_each(|number| writer.var((*number).into()));
         });
+        writer.number_field(RENEWED_AT, self.renewed_at.0, 0);
         writer.finish()
     }
 
@@ -235,8 +241,10 @@ impl RunnerRow {
             shared: take_shared(&mut reader)?,
             grace: reader.field(GRACE, Reader::var)?.map(Millis),
             shares_graces: reader.flag_field(SHARES_GRACES)?,
+            renewed_at: Millis::ZERO,
         };
         take_mixed(&mut reader, &mut row.shared)?;
+        row.renewed_at = Millis(reader.number_field(RENEWED_AT, 0)?);
         reader.end()?;
         Ok(row)
     }

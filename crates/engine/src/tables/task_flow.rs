@@ -1,7 +1,7 @@
 //! The flow control fields of a task's row, which format 3 added. Defaults write nothing.
 
 use bessemer_model::work::task_group::GroupLink;
-use bessemer_model::work::{RetryHint, Terms};
+use bessemer_model::work::{GrantedGrace, RetryHint, Terms};
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -40,6 +40,8 @@ const GRACE: u8 = 131;
 const UNREGISTERED: u8 = 132;
 const OWN_CONCURRENCY: u8 = 140;
 const PERMIT: u8 = 150;
+/// Added by format 6. It follows `GRACE`.
+const GRANTED_GRACE: u8 = 210;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -144,6 +146,10 @@ impl TaskFlow {
         self.steps.put_fields(writer);
         writer.flag_field(CONFIRMS_START, self.terms.confirms_start);
         writer.number_field(GRACE, self.terms.grace.0, 0);
+        writer.field(GRANTED_GRACE, self.terms.granted, |writer, grace| {
+            [grace.min, grace.max, grace.run_max].iter().for_each(|time| writer.var(time.0));
+            writer.option_var(grace.started_at.map(|at| at.0));
+        });
         writer.field(UNREGISTERED, self.unregistered, |writer, own| {
             writer.u8(own.inherits_priority.into());
             writer.option_var(own.expires_at.map(|at| at.0));
@@ -178,6 +184,14 @@ impl TaskFlow {
             terms: Terms {
                 confirms_start: reader.flag_field(CONFIRMS_START)?,
                 grace: Millis(reader.number_field(GRACE, 0)?),
+                granted: reader.field(GRANTED_GRACE, |reader| {
+                    Ok(GrantedGrace {
+                        min: Millis(reader.var()?),
+                        max: Millis(reader.var()?),
+                        run_max: Millis(reader.var()?),
+                        started_at: reader.option_var()?.map(Millis),
+                    })
+                })?,
             },
             unregistered: reader.field(UNREGISTERED, |reader| {
                 let inherits_priority = reader.flag()?;

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! graces 0s 10m join a 2        any join, with its default graces: the second is for at_most_once
+//! clock 90s [grace=1m] join a 2   any join that asks for graces, with the runner's clock and setting
+//! clock 5s report t1.1@a/1 running    a start, with the runner's clock
 //! end-grace a 1 30s             how often it had joined, and for how long its lease has been over
 //! unknown submit job a b        a submit or a group command, with accept_unknown
 //! ```
 
-use bessemer_model::work::GraceDefaults;
 use bessemer_model::work::task_group::TaskGroupCommand;
+use bessemer_model::work::{Event, GraceDefaults, GraceRequest};
 use bessemer_model::{RunnerId, WorkCommand};
 
 use crate::words::{millis, number};
@@ -32,6 +34,23 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             capabilities.get_or_insert_default().graces =
                 Some(GraceDefaults { rerun, at_most_once });
             Some(join)
+        }
+        ["clock", clock, rest @ ..] => {
+            let (clock, grace) = (millis(clock), rest[0].strip_prefix("grace=").map(millis));
+            let mut command = inner(&rest[usize::from(grace.is_some())..])?;
+            match &mut command {
+                WorkCommand::JoinRunner { capabilities, .. } => {
+                    let (known, request) =
+                        (capabilities.get_or_insert_default(), GraceRequest { clock, grace });
+                    (known.graces, known.grace_request) = (Some(request.as_fixed()), Some(request));
+                }
+                WorkCommand::ReportAttempts { reports } => {
+                    let Event::Running(took) = &mut reports[0].event else { return None };
+                    took.clock = Some(clock);
+                }
+                _ => return None,
+            }
+            Some(command)
         }
         ["unknown", rest @ ..] => {
             let mut submit = group_words::command(rest).or_else(|| inner(rest))?;

@@ -368,7 +368,7 @@ fn took(words: &[&str]) -> Took {
     let mut steps = steps.into_iter().flat_map(|word| word.split('+')).map(|ms| Millis(number(ms)));
     let mut next = || steps.next().unwrap_or_default();
     let is_cold_start = words.contains(&"cold");
-    Took { code: next(), create: next(), release: next(), run: next(), is_cold_start }
+    Took { code: next(), create: next(), release: next(), run: next(), is_cold_start, clock: None }
 }
 
 pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {

@@ -6,7 +6,7 @@ use crate::egress::EgressReport;
 use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
 use crate::work::worker::WorkerOffer;
 use crate::work::worker_version::WorkerVersion;
-use crate::work::{Architecture, CodeSettings, GraceDefaults};
+use crate::work::{Architecture, CodeSettings, GraceDefaults, GraceRequest};
 
 /// Maximum length of `Capabilities::version`.
 const VERSION_BYTES_MAX: usize = 64;
@@ -43,6 +43,8 @@ pub struct Capabilities {
     pub worker: Option<Box<WorkerOffer>>,
     /// `None` if it is too old to follow `Terms`. Recorded from cluster version 5.
     pub graces: Option<GraceDefaults>,
+    /// Replaces `graces`. Recorded from cluster version 6.
+    pub grace_request: Option<GraceRequest>,
     /// It is a worker whose functions share processes even if their concurrency differs. Recorded
     /// from cluster version 5.
     pub mixed_concurrency: bool,

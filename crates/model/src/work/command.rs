@@ -179,6 +179,16 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::JoinRunner { capabilities: Some(known), .. }
+                if known.grace_request.is_some() =>
+            {
+                ClusterVersion::V6
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(|report| report.event.start_clock().is_some()) =>
+            {
+                ClusterVersion::V6
+            }
             WorkCommand::EndGrace { .. }
             | WorkCommand::ReportOutbox(_)
             | WorkCommand::Limit(_)

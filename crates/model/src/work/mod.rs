@@ -40,7 +40,7 @@ pub use code::{CodeRef, CodeSettings, Program, Scheduling, Upload};
 pub use code_limits::{CodeLimits, LimitsPatch, Rate};
 pub use command::{WorkCommand, WorkOutcome};
 pub use defaults::TaskDefaults;
-pub use grace::{GraceDefaults, Terms};
+pub use grace::{GraceDefaults, GraceRequest, GrantedGrace, Terms};
 pub use login::{Login, SealedLogin};
 pub use message::{MessageSlot, MessageTask};
 pub use policy::{Policy, PolicyPatch};

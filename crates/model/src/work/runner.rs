@@ -248,6 +248,11 @@ impl Event {
         ran.result.as_ref()?.successor.as_deref()
     }
 
+    /// `Took::clock` of a start.
+    pub fn start_clock(&self) -> Option<Millis> {
+        if let Event::Running(took) = self { took.clock } else { None }
+    }
+
     /// Whether it reports `Took::is_cold_start`.
     pub fn is_cold_start(&self) -> bool {
         matches!(self, Event::Running(took) | Event::Ended(Ran { took, .. }) if took.is_cold_start)
@@ -281,4 +286,7 @@ pub struct Took {
     /// A warm instance was started for the attempt; `release` lasts until it was ready. Needs
     /// cluster version 3.
     pub is_cold_start: bool,
+    /// Only in `Event::Running`, and only with `Terms::granted`: the runner's clock at the start.
+    /// Needs cluster version 6.
+    pub clock: Option<Millis>,
 }

@@ -29,6 +29,7 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
         lambda_compat: true,
         mixed_concurrency: true,
         graces: Some(GraceDefaults { rerun: Millis(1), at_most_once: Millis(2) }),
+        grace_request: Some(GraceRequest { clock: Millis(5), grace: Some(Millis(6)) }),
     });
     let given = Offer { runner: runner(), boot: 8, slots: 3, pools, capabilities };
     assert_eq!(offer(runner(), join_of(given.clone(), start(), true)), Ok(given));
@@ -38,7 +39,16 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
         incarnation: 3,
         cancelled,
         evicted: !cancelled,
-        terms: Terms { confirms_start: cancelled, grace: Millis(4) },
+        terms: Terms {
+            confirms_start: cancelled,
+            grace: Millis(4),
+            granted: Some(GrantedGrace {
+                min: Millis(1),
+                max: Millis(2),
+                run_max: Millis(3),
+                started_at: Some(Millis(5)),
+            }),
+        },
     };
     let tasks = vec![held(true), held(false)];
     assert_eq!(list(list_of(tasks.clone())), tasks);
@@ -101,7 +111,7 @@ fn a_job_reads_back_as_it_was() {
 #[test]
 fn reports_read_back_as_they_were() {
     let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
-    let took = Took { code, create, release, run, is_cold_start: true };
+    let took = Took { code, create, release, run, is_cold_start: true, clock: Some(Millis(9)) };
     let result = TaskResult {
         body: vec![255],
         status: 201,

@@ -303,6 +303,11 @@ impl Backend for Processes {
         gate.is_some_and(|gate| gate.group.awaited(project).is_some())
     }
 
+    fn leases_egress(&self) -> bool {
+        let gate = self.egress.as_ref().filter(|_| self.containers.is_some());
+        gate.is_some_and(|gate| gate.group.subnets().is_some())
+    }
+
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(async {
             if self.sandboxes.local.is_some() {

@@ -99,8 +99,11 @@ impl HeldStream for Scene {
             }
             let is_last = |event: &String| event.contains(" end") || event.contains(" lost");
             let is_held = !self.seen.lock().unwrap().iter().any(is_last);
-            let terms =
-                Terms { confirms_start: true, grace: Millis::from_secs(self.plan.grace_secs) };
+            let terms = Terms {
+                confirms_start: true,
+                grace: Millis::from_secs(self.plan.grace_secs),
+                granted: None,
+            };
             let (task, cancelled, evicted) = (TaskId(1), false, false);
             let held = HeldTask { task, attempt: 1, incarnation: 1, cancelled, evicted, terms };
             Some(Vec::from_iter(is_held.then_some(held)))

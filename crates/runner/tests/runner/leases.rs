@@ -27,6 +27,7 @@ const RUNNING: Event = Event::Running(Took {
     release: Millis::ZERO,
     run: Millis::ZERO,
     is_cold_start: false,
+    clock: None,
 });
 
 /// One task, for a runner that is never lost.

@@ -142,6 +142,7 @@ impl Worker {
             concurrent_instances: given.concurrent_instances,
             threads: given.threads,
             graces: given.graces,
+            grace_request: given.grace_request,
             mixed_concurrency: given.mixed_concurrency,
             transient: true,
             worker: Some(Box::new(worker)),

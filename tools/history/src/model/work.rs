@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bessemer_model::limits::{
-    MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, TASK_ATTEMPTS_MAX, TASK_HOLDERS_MAX,
-    TASK_PLANNED_STOPS_MAX,
+    MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, RUNNER_LEASE, TASK_ATTEMPTS_MAX,
+    TASK_HOLDERS_MAX, TASK_PLANNED_STOPS_MAX,
 };
 use bessemer_model::work::{CodeRef, End, Event, MessageSlot, MessageTask};
 use bessemer_model::{
@@ -26,6 +26,8 @@ pub struct Code {
     pub id: CodeId,
     pub retry_delay: Millis,
     pub is_warm: bool,
+    /// Its grace, unless that is the time that an attempt has run.
+    pub grace: Option<Millis>,
 }
 
 /// Tasks without an end that were made of messages, and who may lose them.
@@ -48,6 +50,22 @@ struct Task {
     /// Those whose worker has begun, without planned stops.
     begun: BTreeSet<u32>,
     cancelled: bool,
+    timeout: Millis,
+    /// As in `Code`.
+    grace: Option<Millis>,
+    /// The runner's clock at the start of the present attempt, once that is reported with one.
+    started_at: Option<Millis>,
+}
+
+impl Task {
+    /// How long it outlasts a lease that was last renewed at `clock`. The model has neither shared
+    /// processes nor the fixed graces of cluster version 5.
+    fn grace(&self, clock: Millis) -> u64 {
+        let Some(Millis(start)) = self.started_at else { return 0 };
+        let run = clock.0.saturating_sub(start).clamp(60_000, 600_000);
+        let left = (start + self.timeout.0 + 30_000).saturating_sub(clock.0 + RUNNER_LEASE.0);
+        self.grace.map_or(run, |grace| grace.0).min(left)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +74,8 @@ struct Runner {
     joins: u64,
     lost: bool,
     stopping: bool,
+    /// The highest that its present start has sent.
+    clock: Millis,
 }
 
 impl Model {
@@ -72,7 +92,10 @@ impl Model {
                 WorkOutcome::CodePut { id: code, .. },
             ) => {
                 self.security.has_graces |= settings.scheduling.disconnect_grace.is_some();
+                let once = settings.scheduling.at_most_once.then_some(Millis(600_000));
+                self.security.has_graces |= once.is_some();
                 let code = Code {
+                    grace: settings.scheduling.disconnect_grace.or(once),
                     id: *code,
                     retry_delay: settings.scheduling.retry_delay,
                     is_warm: settings.program.warm,
@@ -103,9 +126,10 @@ impl Model {
                             self.end(report.task, ran.end, failed.unwrap_or_default());
                         }
                         Event::Lost | Event::LostBy(_) => self.lose(report.task),
-                        Event::Running(_) => {
+                        Event::Running(took) => {
                             if let Some(task) = self.work.tasks.get_mut(&report.task) {
                                 task.begun.insert(task.attempts);
+                                task.started_at = task.started_at.or(took.clock);
                             }
                         }
                         _ => {} // It goes on.
@@ -121,10 +145,14 @@ impl Model {
                 let known = self.work.runners.get(runner).copied();
                 if known.is_some_and(|known| known.boot != *boot) {
                     self.security.lose_runner(runner);
-                    self.lose_all(runner);
+                    self.lose_all(runner, Millis(u64::MAX));
                 }
+                let request = capabilities.as_ref().and_then(|it| it.grace_request);
+                self.security.has_graces |= request.is_some();
+                let before = known.filter(|known| known.boot == *boot).map(|known| known.clock);
+                let clock = before.max(request.map(|it| it.clock)).unwrap_or_default();
                 let joins = known.map_or(0, |known| known.joins) + 1;
-                let joined = Runner { boot: *boot, joins, lost: false, stopping };
+                let joined = Runner { boot: *boot, joins, lost: false, stopping, clock };
                 self.work.runners.insert(runner.clone(), joined);
             }
             _ => {} // Queues have no part in it.
@@ -164,7 +192,12 @@ impl Model {
                 if let Some(known) = known.filter(|known| !known.lost && known.joins == *joins) {
                     known.lost = true;
                     self.security.expire_lease(runner);
-                    self.lose_all(runner);
+                    self.lose_all(runner, Millis::ZERO);
+                }
+            }
+            WorkCommand::EndGrace { runner, joins, grace } => {
+                if self.work.runners.get(runner).is_some_and(|it| it.lost && it.joins == *joins) {
+                    self.lose_all(runner, *grace);
                 }
             }
             _ => {} // Queues have no part in it.
@@ -190,6 +223,7 @@ impl Model {
             MessageTask::Refused | MessageTask::Empty => (TaskId(0), None),
         };
         let size = worker.and_then(|worker| worker.batch).or(code.is_warm.then_some(1));
+        let timeout = worker.map(|worker| worker.timeout).unwrap_or_default();
         let held = self.counters.hold_for_task(of, name, size, told);
         let Some(&first) = held.first() else { return MessageTask::Empty };
         self.issued.entry(project.clone()).or_default().insert((first.message, first.reservation));
@@ -206,6 +240,9 @@ impl Model {
             planned_stops: 0,
             begun,
             cancelled,
+            timeout,
+            grace: code.grace,
+            started_at: None,
         };
         self.work.tasks.insert(task, new);
         MessageTask::Began { task, held: first }
@@ -254,12 +291,14 @@ impl Model {
         if task.cancelled || too_many {
             self.end(id, End::Error, &[]);
         } else {
-            task.runner = None;
+            (task.runner, task.started_at) = (None, None);
         }
     }
 
-    fn lose_all(&mut self, runner: &RunnerId) {
-        let tasks = self.work.tasks.iter();
+    /// Loses the runner's tasks whose grace is at most `overdue`.
+    fn lose_all(&mut self, runner: &RunnerId, overdue: Millis) {
+        let clock = self.work.runners.get(runner).map(|it| it.clock).unwrap_or_default();
+        let tasks = self.work.tasks.iter().filter(|(_, task)| task.grace(clock) <= overdue.0);
         let its = tasks.filter(|(_, task)| task.runner.as_ref() == Some(runner));
         let its: Vec<TaskId> = its.map(|(id, _)| *id).collect();
         its.into_iter().for_each(|id| self.lose(id));
