@@ -28,6 +28,7 @@ use rustix::thread::unshare_unsafe;
 use crate::ancestor::{Init, Place, meet};
 use crate::fence::{self, Fence, Scope};
 use crate::forked::{self, ForkedInit};
+use crate::grace::Grace;
 use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
 use crate::output::Copying;
@@ -206,6 +207,8 @@ struct Running {
     spec: Spec,
     /// As `Order::Until`.
     until_ms: u64,
+    /// An instance uses those of its attempts instead.
+    grace: Grace,
     timeout_at: Instant,
     copying: Option<Copying>,
     fence: Option<Fence>,
@@ -217,7 +220,7 @@ impl Guard {
         loop {
             match self.next_event(self.patience()) {
                 Some(Event::Ordered(Order::Start { dir, until_ms, private, first })) => {
-                    let grace_ms = first.as_ref().map(|first| first.disconnect_grace_ms);
+                    let grace_ms = first.as_ref().map(|first| first.grace.fixed_ms);
                     if let Err(error) = self.start(dir, (until_ms, grace_ms), private) {
                         return Some(How::NotStarted(format!(
                             "The runner cannot start the task: {error}"
@@ -247,6 +250,13 @@ impl Guard {
                     if let Some(running) = &mut self.running {
                         running.until_ms = until_ms;
                     }
+                }
+                Some(Event::Ordered(Order::Grant { id, until_ms })) => {
+                    let grace = match &mut self.instance {
+                        Some(instance) => instance.grace_mut(&id),
+                        None => self.running.as_mut().map(|running| &mut running.grace),
+                    };
+                    grace.into_iter().for_each(|grace| grace.granted_until_ms = until_ms);
                 }
                 Some(Event::Ordered(Order::Stop)) => self.ask_to_end(How::Stopped),
                 Some(Event::Ordered(Order::Retire)) => {
@@ -355,8 +365,8 @@ impl Guard {
         }
         let until_ms = if begins { until_ms } else { 0 };
         let timeout_at = Instant::now() + Duration::from_millis(spec.timeout_ms);
-        self.running =
-            Some(Running { dir, spec, until_ms, timeout_at, copying: Some(copying), fence });
+        let (grace, copying) = (Grace::fixed(spec.disconnect_grace_ms), Some(copying));
+        self.running = Some(Running { dir, spec, until_ms, grace, timeout_at, copying, fence });
         Ok(())
     }
 
@@ -404,7 +414,7 @@ impl Guard {
     }
 
     /// What is left of the lease, or after it of the disconnect grace.
-    fn lease_left_ms(&self, Running { until_ms, spec, .. }: &Running) -> u64 {
+    fn lease_left_ms(&self, Running { until_ms, spec, grace, .. }: &Running) -> u64 {
         let now = boot_ms();
         // Zero means that the worker was not started.
         if now < *until_ms || *until_ms == 0 {
@@ -412,11 +422,11 @@ impl Guard {
         }
         // An idle process of `bessemer worker` needs no lease.
         let when_idle = if spec.application.is_some() { u64::MAX } else { 0 };
-        let grace_ms = match &self.instance {
-            Some(instance) => instance.disconnect_grace_ms().unwrap_or(when_idle),
-            None => spec.disconnect_grace_ms,
+        let end_ms = match &self.instance {
+            Some(instance) => instance.grace_end_ms(*until_ms),
+            None => Grace::end_ms([*grace], *until_ms),
         };
-        until_ms.saturating_add(grace_ms).saturating_sub(now)
+        end_ms.unwrap_or(when_idle).saturating_sub(now)
     }
 
     /// Why the worker must end now, if it must.
@@ -511,11 +521,11 @@ impl Guard {
     }
 
     fn destroy_connections(&mut self, scope: Scope) {
-        let Some(Running { fence: Some(fence), until_ms, spec, .. }) = &self.running else {
+        let Some(Running { fence: Some(fence), until_ms, grace, .. }) = &self.running else {
             return;
         };
-        let grace_ms = if self.instance.is_none() { spec.disconnect_grace_ms } else { 0 };
-        self.note += &match fence.destroy(scope, until_ms.saturating_add(grace_ms)) {
+        let end_ms = Grace::end_ms(self.instance.is_none().then_some(*grace), *until_ms);
+        self.note += &match fence.destroy(scope, end_ms.unwrap_or(*until_ms)) {
             Ok(0) => return,
             // The log of a failed task ends with its own error, which becomes its message.
             _ if scope == Scope::Stalled => return,

@@ -16,6 +16,7 @@ pub mod files;
 mod forked;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod grace;
 mod guard;
 mod init;
 mod isolation;
@@ -46,6 +47,7 @@ pub use ancestor::INIT_SOCKET;
 use ancestor::Place;
 pub use descendants::{resident_kib, resident_kib_of};
 pub use forked::{Forked, ForkedInit, listen_for_guards};
+pub use grace::Grace;
 pub use network::NETWORK_HELD;
 pub use overlay::probe_overlays;
 pub use protocol::{How, Isolation, Order, Private, Relay, Route, Said, Spec, boot_ms, boot_time};

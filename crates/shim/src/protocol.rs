@@ -35,6 +35,8 @@ pub enum Order {
     Seal,
     /// The end of the runner's lease, by `boot_ms`. It is killed then, or after its disconnect grace.
     Until(u64),
+    /// The attempt with this request id may run until then, even without a lease.
+    Grant { id: String, until_ms: u64 },
     /// Send SIGTERM to all its processes, and kill those that outlast `Spec::grace_ms`.
     Stop,
     /// To init: as `Stop`, after the loader has printed its stack.

@@ -91,8 +91,8 @@ pub struct WorkerArgs {
     #[arg(long, value_name = "SECS")]
     drain_secs: Option<u32>,
     /// Seconds that tasks keep running after the worker has lost its lease, unless their function
-    /// has a disconnect_grace. Tasks of a dead worker rerun that much later. Default: 0, and 600 for
-    /// Celery tasks that run at most once.
+    /// has a disconnect_grace. Tasks of a dead worker rerun that much later. Default: the time that
+    /// the task has run, from 60 to 600, and 600 with at_most_once.
     #[arg(long, value_name = "SECS", value_parser = clap::value_parser!(u64).range(..=GRACE_MAX.0 / 1000))]
     disconnect_grace_secs: Option<u64>,
     /// Seconds that a process may take to import the modules, or a command to call `serve`.

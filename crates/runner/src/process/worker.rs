@@ -6,6 +6,7 @@ use std::future::ready;
 use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
+use bessemer_model::work::grace::KILL_TIME;
 use bessemer_model::work::{End, HANDLER_ERROR, TaskResult};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
@@ -27,7 +28,7 @@ use crate::backend::{Finish, Log, LogPart, Place, Times};
 use crate::containers::Used;
 
 /// Between the request to end and the end, as the original has it. Source: ironworker-v2.md section 7.
-pub(crate) const GRACE_MS: u64 = 30_000;
+pub(crate) const GRACE_MS: u64 = KILL_TIME.0;
 
 pub(crate) struct Worker {
     pub shim: Shim,
@@ -97,6 +98,11 @@ impl Place for Worker {
 
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.shim.order(&Order::Until(ms(until))).await })
+    }
+
+    fn grant(&mut self, until: Duration) -> BoxFuture<'_, ()> {
+        let id = format!("{}-{}", self.spec.task, self.spec.attempt);
+        Box::pin(async move { self.shim.order(&Order::Grant { id, until_ms: ms(until) }).await })
     }
 
     fn stop(&mut self) -> BoxFuture<'_, ()> {

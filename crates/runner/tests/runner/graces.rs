@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bessemer_harness::TestRuntime;
 use bessemer_model::limits::RUNNER_LEASE;
+use bessemer_model::work::grace::{DEFAULT_GRACE_MAX, DEFAULT_GRACE_MIN, GrantedGrace};
 use bessemer_model::work::{End, Event, Grant, HeldTask, Job, Offer, Program, Report, Terms};
 use bessemer_model::{CodeName, Failure, Millis, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::Leaving;
@@ -26,9 +27,14 @@ struct Plan {
     prepared_at: u64,
     /// The cluster has given the task to another runner, but its list does not show that yet.
     refuses_start: bool,
+    /// The attempt has a default grace, runs for this many seconds, and confirms no start.
+    ordinary_secs: Option<u64>,
+    /// The machine blocks its tasks' connections when the lease ends.
+    leases_egress: bool,
+    fails: bool,
 }
 
-/// The cluster and the machine. The task takes 30 seconds.
+/// The cluster and the machine. The task takes 30 seconds, unless the plan says otherwise.
 #[derive(Clone)]
 struct Scene {
     runtime: SharedRuntime,
@@ -37,6 +43,7 @@ struct Scene {
     /// Of the process: its start, and when its guard kills it.
     times: (Duration, Duration),
     grace: Duration,
+    granted_until: Duration,
 }
 
 impl Scene {
@@ -104,6 +111,10 @@ impl HeldStream for Scene {
                 grace: Millis::from_secs(self.plan.grace_secs),
                 granted: None,
             };
+            let (min, max, run_max) = (DEFAULT_GRACE_MIN, DEFAULT_GRACE_MAX, Millis(3_600_000));
+            let granted = Some(GrantedGrace { min, max, run_max, started_at: None });
+            let terms =
+                self.plan.ordinary_secs.map_or(terms, |_| Terms { granted, ..Terms::default() });
             let (task, cancelled, evicted) = (TaskId(1), false, false);
             let held = HeldTask { task, attempt: 1, incarnation: 1, cancelled, evicted, terms };
             Some(Vec::from_iter(is_held.then_some(held)))
@@ -129,6 +140,10 @@ impl Backend for Scene {
         })
     }
 
+    fn leases_egress(&self) -> bool {
+        self.plan.leases_egress
+    }
+
     fn tidy(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -150,16 +165,23 @@ impl Place for Scene {
         Box::pin(async {})
     }
 
+    fn grant(&mut self, until: Duration) -> BoxFuture<'_, ()> {
+        self.granted_until = until;
+        Box::pin(async {})
+    }
+
     fn stop(&mut self) -> BoxFuture<'_, ()> {
         unreachable!("nothing cancels it")
     }
 
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>> {
         Box::pin(async {
-            let (done_at, killed_at) = (self.times.0 + Duration::from_secs(30), self.times.1);
+            let done_at = self.times.0 + Duration::from_secs(self.plan.ordinary_secs.unwrap_or(30));
+            let killed_at = self.times.1.max(self.granted_until);
+            let end = if self.plan.fails { End::Error } else { End::Complete };
             self.runtime.sleep(done_at.min(killed_at).saturating_sub(self.runtime.elapsed())).await;
             self.note(if done_at < killed_at { "done" } else { "killed" });
-            (done_at < killed_at).then(|| Finish { end: End::Complete, why: String::new() })
+            (done_at < killed_at).then(|| Finish { end, why: String::new() })
         })
     }
 
@@ -181,11 +203,13 @@ impl Place for Scene {
 }
 
 async fn run(plan: Plan) -> String {
-    let (runtime, (seen, times, grace)) = (TestRuntime::shared(), Default::default());
-    let scene = Arc::new(Scene { runtime: runtime.clone(), plan, seen, times, grace });
+    let (runtime, (seen, times, grace, granted_until)) =
+        (TestRuntime::shared(), Default::default());
+    let scene =
+        Arc::new(Scene { runtime: runtime.clone(), plan, seen, times, grace, granted_until });
     let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
     let offer = Offer { runner, boot: 1, slots: 1, pools, capabilities: None };
-    let time = runtime.sleep(Duration::from_secs(100));
+    let time = runtime.sleep(Duration::from_secs(1_500));
     let stop = async move {
         time.await;
         Leaving::HandOver
@@ -226,4 +250,34 @@ async fn a_task_is_killed_when_its_grace_ends() {
 async fn an_attempt_that_the_runner_has_dropped_is_given_back_if_the_cluster_has_kept_it() {
     let seen = run(Plan { grace_secs: 5, outage: 1..20, prepared_at: 40, ..Plan::default() }).await;
     assert_eq!(seen, "reported lost at 40");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_default_grace_is_the_run_time_at_the_last_renewal_from_one_to_ten_minutes() {
+    // The last renewal is in the second before the outage, and its lease lasts 10 s.
+    for (lost_at, killed_at) in [(6, 5 + 10 + 60), (121, 120 + 10 + 119), (701, 700 + 10 + 600)] {
+        let plan = Plan { ordinary_secs: Some(2_000), outage: lost_at..1_400, ..Plan::default() };
+        let expected = format!("killed at {killed_at}, reported lost at 1400");
+        assert_eq!(run(plan).await, format!("started at 0, reported running at 0, {expected}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordinary_task_has_a_grace_only_after_its_start_is_recorded() {
+    let plan = Plan { ordinary_secs: Some(30), outage: 2..40, ..Plan::default() };
+    let seen = run(plan.clone()).await;
+    assert!(seen.ends_with("done at 30, reported end at 40"), "{seen}");
+    let seen = run(Plan { prepared_at: 3, ..plan }).await;
+    assert!(seen.starts_with("started at 3, killed at 11,"), "{seen}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_fails_after_its_egress_lease_has_ended_is_lost() {
+    for (leases_egress, outage, last) in
+        [(true, 2..20, "lost"), (true, 0..0, "end"), (false, 2..20, "end")]
+    {
+        let plan = Plan { ordinary_secs: Some(30), fails: true, ..Plan::default() };
+        let seen = run(Plan { leases_egress, outage, ..plan }).await;
+        assert!(seen.ends_with(&format!("done at 30, reported {last} at 30")), "{seen}");
+    }
 }

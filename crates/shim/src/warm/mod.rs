@@ -27,6 +27,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::process::Pid;
 use serde_json::json;
 
+use crate::grace::Grace;
 use crate::output::Output;
 use crate::protocol::{How, Spec};
 use http::{Call, Request, Response};
@@ -74,7 +75,7 @@ pub(crate) struct Instance {
     leak_checked_at: Instant,
     phase: Phase,
     /// Of the attempt that runs alone.
-    disconnect_grace_ms: u64,
+    grace: Grace,
     pub shared: Shared,
     /// Its newest attempt, unless that is shared, and when it came.
     pub assigned: Option<(Assigned, SystemTime)>,
@@ -122,7 +123,7 @@ impl Instance {
             leak_checked_at: Instant::now(),
             memory: Memory::open(&spec.groups, spec.memory_bytes),
             phase: Phase::Idle(None),
-            disconnect_grace_ms: 0,
+            grace: Grace::fixed(0),
             assigned: None,
             polling: VecDeque::new(),
             stream: None,
@@ -151,11 +152,19 @@ impl Instance {
         matches!(self.phase, Phase::Running) || self.shared.has_running()
     }
 
-    /// How long its attempts may continue after the lease. `None` while it has none.
-    pub fn disconnect_grace_ms(&self) -> Option<u64> {
+    /// As `Grace::end_ms`, for its attempts.
+    pub fn grace_end_ms(&self, until_ms: u64) -> Option<u64> {
         match self.phase {
-            Phase::Idle(_) => self.shared.disconnect_grace_ms(),
-            _ => Some(self.disconnect_grace_ms),
+            Phase::Idle(_) => Grace::end_ms(self.shared.graces(), until_ms),
+            _ => Grace::end_ms([self.grace], until_ms),
+        }
+    }
+
+    /// `None` if it no longer has the attempt.
+    pub fn grace_mut(&mut self, id: &str) -> Option<&mut Grace> {
+        match &self.assigned {
+            Some((alone, _)) if alone.id() == id => Some(&mut self.grace),
+            _ => self.shared.grace_mut(id),
         }
     }
 
@@ -175,7 +184,7 @@ impl Instance {
             return self.shared.enqueue(*invocation);
         }
         assert!(self.is_idle(), "an attempt that runs alone gets an idle instance");
-        self.disconnect_grace_ms = invocation.disconnect_grace_ms;
+        self.grace = invocation.grace;
         self.leftovers = self.output.resume(&mut invocation, has_programs);
         self.await_request();
         (self.assigned, self.notes) = (Some((invocation.assigned.clone(), SystemTime::now())), 0);

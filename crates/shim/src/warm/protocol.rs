@@ -6,6 +6,7 @@ use std::fmt;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+use crate::grace::Grace;
 use crate::protocol::How;
 
 /// Makes a worker an instance: it stays alive, and gets attempts through the Runtime API.
@@ -55,8 +56,7 @@ pub struct Invocation {
     pub assigned: Assigned,
     /// As `Order::Until`.
     pub until_ms: u64,
-    /// As in `Spec`.
-    pub disconnect_grace_ms: u64,
+    pub grace: Grace,
     /// Text is JSON.
     pub event: Body,
     /// Visible ASCII.

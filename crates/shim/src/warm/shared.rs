@@ -11,6 +11,7 @@ use super::Step;
 use super::pacing::{Pacer, Turn};
 use super::protocol::{Assigned, Invocation, Progress, Record};
 use super::stream::Stream;
+use crate::grace::Grace;
 use crate::output::Output;
 use crate::protocol::{How, Said};
 
@@ -29,7 +30,7 @@ struct Running {
     is_alone: bool,
     /// The value of `Shared::delivered` after its delivery.
     number: u64,
-    disconnect_grace_ms: u64,
+    grace: Grace,
 }
 
 pub(crate) struct Shared {
@@ -79,10 +80,17 @@ impl Shared {
         self.running.contains_key(id)
     }
 
-    /// The longest of the attempts that have not ended.
-    pub fn disconnect_grace_ms(&self) -> Option<u64> {
-        let running = self.running.values().map(|running| running.disconnect_grace_ms);
-        running.chain(self.queued.iter().map(|queued| queued.disconnect_grace_ms)).max()
+    /// Those of the attempts that have not ended.
+    pub fn graces(&self) -> impl Iterator<Item = Grace> {
+        let running = self.running.values().map(|running| running.grace);
+        running.chain(self.queued.iter().map(|queued| queued.grace))
+    }
+
+    /// `None` if the attempt has ended.
+    pub fn grace_mut(&mut self, id: &str) -> Option<&mut Grace> {
+        let running = self.running.get_mut(id).map(|running| &mut running.grace);
+        running
+            .or_else(|| Some(&mut self.queued.iter_mut().find(|it| it.assigned.id() == id)?.grace))
     }
 
     pub fn allow_pings(&mut self) {
@@ -119,7 +127,6 @@ impl Shared {
         let assigned = invocation.assigned.clone();
         let deadline = since + Duration::from_millis(assigned.timeout_ms);
         self.due = Some(self.due.map_or(deadline, |due| due.min(deadline)));
-        let Invocation { disconnect_grace_ms, .. } = invocation;
         let running = Running {
             assigned,
             since,
@@ -128,7 +135,7 @@ impl Shared {
             is_stuck: false,
             is_alone: invocation.concurrency <= 1,
             number: self.delivered,
-            disconnect_grace_ms,
+            grace: invocation.grace,
         };
         self.running.insert(running.assigned.id(), running);
         Some(invocation)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_model::work::{End, Job, TaskResult};
 use bessemer_seam::BoxFuture;
-use bessemer_shim::{Assigned, Body, Invocation, is_json};
+use bessemer_shim::{Assigned, Body, Grace, Invocation, is_json};
 use serde_json::Value;
 
 use super::pool::Claim;
@@ -63,7 +63,7 @@ pub(super) fn invocation(attempt: u32, job: &mut Job) -> Box<Invocation> {
     Box::new(Invocation {
         assigned,
         until_ms: 0,
-        disconnect_grace_ms: job.terms.grace.0,
+        grace: Grace::fixed(job.terms.grace.0),
         event: event(std::mem::take(&mut job.payload)),
         function_arn,
         context,
@@ -98,6 +98,10 @@ impl Place for Call {
     fn prolong(&mut self, until: Duration) -> BoxFuture<'_, ()> {
         self.instance.until = until;
         self.instance.worker.prolong(until)
+    }
+
+    fn grant(&mut self, until: Duration) -> BoxFuture<'_, ()> {
+        self.instance.worker.grant(until)
     }
 
     fn stop(&mut self) -> BoxFuture<'_, ()> {

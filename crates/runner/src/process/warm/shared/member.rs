@@ -95,6 +95,10 @@ impl Member {
 }
 
 impl Place for Member {
+    fn limit_graces(&mut self, at: Duration) {
+        self.invocation.iter_mut().for_each(|invocation| invocation.grace.limit_ms = ms(at));
+    }
+
     fn start(&mut self, until: Duration) -> BoxFuture<'_, ()> {
         let mut invocation = self.invocation.take().expect("an attempt is started once");
         invocation.until_ms = ms(until);
@@ -113,6 +117,11 @@ impl Place for Member {
             state.orders.push(Order::Until(ms(until)));
             self.group.changed.notify_one();
         }
+        Box::pin(ready(()))
+    }
+
+    fn grant(&mut self, until: Duration) -> BoxFuture<'_, ()> {
+        self.group.order(Order::Grant { id: self.id.clone(), until_ms: ms(until) });
         Box::pin(ready(()))
     }
 
