@@ -340,6 +340,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
+        | Rejection::RunnerConnected { .. }
         | Rejection::ScheduleNameTaken { .. }
         | Rejection::ApplicationLocked { .. }
         | Rejection::ApplicationLockLost { .. }

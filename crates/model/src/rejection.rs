@@ -187,6 +187,9 @@ pub enum Rejection {
         slots_max: u64,
     },
     /// No group knows a runner of this name.
+    RunnerConnected {
+        runner: RunnerId,
+    },
     RunnerMissing {
         runner: RunnerId,
     },
@@ -345,6 +348,7 @@ impl Rejection {
             Rejection::PoolMissing { .. } => "PoolMissing",
             Rejection::PoolRestricted { .. } => "PoolRestricted",
             Rejection::PoolTooSmall { .. } => "PoolTooSmall",
+            Rejection::RunnerConnected { .. } => "RunnerConnected",
             Rejection::RunnerMissing { .. } => "RunnerMissing",
             Rejection::PackageMissing { .. } => "PackageMissing",
             Rejection::SecretMissing { .. } => "SecretMissing",
@@ -492,6 +496,11 @@ impl fmt::Display for Rejection {
             }
             Rejection::TimetableInvalid { why } => f.write_str(why),
             Rejection::PoolMissing { pool } => write!(f, "Pool {pool} has no settings"),
+            Rejection::RunnerConnected { runner } => write!(
+                f,
+                "{runner} still holds a lease, so its graces cannot be ended. Try again when it is \
+                 listed as lost, which is normally 13 seconds after its last contact"
+            ),
             Rejection::RunnerMissing { runner } => write!(
                 f,
                 "Runner {runner} is not known to the cluster. Check the name with `bessemer runner \

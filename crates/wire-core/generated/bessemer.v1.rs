@@ -6360,6 +6360,18 @@ pub struct UndrainRunnerRequest {
     #[prost(string, tag = "1")]
     pub runner: ::prost::alloc::string::String,
 }
+/// Idempotent. It fails with RunnerConnected while the runner holds a lease.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndRunnerGracesRequest {
+    #[prost(string, tag = "1")]
+    pub runner: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndedGraces {
+    /// Number of tasks that the runner or worker held.
+    #[prost(uint32, tag = "1")]
+    pub tasks: u32,
+}
 /// Idempotent. At least one field must be true. Tasks and deliveries that have started continue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseClusterRequest {
@@ -6403,7 +6415,7 @@ pub enum RunnerState {
     /// Its lease expired after it had withdrawn its slots, as it does on SIGTERM. A runner with
     /// `drain_on_stop_ms` or `idle_exit_ms` has this state from its stop until its lease expires.
     Stopped = 5,
-    /// Its lease expired. Its tasks were given to other runners.
+    /// Its lease expired. Its tasks go to other runners when their graces end.
     Lost = 6,
 }
 impl RunnerState {
@@ -13375,6 +13387,16 @@ pub struct ListWorkersResponse {
     /// Up to 200 versions that workers run or have run, newest first.
     #[prost(message, repeated, tag = "160")]
     pub versions: ::prost::alloc::vec::Vec<WorkerVersion>,
+}
+/// Idempotent. It fails with RunnerConnected while the worker holds a lease. A scoped token needs
+/// `manage:*`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndWorkerGracesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// The worker's name. The prefix `worker/N/` that lists show may be left out.
+    #[prost(string, tag = "2")]
+    pub worker: ::prost::alloc::string::String,
 }
 /// One version of an application's code, as its workers report it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -803,6 +803,13 @@ impl Operation for UndrainRunnerRequest {
 impl Unary for UndrainRunnerRequest {}
 impl Routed for UndrainRunnerRequest {}
 
+impl Operation for EndRunnerGracesRequest {
+    type Response = EndedGraces;
+    const SPEC: Spec = Spec { name: "end_runner_graces", rpc: "/bessemer.v1.FleetService/EndRunnerGraces", route: Some(Route { method: "POST", path: "/v1/runners/{runner}/end-graces", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
+}
+impl Unary for EndRunnerGracesRequest {}
+impl Routed for EndRunnerGracesRequest {}
+
 impl Operation for PauseClusterRequest {
     type Response = ClusterPause;
     const SPEC: Spec = Spec { name: "pause_cluster", rpc: "/bessemer.v1.FleetService/PauseCluster", route: Some(Route { method: "POST", path: "/v1/cluster/pause", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
@@ -1773,6 +1780,14 @@ impl Operation for GetWorkerDemandRequest {
 impl Unary for GetWorkerDemandRequest {}
 impl Routed for GetWorkerDemandRequest {}
 
+impl Operation for EndWorkerGracesRequest {
+    type Response = EndedGraces;
+    const SPEC: Spec = Spec { name: "end_worker_graces", rpc: "/bessemer.v1.WorkerService/EndWorkerGraces", route: Some(Route { method: "POST", path: "/v1/projects/{project}/workers/{worker}/end-graces", status: 200 }), action: Action::Manage, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: "" } }
+}
+impl Unary for EndWorkerGracesRequest {}
+impl Routed for EndWorkerGracesRequest {}
+
 impl Operation for PauseWorkerVersionRequest {
     type Response = WorkerVersion;
     const SPEC: Spec = Spec { name: "pause_worker_version", rpc: "/bessemer.v1.WorkerService/PauseWorkerVersion", route: Some(Route { method: "POST", path: "/v1/projects/{project}/applications/{application}/versions/{version}/pause", status: 200 }), action: Action::Deploy, resource: Resource::Project, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
@@ -2488,11 +2503,21 @@ object!(crate::v1::EgressVerification, self:
     2 Field::new("seen"), &self.seen, &mut self.seen;
     3 Field::new("detail"), &self.detail, &mut self.detail;
 );
+object!(crate::v1::EndRunnerGracesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
+);
 object!(crate::v1::EndSignInsRequest, self:
     0 Field { required: true, ..Field::new("subject") }, &self.subject, &mut self.subject;
 );
 object!(crate::v1::EndSignInsResponse, self:
     0 Field::new("ended"), &self.ended, &mut self.ended;
+);
+object!(crate::v1::EndWorkerGracesRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("worker") }, &self.worker, &mut self.worker;
+);
+object!(crate::v1::EndedGraces, self:
+    0 Field::new("tasks"), &self.tasks, &mut self.tasks;
 );
 object!(crate::v1::Excerpt, self:
     0 Field::new("field"), &self.field, &mut self.field;
@@ -4971,6 +4996,7 @@ pub const SPECS: &[Spec] = &[
     GetRunnerRequest::SPEC,
     DrainRunnerRequest::SPEC,
     UndrainRunnerRequest::SPEC,
+    EndRunnerGracesRequest::SPEC,
     PauseClusterRequest::SPEC,
     ResumeClusterRequest::SPEC,
     GetTaskHistoryRequest::SPEC,
@@ -5086,6 +5112,7 @@ pub const SPECS: &[Spec] = &[
     DeleteTaskGroupRequest::SPEC,
     ListWorkersRequest::SPEC,
     GetWorkerDemandRequest::SPEC,
+    EndWorkerGracesRequest::SPEC,
     PauseWorkerVersionRequest::SPEC,
     ResumeWorkerVersionRequest::SPEC,
 ];
@@ -5186,6 +5213,7 @@ macro_rules! with_operations {
             GetRunnerRequest,
             DrainRunnerRequest,
             UndrainRunnerRequest,
+            EndRunnerGracesRequest,
             PauseClusterRequest,
             ResumeClusterRequest,
             GetTaskHistoryRequest,
@@ -5287,6 +5315,7 @@ macro_rules! with_operations {
             DeleteTaskGroupRequest,
             ListWorkersRequest,
             GetWorkerDemandRequest,
+            EndWorkerGracesRequest,
             PauseWorkerVersionRequest,
             ResumeWorkerVersionRequest,
         ] [

@@ -1,4 +1,4 @@
-//! `bessemer runner list|drain|undrain`: an operator's view of the runners.
+//! `bessemer runner list|drain|undrain|end-graces`: an operator's view of the runners.
 //!
 //! Not here: running one (`mod.rs`).
 
@@ -11,8 +11,8 @@ use bessemer_connection::terminal::escaped;
 use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
-    DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListWorkersRequest, RunnerInfo,
-    RunnerState, UndrainRunnerRequest,
+    DrainRunnerRequest, EndRunnerGracesRequest, EndWorkerGracesRequest, GetRunnerRequest,
+    ListRunnersRequest, ListWorkersRequest, RunnerInfo, RunnerState, UndrainRunnerRequest,
 };
 
 use crate::cli::examples;
@@ -60,6 +60,25 @@ pub enum RunnerCommand {
         #[command(flatten)]
         client: ClientOptions,
     },
+    /// Give up the tasks of a dead runner or worker now, instead of waiting for their graces.
+    ///
+    /// Use it only if you know that the machine is dead. If the tasks are still running there, they
+    /// can run twice at the same time and exceed their concurrency limits. The runner or worker
+    /// must be listed as lost. For a runner, this requires an operator token.
+    #[command(after_help = examples(&[
+        "runner end-graces node-2",
+        "runner end-graces --worker web-1-9f3c2a7e",
+    ]))]
+    EndGraces {
+        /// Name of the runner or worker, as `attention` shows it.
+        #[arg(value_name = "NAME")]
+        runner: String,
+        /// NAME is one of the project's workers, which needs only the member role.
+        #[arg(long)]
+        worker: bool,
+        #[command(flatten)]
+        client: ClientOptions,
+    },
 }
 
 // Not global here: clap would copy `--ca-file` to `bessemer runner`, whose own has another type.
@@ -88,6 +107,20 @@ pub async fn manage(command: RunnerCommand) -> anyhow::Result<()> {
                 now = wait_until_idle(&mut session, now, timeout).await?;
             }
             show(access.json, &now, summary(&now));
+        }
+        RunnerCommand::EndGraces { runner, worker, client: ClientOptions { access } } => {
+            let (target, name) = (access.target()?, escaped(&runner));
+            let done = if worker {
+                let request = EndWorkerGracesRequest { worker: runner, ..Default::default() };
+                target.session()?.call(request).await?
+            } else {
+                target.admin_session()?.call(EndRunnerGracesRequest { runner }).await?
+            };
+            show(
+                access.json,
+                &done,
+                format!("ended the graces of {} on {name}", tasks(done.tasks)),
+            );
         }
         RunnerCommand::Undrain { runner, client: ClientOptions { access } } => {
             let mut session = access.target()?.admin_session()?;

@@ -15,6 +15,7 @@ pub mod read_demand;
 pub mod read_dependents;
 pub mod read_deployments;
 pub mod read_egress;
+pub mod read_graces;
 pub mod read_history;
 mod read_job;
 pub mod read_keys;

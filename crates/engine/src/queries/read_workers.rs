@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::limits::CODES_MAX;
-use bessemer_model::{CodeId, CodeName, Millis, PoolName, ProjectId, RunnerId, TaskId};
+use bessemer_model::{CodeId, CodeName, Millis, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 pub use crate::code::lookup::function_id;
@@ -20,7 +20,6 @@ use crate::runner::lookup::RunnerView;
 pub use crate::runner::lookup::{has_function, of_project, with_disconnected, with_runners};
 use crate::tables::code::{self, CodeRow};
 use crate::tables::runner::{self, RunnerRow};
-use crate::tables::task::TaskRow;
 use crate::tables::{number_at, read, task};
 
 /// Pools that are listed per project, which can invent any number of names.
@@ -75,17 +74,6 @@ pub fn function(view: &dyn KvRead, id: CodeId) -> Result<Option<Function>, Fault
     Ok(row
         .filter(|row| row.on_workers)
         .map(|row| Function { project: row.project, name: row.name }))
-}
-
-/// The grace of a running task whose runner has lost its lease.
-pub fn disconnected(view: &dyn KvRead, id: TaskId) -> Result<Option<Millis>, Fault> {
-    let Some(row) = read(view, Table::Row, &task::key(id), TaskRow::decode)? else {
-        return Ok(None);
-    };
-    let Some(holder) = row.holder() else { return Ok(None) };
-    let runner = read(view, Table::Row, &runner::key(&holder.runner), RunnerRow::decode)?;
-    let shortest = runner.and_then(|runner| runner.grace);
-    Ok(shortest.map(|shortest| shortest.max(row.flow.terms.grace)))
 }
 
 /// The pools in which tasks of the code package wait, as far as `first_waiting` finds them.

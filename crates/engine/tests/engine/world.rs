@@ -465,6 +465,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::QueueNotEmpty { .. }
         | Rejection::TimetableInvalid { .. }
         | Rejection::PoolMissing { .. }
+        | Rejection::RunnerConnected { .. }
         | Rejection::RunnerMissing { .. }
         | Rejection::PoolTooSmall { .. }
         | Rejection::PoolRestricted { .. }

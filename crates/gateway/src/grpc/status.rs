@@ -174,6 +174,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::TaskGroupClosed { .. }
         | Rejection::TaskGroupBusy { .. }
         | Rejection::ScheduleBusy { .. }
+        | Rejection::RunnerConnected { .. }
         | Rejection::ScheduleNameTaken { .. }
         | Rejection::ApplicationLocked { .. }
         | Rejection::ApplicationLockLost { .. }
@@ -352,7 +353,9 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::PoolMissing { pool } | Rejection::PoolRestricted { pool } => {
             vec![("pool", pool.to_string())]
         }
-        Rejection::RunnerMissing { runner } => vec![("runner", runner.to_string())],
+        Rejection::RunnerMissing { runner } | Rejection::RunnerConnected { runner } => {
+            vec![("runner", runner.to_string())]
+        }
         Rejection::PoolTooSmall { pool, slots, slots_max } => vec![
             ("pool", pool.to_string()),
             ("slots", slots.to_string()),

@@ -3,8 +3,9 @@
 use bessemer_model::RunnerId;
 use bessemer_service::{Pause, RunnerSummary};
 use bessemer_wire_core::v1::{
-    ClusterPause, DrainRunnerRequest, GetRunnerRequest, ListRunnersRequest, ListRunnersResponse,
-    PauseClusterRequest, ResumeClusterRequest, RunnerInfo, RunnerState, UndrainRunnerRequest,
+    ClusterPause, DrainRunnerRequest, EndRunnerGracesRequest, EndedGraces, GetRunnerRequest,
+    ListRunnersRequest, ListRunnersResponse, PauseClusterRequest, ResumeClusterRequest, RunnerInfo,
+    RunnerState, UndrainRunnerRequest,
 };
 
 use super::pages::cut;
@@ -71,6 +72,13 @@ impl Handler for UndrainRunnerRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let name = RunnerId::new(self.runner);
         Ok(info(&name, cx.service.drain_runner(&cx.caller, &name, false).await?))
+    }
+}
+
+impl Handler for EndRunnerGracesRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let name = RunnerId::new(self.runner);
+        Ok(EndedGraces { tasks: cx.service.end_runner_graces(&cx.caller, &name).await? })
     }
 }
 

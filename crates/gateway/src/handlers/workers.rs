@@ -4,8 +4,9 @@ use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{PoolName, RunnerId};
 use bessemer_service::{VersionSummary, WorkerSummary, Workers};
 use bessemer_wire_core::v1::{
-    GetWorkerDemandRequest, ListWorkersRequest, ListWorkersResponse, PauseWorkerVersionRequest,
-    PoolDemand, ResumeWorkerVersionRequest, RunnerInfo, WorkerPool, WorkerVersion,
+    EndWorkerGracesRequest, EndedGraces, GetWorkerDemandRequest, ListWorkersRequest,
+    ListWorkersResponse, PauseWorkerVersionRequest, PoolDemand, ResumeWorkerVersionRequest,
+    RunnerInfo, WorkerPool, WorkerVersion,
 };
 
 use super::fleet::info;
@@ -51,6 +52,16 @@ impl Handler for ResumeWorkerVersionRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let id = VersionId::new(&self.application, &self.version)?;
         Ok(shown_version(cx.service.pause_version(&cx.caller, &cx.project, id, false).await?))
+    }
+}
+
+impl Handler for EndWorkerGracesRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let given = RunnerId::new(self.worker);
+        let name = given.as_worker().map_or(given.as_str(), |(_, name)| name);
+        Ok(EndedGraces {
+            tasks: cx.service.end_worker_graces(&cx.caller, &cx.project, name).await?,
+        })
     }
 }
 

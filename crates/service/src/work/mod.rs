@@ -11,6 +11,7 @@ mod codes;
 pub(crate) mod defaults;
 mod deployments;
 mod desks;
+pub(crate) mod graces;
 mod invocations;
 pub mod lineage;
 mod logins;

@@ -7,9 +7,8 @@ use bessemer_engine::read_demand::{self, Demand};
 use bessemer_engine::read_versions::{self, Coverage};
 use bessemer_engine::read_work::RunnerView;
 use bessemer_engine::read_workers::{self, WorkerPool};
-use bessemer_model::units::TimeSpan;
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::{CodeId, CodeName, PoolName, ProjectId, RunnerId, TaskId};
+use bessemer_model::{CodeId, CodeName, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::KvRead;
 
 use super::worker_versions::VersionSummary;
@@ -90,23 +89,6 @@ impl Service {
         let mut all =
             self.look(project, |rows| read_demand::of_workers(rows, number, Some(pool), now))?;
         Ok(all.remove(pool).unwrap_or_default().unless_paused(paused))
-    }
-
-    /// Says so if only its grace keeps a running task from being lost.
-    pub fn grace_hint(
-        &self,
-        project: &ProjectId,
-        task: TaskId,
-    ) -> Result<Option<String>, ServiceError> {
-        let grace = self.look(project, |rows| read_workers::disconnected(rows, task))?;
-        Ok(grace.map(|grace| {
-            format!(
-                "Its worker or runner has lost its lease, and may still be running the task. The \
-                 cluster waits {} for it to reconnect (disconnect_grace), and then treats the task \
-                 as lost",
-                TimeSpan(grace)
-            )
-        }))
     }
 
     async fn readable_number(

@@ -1,19 +1,26 @@
 // The page of one worker: its version, load, running tasks and functions.
 
 import {
+  api,
   Button,
   Card,
+  Confirm,
   Empty,
   formatCount,
   formatDuration,
   h,
   href,
   KeyValues,
+  openDialog,
   PageHeader,
   Pager,
   Panel,
+  path,
+  plural,
   Text,
+  toast,
   useGet,
+  useSession,
 } from "../../kit.js";
 import { ScanStatus, useScan } from "../../lib/scan.js";
 import { ApplicationLink } from "../applications/common.js";
@@ -85,6 +92,26 @@ function Details({ project, worker, version }) {
   );
 }
 
+/** @param {{project: string, name: string}} props */
+function EndGracesButton({ project, name }) {
+  if (!useSession().can("member", "manage", "*")) return null;
+  async function onConfirm() {
+    const url = path`/v1/projects/${project}/workers/${shortName(name)}/end-graces`;
+    const { tasks } = await api.post(url, {});
+    toast(`Ended the graces of ${plural(tasks, "task")}.`);
+  }
+  const title = "End this worker's graces?";
+  const onClick = () =>
+    openDialog((onClose) =>
+      h(
+        Confirm,
+        { title, confirm: "End graces", danger: true, onConfirm, onClose },
+        "Its tasks count as lost at once. Do this only if its machine is dead, because otherwise they can run twice at the same time.",
+      ),
+    );
+  return h(Button, { onClick }, "End graces");
+}
+
 /** @param {{project: string, name: string, query: Record<string, string>}} props */
 export function WorkerPage({ project, name, query }) {
   const poll = useGet(workersUrl(project), { worker: name });
@@ -100,7 +127,7 @@ export function WorkerPage({ project, name, query }) {
         h(
           Empty,
           { icon: "workers", title: "This worker is not connected" },
-          "A worker is listed until its lease expires. Its tasks stay in the task history.",
+          "A worker is listed until its lease and its tasks' graces expire. Its tasks stay in the task history.",
         ),
       );
     return h(
@@ -120,6 +147,7 @@ export function WorkerPage({ project, name, query }) {
       badges: worker && h(WorkerState, { of: worker }),
       actions: [
         h(Button, { key: "tasks", icon: "tasks", href: tasks }, "All its tasks"),
+        worker?.state === "lost" && h(EndGracesButton, { key: "graces", project, name }),
         version && h(PauseButton, { key: "pause", project, of: version }),
       ],
     }),

@@ -261,6 +261,24 @@ impl Fixture {
         });
     }
 
+    /// Adds a runner and a worker with this name, whose leases have expired.
+    pub fn lose_runner_and_worker(&self, name: &str) {
+        let offer = WorkerOffer { project: 1, functions: vec![[0; 16]], ..Default::default() };
+        let both =
+            [(RunnerId::new(name), None), (RunnerId::of_worker(1, name), Some(offer.into()))];
+        for (runner, worker) in both {
+            self.apply(WorkCommand::JoinRunner {
+                runner: runner.clone(),
+                boot: BOOT,
+                seen: 0,
+                slots: 0,
+                pools: vec![PoolName::new("idle")],
+                capabilities: Some(Capabilities { worker, ..Default::default() }),
+            });
+            self.apply(WorkCommand::LoseRunner { runner, joins: 1 });
+        }
+    }
+
     /// A request with `token`; a `path` that does not start with a version is in `/v1/projects/p`.
     pub async fn call(&self, token: &str, method: &str, path: &str, body: &str) -> Answer {
         let is_whole = ["/v1/", "/2/", "/3/"].iter().any(|start| path.starts_with(start));

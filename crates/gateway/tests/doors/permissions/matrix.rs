@@ -246,6 +246,11 @@ impl Objects {
                 service.update_application(admin, project, update, None).await.unwrap();
                 names.push(("application", code));
             }
+            "end_runner_graces" | "end_worker_graces" => {
+                let name = format!("dead-{number}");
+                fixture.lose_runner_and_worker(&name);
+                names.extend([("runner", name.clone()), ("worker", name)]);
+            }
             "pause_worker_version" | "resume_worker_version" => {
                 fixture.join_worker(&code, "v1");
                 names.extend([("application", code), ("version", "v1".into())]);
