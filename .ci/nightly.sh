@@ -19,7 +19,7 @@ backups            90 optimized backups_long
 beanstalkd        300 optimized beanstalkd_long
 celery           1500 optimized celery_long
 celery-applications 500 optimized celery_applications_long
-incidents         900 optimized incidents_long
+incidents        1500 optimized incidents_long
 outbox            600 optimized outbox_long
 model             600 none      model_long
 simulator        4500 none      simulator_long

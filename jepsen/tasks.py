@@ -225,6 +225,9 @@ class Run:
         return json.loads(done.stdout)
 
     def run(self):
+        # These must end with the lease. An upload through /2 keeps the setting.
+        for name in "long", "beating":
+            self.cluster.cli("code", "upload", name, "--command", "true", "--disconnect-grace-secs", "0")
         for name in WORK:
             self.upload(name)
         ids, killed = self.run_killed()

@@ -155,7 +155,7 @@ def main():
             "BESSEMER_RUNNER_SLOTS": "0", "BESSEMER_RUNNER_TOKENS_FILE": str(folder / "tokens")}
         with cluster:
             scene = Scene(cluster, folder)
-            scene.call("code", "upload", "worker", str(folder / "worker.sh"))
+            scene.call("code", "upload", "worker", str(folder / "worker.sh"), "--disconnect-grace-secs", "0")
             runner = Runner(scene, "first", words=FAIR_CPU)
             for name, check in [
                 ("runs a task, whose log a node has", scene.runs_there),

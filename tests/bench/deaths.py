@@ -1,7 +1,7 @@
 """How soon the tasks of a node that dies run on another one.
 
 Round after round, each node in turn: tasks run on all of them, one gets `kill -9` and stays away, and its tasks write down
-when they begin again. Nobody else may know that their first workers have ended: so their lease has to run out.
+when they begin again. Nobody else may know that their first workers have ended: so their lease and their grace have to run out.
 """
 
 import json
@@ -13,7 +13,7 @@ import driver
 
 # As many as the others have slots for.
 TASKS = 6
-AGAIN_S_MAX = 60
+AGAIN_S_MAX = 120
 
 
 def lines(path):

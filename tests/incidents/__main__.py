@@ -10,28 +10,23 @@ import shutil
 import sys
 
 import testkit
-from incidents.scenarios import INCIDENTS, Run
+from incidents.scenarios import BEYOND_GRACE, INCIDENTS, Run
 from incidents.systems import Bessemer, Redis
 
 SYSTEMS = {"redis": Redis, "bessemer": Bessemer}
-# The kinds with a grace, each with the kind on Redis that it must match.
-GATED = {
-    "celery": "celery",
-    "acks_late_grace": "acks_late",
-    "python_grace": "acks_late",
-    "node_grace": "acks_late",
-}
-COUNTS = ("accepted", "never_ran", "cut_short", "ran_twice")
+# Each kind on Bessemer, with the kind on Redis that it must match.
+PEERS = {"celery": "celery", "acks_late": "acks_late", "python": "acks_late", "node": "acks_late"}
+FAULTS = ("never_ran", "cut_short", "unfinished", "ran_twice")
+COUNTS = ("accepted", *FAULTS, "rerun_s")
 
 
 def run_one(system_name, incident, directory):
     """Needs a process of its own, because the Celery application is configured at its import."""
-    function, grace_s = INCIDENTS[incident]
     with contextlib.ExitStack() as stack:
-        system = SYSTEMS[system_name](directory, stack, grace_s)
+        system = SYSTEMS[system_name](directory, stack)
         system.start()
         run = Run(system)
-        function(run)
+        INCIDENTS[incident](run)
         (directory / "counts.json").write_text(json.dumps(run.counts()))
 
 
@@ -53,19 +48,20 @@ def table(results):
     lines.append(["---"] * len(lines[0]))
     for incident, result in results.items():
         found = (result[name].get(kind) for name, kind in columns)
-        cells = (" / ".join(str(one[count]) for count in COUNTS) if one else "" for one in found)
+        cells = (" / ".join(str(one[it]) for it in COUNTS if it in (one or ())) for one in found)
         lines.append([incident, *cells])
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
 def violations(results):
     for incident, result in results.items():
-        for kind, peer in GATED.items():
+        for kind, peer in PEERS.items():
             own, other = result["bessemer"].get(kind, {}), result["redis"].get(peer, {})
             if own.get("accepted", 0) < other.get("accepted", 0):
                 yield f"{incident}: {kind} refused jobs that Redis accepted"
-            for count in "never_ran", "cut_short":
-                if own.get(count, 0) > other.get(count, 0):
+            for count in FAULTS:
+                is_expected = (incident, count) == (BEYOND_GRACE, "cut_short") and kind != "celery"
+                if own.get(count, 0) > other.get(count, 0) and not is_expected:
                     yield f"{incident}: {count} is {own[count]} for {kind}, which is above Redis"
 
 

@@ -11,8 +11,10 @@ from testkit.processes import family, signal_all
 # Longer than a lease and its margin, so that an expired lease finds these jobs running.
 LONG_S = 20
 BURST = 20
-# Longer than the grace and a long job together, because a dead worker's jobs rerun after that.
-GRACE_S, SETTLE_S = 45, 100
+# Longer than the lease and the shortest grace together.
+BEYOND_GRACE_S = 90
+# Enough for a dead worker's grace and a long job, or for a job that outlasts the grace.
+SETTLE_S = 130
 
 
 class Run:
@@ -20,12 +22,13 @@ class Run:
         self.system, self.accepted, self.submits = system, [], 0
         self.ledger = system.directory / "ledger"
         self.ledger.touch()
+        self.killed_at = None
 
     def lines(self):
         return [line.split() for line in self.ledger.read_text().splitlines()]
 
     def events(self):
-        return collections.Counter((event, job) for event, job, _ in self.lines())
+        return collections.Counter((event, job) for event, job, *_ in self.lines())
 
     def submit(self, count, seconds, kinds=None, has_child=False):
         """Returns the jobs that were accepted."""
@@ -43,12 +46,16 @@ class Run:
     def burst(self):
         self.submit(BURST, 0.2)
 
-    def start(self, seconds=LONG_S):
-        """Starts both machines, and two long jobs of each kind. Machine 0 has at least one."""
+    def start(self, seconds=LONG_S, age_s=0):
+        """Starts both machines, and two long jobs of each kind. Machine 0 has at least one.
+
+        It returns when they have run for `age_s`, and have `seconds` left.
+        """
         self.ledger.with_suffix(".hold").touch()
         for number in 0, 1:
             self.system.start_machine(number)
             self.wait_for("start", self.submit(1, seconds))
+        time.sleep(age_s)
         self.ledger.with_suffix(".hold").unlink()
 
     def start_idle(self, prefix=""):
@@ -64,6 +71,19 @@ class Run:
 
     def victim(self):
         return family(*self.system.machines[0])
+
+    def kill_victim(self):
+        self.killed_at = time.time()
+        self.system.kill(self.system.machines[0])
+
+    def rerun_times(self):
+        """By kind, the seconds from the kill of a worker until the last job started again."""
+        started, times = set(), {}
+        for event, job, _, at in self.lines() if self.killed_at else []:
+            if event == "start" and job in started:
+                times[job.partition(":")[0]] = round(float(at) - self.killed_at)
+            started.add(job)
+        return times
 
     def counts(self):
         """Waits for the remaining jobs, and counts by kind."""
@@ -81,17 +101,19 @@ class Run:
                 accepted=1,
                 never_ran=starts == 0,
                 cut_short=ends < starts,
-                ran_twice=starts > 1,
+                ran_twice=ends > 1,
                 unfinished=ends == 0,
             )
+        for kind, seconds in self.rerun_times().items():
+            counts[kind]["rerun_s"] = seconds
         return {kind: {name: int(n) for name, n in one.items()} for kind, one in counts.items()}
 
     def wait_until_quiet(self):
         """A second run that is in progress must not count as cut short."""
 
         def is_quiet():
-            running = {job: int(pid) for event, job, pid in self.lines() if event == "start"}
-            ended = {(job, int(pid)) for event, job, pid in self.lines() if event == "end"}
+            running = {job: int(pid) for event, job, pid, _ in self.lines() if event == "start"}
+            ended = {(job, int(pid)) for event, job, pid, _ in self.lines() if event == "end"}
             return not any(testkit.process_is(pid) for _, pid in running.items() - ended)
 
         testkit.wait_until("no job runs", LONG_S + 10, is_quiet, 0.5)
@@ -115,12 +137,19 @@ def idle_worker_freezes(run):
 
 def busy_worker_dies(run):
     run.start()
-    run.system.kill(run.system.machines[0])
+    run.kill_victim()
     run.burst()
 
 
-def outage(seconds, run):
+def busy_worker_restarts(run):
     run.start()
+    run.kill_victim()
+    run.system.start_machine(0)
+    run.burst()
+
+
+def outage(seconds, run, left_s=LONG_S, age_s=0):
+    run.start(left_s, age_s)
     run.system.stop_service()
     time.sleep(seconds)
     run.system.restore_service()
@@ -173,7 +202,7 @@ def oom_kill(run):
     """The kernel's OOM killer sends SIGKILL to a job's process, and so does this."""
     run.start()
     first = set(run.accepted[: len(run.system.kinds)])
-    signal_all([int(pid) for _, job, pid in run.lines() if job in first], signal.SIGKILL)
+    signal_all([int(pid) for _, job, pid, _ in run.lines() if job in first], signal.SIGKILL)
     run.burst()
 
 
@@ -206,20 +235,26 @@ def child_fails(run):
     wait_for_all("complete")
 
 
-# By name: the function, and the grace of the jobs that have one. The longest come first.
+# A job that has just begun gives up after a minute, while Celery on Redis lets it run on.
+BEYOND_GRACE = "outage of 5 min, a long job has just begun"
+# The longest come first.
 INCIDENTS = {
-    "outage of 5 min": (functools.partial(outage, 300), 360),
-    "busy worker dies": (busy_worker_dies, GRACE_S),
-    "OOM kill": (oom_kill, GRACE_S),
-    "web deployed before worker": (web_is_deployed_first, GRACE_S),
-    "SIGTERM to every process": (sigterm_to_every_process, GRACE_S),
-    "outage of 30 s": (functools.partial(outage, 30), GRACE_S),
-    "outage of 5 s": (functools.partial(outage, 5), GRACE_S),
-    "worker partitioned for 30 s": (worker_partition, GRACE_S),
-    "idle worker dies": (idle_worker_dies, GRACE_S),
-    "idle worker freezes for 30 s": (idle_worker_freezes, GRACE_S),
-    "follower goes silent": (silent_follower, GRACE_S),
-    "leader dies": (leader_dies, GRACE_S),
-    "rolling upgrade": (rolling_upgrade, GRACE_S),
-    "child fails, then a retry": (child_fails, GRACE_S),
+    "outage of 5 min, a job has run for 6 min": functools.partial(
+        outage, 300, left_s=300 + LONG_S, age_s=360
+    ),
+    BEYOND_GRACE: functools.partial(outage, 300, left_s=BEYOND_GRACE_S),
+    "busy worker dies": busy_worker_dies,
+    "busy worker is killed and restarted": busy_worker_restarts,
+    "OOM kill": oom_kill,
+    "web deployed before worker": web_is_deployed_first,
+    "SIGTERM to every process": sigterm_to_every_process,
+    "outage of 30 s": functools.partial(outage, 30),
+    "outage of 5 s": functools.partial(outage, 5),
+    "worker partitioned for 30 s": worker_partition,
+    "idle worker dies": idle_worker_dies,
+    "idle worker freezes for 30 s": idle_worker_freezes,
+    "follower goes silent": silent_follower,
+    "leader dies": leader_dies,
+    "rolling upgrade": rolling_upgrade,
+    "child fails, then a retry": child_fails,
 }

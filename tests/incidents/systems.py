@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import sys
+import tempfile
 import threading
 import time
 
@@ -42,12 +43,14 @@ class System:
 
     kinds = sdk_kinds = ()
 
-    def __init__(self, directory, stack, grace_s):
+    def __init__(self, directory, stack):
         self.directory, self.stack = directory, stack
         self.machines, self.logs = {}, 0
         self.work = shutil.copytree(APPS, directory / "app")
         sys.path.insert(0, str(self.work))
-        os.environ.update(INCIDENT_LEDGER=str(directory / "ledger"), INCIDENT_GRACE_S=str(grace_s))
+        os.environ["INCIDENT_LEDGER"] = str(directory / "ledger")
+        # Each machine has its own /tmp, in which a worker finds its killed predecessor.
+        self.temporary = [stack.enter_context(tempfile.TemporaryDirectory()) for _ in range(2)]
 
     def spawn(self, name, *command, env=None):
         self.logs += 1
@@ -76,7 +79,8 @@ class System:
             self.ports.append(port)
 
     def start_machine(self, number, prefix=""):
-        workers = self.machines[number] = self.workers(number, {"INCIDENT_PREFIX": prefix})
+        env = {"INCIDENT_PREFIX": prefix, "TMPDIR": self.temporary[number]}
+        workers = self.machines[number] = self.workers(number, env)
 
         def is_ready(worker):
             if worker.poll() is not None:
@@ -98,8 +102,8 @@ class System:
 class Bessemer(System):
     """Three nodes. Each machine has a Celery worker, a Python worker and a Node worker."""
 
-    sdk_kinds = ("python", "python_grace", "node", "node_grace")
-    kinds = ("celery", "acks_late", "acks_late_grace", *sdk_kinds)
+    sdk_kinds = ("python", "node")
+    kinds = ("celery", "acks_late", *sdk_kinds)
 
     def start(self):
         self.cluster = testkit.ConfiguredCluster(testkit.binary(), self.directory / "cluster")
@@ -123,8 +127,8 @@ class Bessemer(System):
         env = self.variables | env | {"BESSEMER_URL": url, "BESSEMER_TOKEN": self.worker_token}
         applications = {
             "celery": ["--celery", "celery_jobs:app", "-c", 5],
-            "python": ["python_jobs", "-c", 4],
-            "node": ["node_jobs.mjs", "-c", 4],
+            "python": ["python_jobs", "-c", 3],
+            "node": ["node_jobs.mjs", "-c", 3],
         }
         command = [testkit.binary(), "worker", "--app"]
         return [

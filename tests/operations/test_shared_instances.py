@@ -108,7 +108,7 @@ class Outages(SharedTest):
 
     @pytest.mark.nightly
     def test_all_tasks_end_with_the_lease(self):
-        self.upload(*SHARED)
+        self.upload(*SHARED, "--disconnect-grace-secs", "0")
         tasks = [self.hold(), self.hold()]
         self.node.process.send_signal(signal.SIGSTOP)
         try:

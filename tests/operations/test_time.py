@@ -58,7 +58,7 @@ class ClockTest(ClusterTest):
 @pytest.mark.slow
 class LeaseTest(ClusterTest):
     def start_task(self, *settings):
-        """Runs an endless task on node 1, the only runner, then pauses the other two nodes."""
+        """Runs a task without a grace on node 1, the only runner, then pauses the other two nodes."""
         runner, *others = self.create_nodes(runner_slots=0)
         runner.config["runner_slots"] = 1
         for node in self.nodes:
@@ -69,7 +69,8 @@ class LeaseTest(ClusterTest):
         script = self.directory / "wait.sh"
         script.write_text("sleep 100\n")
         # As the admin: the use of a project token adds a log entry that is not a renewal.
-        self.cli("code", "upload", "wait", str(script), "--project", "p", status=0)
+        options = "--project", "p", "--disconnect-grace-secs", "0"
+        self.cli("code", "upload", "wait", str(script), *options, status=0)
         tasks = {"tasks": [{"code": "wait"}]}
         (self.task,) = self.ok(runner.call("POST", "/v1/projects/p/tasks", tasks))["ids"]
         wait_until(

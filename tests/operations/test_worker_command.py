@@ -250,7 +250,7 @@ class Fleet(WorkerTest):
 
     def check_outage(self, seconds: int) -> None:
         self.node.kill()
-        busy = self.start("tasks").prints("cannot reach the cluster")
+        busy = self.start("tasks", "--disconnect-grace-secs=0").prints("cannot reach the cluster")
         self.node.start()
         busy.ready()
         task = self.submit("hold", "gate")

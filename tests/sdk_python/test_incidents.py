@@ -40,7 +40,15 @@ import signal, bessemer
 def plain(name):
     hold(name)
 
-@bessemer.task(disconnect_grace="1m")
+@bessemer.task(disconnect_grace=0)
+def hasty(name):
+    hold(name)
+
+@bessemer.task(at_most_once=True)
+def once(name):
+    hold(name)
+
+@bessemer.task
 def patient(name):
     bessemer.step("hold", hold, name)
     return "saved"
@@ -216,24 +224,40 @@ class FrozenWorker(IncidentTest):
 
 @pytest.mark.slow
 class Outage(IncidentTest):
-    def test_jobs_with_a_grace_finish_and_their_results_are_stored(self):
-        workers = [self.start("--celery", "shop:app"), self.start("tasks", "--processes", "2")]
+    def test_jobs_finish_once_unless_their_grace_is_turned_off(self):
+        program = NODE.replace('"plain"', '"node"').replace('"slow"', '"unused"')
+        (self.work / "jobs.mjs").write_text(program)
+        (self.work / "node_modules").mkdir()
+        (self.work / "node_modules/bessemer").symlink_to(ROOT / "sdk/node")
+        workers = [
+            self.start("tasks", "--processes", "3"),
+            self.start("--celery", "shop:app", "--app", "celery"),
+            self.start("jobs.mjs", "--threads", "2", "--app", "node"),
+        ]
         for worker in workers:
             worker.ready()
+        self.put_code("command", f"until [ -e {self.work}/done ]; do sleep 0.1; done")
         celery_id = self.python("import shop; print(shop.job.delay('celery').id)").stdout.strip()
-        patient, plain = self.submit("patient", "patient"), self.submit("plain", "plain")
-        self.records("start celery", "start patient", "start plain")
+        names = "patient", "once", "hasty", "node", "command"
+        tasks = {name: self.submit(name, name) for name in names}
+        path = f"{self.v1}/tasks?state=running"
+        wait_until("all run", 60, lambda: len(self.ok(self.call("GET", path))["tasks"]) == 6)
+        # A renewal follows the recorded starts.
+        renewed = self.node.metric("bessemer_applied_index") + 8
+        wait_until("renewals", 60, lambda: self.node.metric("bessemer_applied_index") >= renewed)
         self.node.kill()
-        workers[1].prints("task stopped because the runner's lease expired")
+        workers[0].prints("task stopped because the runner's lease expired")
         time.sleep(EXPIRY_S - 10)
         self.release()
-        self.records("end celery", "end patient")
+        self.records("end celery", "end patient", "end once", "end node")
         self.node.start()
         self.wait_ready()
+        (self.work / "done").touch()
         self.python(f"import shop; shop.app.AsyncResult({celery_id!r}).get(timeout=120)")
-        self.assertEqual((self.result(patient), self.result(plain)), ("saved", None))
-        starts = [line for line in self.ledger() if line.startswith("start")]
-        self.assertCountEqual(starts, ["start celery", "start patient", *["start plain"] * 2])
+        ends = {name: self.ended(task) for name, task in tasks.items()}
+        self.assertEqual({one["state"] for one in ends.values()}, {"complete"})
+        self.assertEqual([name for name in names if len(ends[name]["attempts"]) > 1], ["hasty"])
+        self.assertEqual(self.result(tasks["patient"]), "saved")
 
 
 @pytest.mark.slow

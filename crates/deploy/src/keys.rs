@@ -219,8 +219,8 @@ const SETTING_ROWS: &[Setting] = &[
         "How long a task keeps running while its worker cannot reach the cluster.",
     )
     .api("disconnect_grace_ms")
-    .sdk("It extends the lease, so a dead worker's task also reruns that much later. Default: the worker's, or 0.")
-    .console("Disconnect grace", "The worker's"),
+    .sdk("A dead worker's task reruns that much later. Default: the time that the task has run, from 1 to 10 minutes.")
+    .console("Disconnect grace", "1 to 10 minutes"),
     Key(
         "revision",
         OneOf(&["pinned", "latest"]),

@@ -4,7 +4,7 @@ import os
 
 import bessemer.celery
 from celery import Celery
-from ledger import GRACE_S, PREFIX, work
+from ledger import PREFIX, work
 
 REDIS = os.environ.get("INCIDENT_REDIS", "redis://127.0.0.1:1")
 app = Celery("incidents", broker=f"{REDIS}/0", backend=f"{REDIS}/1")
@@ -18,9 +18,4 @@ def plain(job, seconds):
 
 @app.task(name=f"{PREFIX}acks_late", acks_late=True)
 def late(job, seconds):
-    work(job, seconds)
-
-
-@app.task(name=f"{PREFIX}acks_late_grace", acks_late=True, bessemer={"disconnect_grace": GRACE_S})
-def late_with_grace(job, seconds):
     work(job, seconds)

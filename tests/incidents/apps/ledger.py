@@ -3,14 +3,13 @@
 import os
 import time
 
-GRACE_S = int(os.environ["INCIDENT_GRACE_S"])
 # An old release of the application has other names, so it lacks the functions that are called.
 PREFIX = os.environ.get("INCIDENT_PREFIX", "")
 
 
 def record(event, job):
     with open(os.environ["INCIDENT_LEDGER"], "a") as file:
-        file.write(f"{event} {job} {os.getpid()}\n")
+        file.write(f"{event} {job} {os.getpid()} {time.time()}\n")
 
 
 def work(job, seconds):

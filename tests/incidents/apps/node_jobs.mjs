@@ -4,8 +4,9 @@ import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { step, task, waitTasks } from "bessemer";
 
-const { INCIDENT_LEDGER: ledger, INCIDENT_GRACE_S, INCIDENT_PREFIX: prefix = "" } = process.env;
-const record = (event, job) => appendFileSync(ledger, `${event} ${job} ${process.pid}\n`);
+const { INCIDENT_LEDGER: ledger, INCIDENT_PREFIX: prefix = "" } = process.env;
+const record = (event, job) =>
+  appendFileSync(ledger, `${event} ${job} ${process.pid} ${Date.now() / 1000}\n`);
 
 export const child = task("node_child", () => {
   if (!existsSync(`${ledger}.fixed`)) throw new Error("the bug is not fixed yet");
@@ -21,6 +22,4 @@ async function run(job, seconds, hasChild) {
   if (hasChild) await waitTasks("child", [child.prepare()]);
 }
 
-const disconnectGraceMs = 1000 * Number(INCIDENT_GRACE_S);
 export const plain = task(`${prefix}node`, run);
-export const withGrace = task(`${prefix}node_grace`, { disconnectGraceMs }, run);

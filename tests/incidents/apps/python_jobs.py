@@ -3,7 +3,7 @@
 import os
 
 import bessemer
-from ledger import GRACE_S, PREFIX, work
+from ledger import PREFIX, work
 
 
 @bessemer.task(name="python_child")
@@ -12,17 +12,8 @@ def child():
         raise RuntimeError("the bug is not fixed yet")
 
 
+@bessemer.task(name=f"{PREFIX}python")
 def run(job, seconds, has_child):
     bessemer.step("work", work, job, seconds)
     if has_child:
         bessemer.wait_tasks("child", [child.call()])
-
-
-@bessemer.task(name=f"{PREFIX}python")
-def plain(job, seconds, has_child):
-    run(job, seconds, has_child)
-
-
-@bessemer.task(name=f"{PREFIX}python_grace", disconnect_grace=GRACE_S)
-def with_grace(job, seconds, has_child):
-    run(job, seconds, has_child)

@@ -166,7 +166,8 @@ pub struct UploadArgs {
     #[arg(long)]
     at_most_once: bool,
     /// Seconds that its tasks keep running after their runner has lost its lease. The cluster waits
-    /// as long before it treats them as lost. Default: 0.
+    /// as long before it treats them as lost. Default: the time that a task has run, from 60 to
+    /// 600, and 600 with --at-most-once.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     disconnect_grace_secs: Option<u64>,
     /// Submit a task of this code package when a task times out, crashes, is lost, is cancelled or
