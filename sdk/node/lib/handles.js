@@ -87,8 +87,15 @@ const hasEnded = (taskOrGroup) => taskOrGroup.ended_at_ms !== undefined;
 /** @param {string} id @param {(id: string) => Promise<api.schemas.Task>} get */
 async function latestTry(id, get) {
   let task = await get(id);
+  let missing = "";
   while (task.again && (task.state === "error" || task.state === "timed_out")) {
-    task = await get(task.again);
+    const { again } = task;
+    task = await get(again).catch((error) => {
+      // A long job loses its oldest retries, and its first try then points to the next one.
+      if (!isRejected(error, "TaskMissing") || again === missing) throw error;
+      missing = again;
+      return get(id);
+    });
   }
   return task;
 }
@@ -158,7 +165,11 @@ async function memberResult(wait, { task, state, message, ...member }) {
     return unpack(decodeField(member.result || undefined, member.result_base64));
   return taskResult(wait, task).catch((error) => {
     if (!isRejected(error, "TaskMissing") && !isRejected(error, "Forbidden")) throw error;
-    return new TaskFailed(task, "result_dropped", "the group's results exceed their size limit");
+    const why = isRejected(error, "Forbidden")
+      ? "the group did not keep its result, and this token may not read the task"
+      : "it has completed, but its result was deleted, and the task is not run again. To compute " +
+        "the result again, submit a new group, or retry the parent with `bessemer task retry --fresh`";
+    return new TaskFailed(task, "result_dropped", why);
   });
 }
 

@@ -53,9 +53,13 @@ impl<R> TaskHandle<R> {
     where
         R: DeserializeOwned,
     {
+        let mut missing = String::new();
         loop {
             let request = self.get_latest().with_wait_ms(milliseconds(POLL));
-            let task = self.project.call_through_outages(request, POLL_TIMEOUT).await?;
+            let task = match self.project.call_through_outages(request, POLL_TIMEOUT).await {
+                Err(error) if self.returns_to_first(&error, &mut missing) => continue,
+                task => task?,
+            };
             if task.state() == TaskState::Complete {
                 return self.read_result(task).await;
             }
@@ -72,8 +76,12 @@ impl<R> TaskHandle<R> {
 
     /// Returns the latest try, with its `state`, `percent` and `message`.
     pub async fn status(&self) -> Result<latest::Task, Error> {
+        let mut missing = String::new();
         loop {
-            let task = self.project.call(self.get_latest()).await?;
+            let task = match self.project.call(self.get_latest()).await {
+                Err(error) if self.returns_to_first(&error, &mut missing) => continue,
+                task => task?,
+            };
             if !self.follow(&task) {
                 return Ok(task);
             }
@@ -87,7 +95,7 @@ impl<R> TaskHandle<R> {
             let request = latest::CancelTaskRequest::default().with_project(self.project.id());
             match self.project.call(request.with_task(&id)).await {
                 Ok(_) => return Ok(true),
-                Err(error) if error.code == "TaskEnded" => {}
+                Err(error) if error.code == "TaskEnded" || error.code == "TaskMissing" => {}
                 Err(error) => return Err(error),
             }
             if self.status().await?.id == id {
@@ -104,8 +112,24 @@ impl<R> TaskHandle<R> {
             refused("RequestMalformed", format!("The signal {name:?} is not JSON: {error}"))
         })?;
         let request = latest::SignalTaskRequest::default().with_project(self.project.id());
-        let request = request.with_task(self.latest()).with_name(name).with_value(value);
-        self.project.call(request).await.map(drop)
+        let (request, mut missing) = (request.with_name(name).with_value(value), String::new());
+        loop {
+            match self.project.call(request.clone().with_task(self.latest())).await {
+                Err(error) if self.returns_to_first(&error, &mut missing) => {}
+                outcome => return outcome.map(drop),
+            }
+        }
+    }
+
+    /// A long job loses its oldest retries. If `error` says so of the latest known try, this goes
+    /// back to the first try. `missing` remembers that try, so that it happens once for each.
+    fn returns_to_first(&self, error: &Error, missing: &mut String) -> bool {
+        let mut latest = lock(&self.latest);
+        let returns = error.code == "TaskMissing" && *latest != self.id && *latest != *missing;
+        if returns {
+            *missing = std::mem::replace(&mut *latest, self.id.clone());
+        }
+        returns
     }
 
     fn latest(&self) -> String {

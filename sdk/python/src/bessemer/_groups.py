@@ -15,7 +15,7 @@ from . import _schemas as schemas
 from ._batches import send_batches, split
 from ._client import LOG, Client, generate_key
 from ._context import current, default_client
-from ._errors import GroupFailed, TaskFailed
+from ._errors import GroupFailed, Rejected, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._request import Request
 from ._tasks import (
@@ -90,7 +90,17 @@ async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
         message = f"Task {task} of {member['code']} {member['state']}: {member.get('message', '')}"
         return TaskFailed(message.removesuffix(": "), task)
     if member.get("result_dropped"):
-        return decode_result(await wait.read(operations.get_task_result(task)), True)
+        try:
+            return decode_result(await wait.read(operations.get_task_result(task)), True)
+        except Rejected as error:
+            if error.code != "TaskMissing":
+                raise
+        message = (
+            f"Task {task} of {member['code']} has completed, but its result was deleted, and the "
+            "task is not run again. To compute the result again, submit a new group, or retry the "
+            "parent with `bessemer task retry --fresh`."
+        )
+        return TaskFailed(message, task)
     return decode_result(bytes_field(member, "result"), True)
 
 

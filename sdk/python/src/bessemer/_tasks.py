@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar, cast
 
 from . import _metadata as metadata
@@ -23,6 +23,7 @@ from ._options import CallOptions, api_fields, given_options
 from ._values import Duration, check_json, decode, encode
 from ._wait import Wait
 
+T = TypeVar("T")
 V = TypeVar("V", covariant=True)
 
 INVOKE_OPTIONS = {"priority", "timeout_ms", "pool", "label", "key", "traceparent", "tracestate"}
@@ -63,7 +64,7 @@ class TaskHandle(Generic[V]):
         self.id = id
         self.existed = False
         """Whether `submit` returned an earlier task with the same `unique` or `once` value."""
-        self._latest = id
+        self._latest = self._missing = id
         self._client = client or default_client()
 
     def __repr__(self) -> str:
@@ -153,16 +154,32 @@ class TaskHandle(Generic[V]):
 
     def steps(self) -> list[schemas.Step]:
         """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
-        return run(read_steps(BLOCKING, self._client, self._latest))["steps"]
+        return run(self._steps(BLOCKING))
 
     async def asteps(self) -> list[schemas.Step]:
         """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
-        return (await read_steps(ASYNCIO, self._client, self._latest))["steps"]
+        return await self._steps(ASYNCIO)
+
+    async def _steps(self, io: Io) -> list[schemas.Step]:
+        return (await self._at_latest(lambda id: read_steps(io, self._client, id)))["steps"]
+
+    async def _at_latest(self, send: Callable[[str], Awaitable[T]]) -> T:
+        """Sends a request for the latest known try, or for the first if a long job has lost that."""
+        try:
+            return await send(self._latest)
+        except Rejected as error:
+            if error.code != "TaskMissing" or self._latest in (self.id, self._missing):
+                raise
+        self._missing, self._latest = self._latest, self.id
+        return await send(self.id)
 
     async def _signal(self, io: Io, name: str, value: object) -> Any:
         check_json(value, f"Signal {name!r}", "the value")
-        request = operations.signal_task(self._latest, {"name": name, "value": encode(value)})
-        return decode((await self._client._call(io, request)).get("value", "null"))
+        body: schemas.SignalTaskRequest = {"name": name, "value": encode(value)}
+        stored = await self._at_latest(
+            lambda id: self._client._call(io, operations.signal_task(id, body))
+        )
+        return decode(stored.get("value", "null"))
 
     def latest(self) -> TaskHandle[V]:
         """A handle for the newest try, following manual retries of a cancelled or complete task."""
@@ -173,7 +190,7 @@ class TaskHandle(Generic[V]):
         return TaskHandle((await self._newest(ASYNCIO))["id"], client=self._client)
 
     async def _newest(self, io: Io) -> schemas.Task:
-        # A manual retry may branch off at the first try, which also leaves the history first.
+        # A manual retry may branch off at the first try, which cluster version 5 deletes first.
         try:
             task = await self._client._call(io, operations.get_task(self.id))
         except Rejected as error:
@@ -209,7 +226,9 @@ class TaskHandle(Generic[V]):
             if error.status != 404:
                 raise
         while True:
-            task = await wait.read(operations.get_task(self._latest, wait_ms=wait.poll_ms()))
+            task = await self._at_latest(
+                lambda id: wait.read(operations.get_task(id, wait_ms=wait.poll_ms()))
+            )
             if task["state"] == "complete":
                 return await self._value(wait, task, stale=False)
             subject = f"Task {task['id']} of {task['code']}"
@@ -230,13 +249,13 @@ class TaskHandle(Generic[V]):
 
     async def _status(self, io: Io) -> schemas.Task:
         while True:
-            task = await self._client._call(io, operations.get_task(self._latest))
+            task = await self._at_latest(lambda id: self._client._call(io, operations.get_task(id)))
             if not (retry := next_try(task)):
                 return task
             self._latest = retry
 
     async def _delete(self, io: Io) -> bool:
-        # Successes and failures have their own retention, so either try may be the one left.
+        # Before cluster version 6, each try has its own retention, so either may be the one left.
         for id in dict.fromkeys([self._latest, self.id]):
             try:
                 await self._client._call(io, operations.delete_task(id))
@@ -250,7 +269,7 @@ class TaskHandle(Generic[V]):
         while True:
             latest = self._latest
             try:
-                await self._client._call(io, operations.cancel_task(latest))
+                await self._at_latest(lambda id: self._client._call(io, operations.cancel_task(id)))
                 return True
             except Rejected as error:
                 if error.code != "TaskEnded":
