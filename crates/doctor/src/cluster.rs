@@ -334,8 +334,8 @@ pub fn warnings(status: &ClusterStatus) -> Vec<Finding> {
         others.map(|it| Check::CLUSTER.quoting(Status::Warning, it, fix)).collect();
     if status.disk_low {
         found.push(Check::CLUSTER.failure(
-            "posts are refused, because disks are below their low-water mark",
-            "Add space, or consume or clear queues: see docs/operations.md#full-disk",
+            "submits and posts are refused, because disks are below their low-water mark",
+            crate::machine::FULL_DISK_FIX,
         ));
     }
     found

@@ -200,21 +200,25 @@ pub struct Disk {
     pub low_water_bytes: Option<u64>,
 }
 
+pub(crate) const FULL_DISK_FIX: &str = "Add space, or delete messages or part of the task history \
+    (`bessemer task history`, `bessemer task delete`): see docs/operations.md#full-disk";
+
 pub fn disk(facts: &Disk) -> Finding {
     const RUNNER_FREE_BYTES_MIN: u64 = 64 * MIB;
     let Disk { path, free_bytes: free, total_bytes: total, low_water_bytes, .. } = facts;
     let check = Check::DISK;
     let fact = format!("{} of {} are free", size(*free), size(*total));
     let (floor, fix) = match *low_water_bytes {
-        Some(bytes) => {
-            (bytes, "Add space, or consume or clear queues: see docs/operations.md#full-disk")
-        }
+        Some(bytes) => (bytes, FULL_DISK_FIX),
         None => (RUNNER_FREE_BYTES_MIN, "Add space, or remove files that are not Bessemer's"),
     };
     if *free < floor {
         let effect = match low_water_bytes {
             Some(_) => {
-                format!("below disk_low_water_bytes ({}), so posts are refused", size(floor))
+                format!(
+                    "below disk_low_water_bytes ({}), so submits and posts are refused",
+                    size(floor)
+                )
             }
             None => "too little to run tasks".to_owned(),
         };

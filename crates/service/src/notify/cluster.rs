@@ -87,7 +87,7 @@ fn low_disk(disk: DiskSpace) -> Option<String> {
     let (free, total) = (ByteSize(disk.free_bytes), ByteSize(disk.total_bytes));
     let effect = if disk.is_low { ", which is below its low-water mark" } else { "" };
     (disk.is_low || disk.free_bytes < FREE_BYTES_AMPLE.min(disk.total_bytes / 10))
-        .then(|| format!("{free} of {total} free{effect}. Add space, or consume or clear queues."))
+        .then(|| format!("{free} of {total} free{effect}. Add space, or delete messages or tasks."))
 }
 
 fn backups(service: &Service, error: Option<(NodeId, String)>) -> Option<Problem> {

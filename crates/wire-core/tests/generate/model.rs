@@ -106,7 +106,7 @@ impl Operation {
     pub fn permission(&self) -> &'static str {
         match self.action.as_str() {
             "READ" | "IDENTIFY" => "the reader role",
-            "ADMINISTER" => "the owner role",
+            "ADMINISTER" | "ERASE" => "the owner role",
             "OPERATE" => "the admin token",
             "RUN" => "a runner token",
             "CHECKPOINT" => "the task's own token",
