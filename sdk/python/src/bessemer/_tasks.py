@@ -164,7 +164,7 @@ class TaskHandle(Generic[V]):
         return (await self._at_latest(lambda id: read_steps(io, self._client, id)))["steps"]
 
     async def _at_latest(self, send: Callable[[str], Awaitable[T]]) -> T:
-        """Sends a request for the latest known try, or for the first if a long job has lost that."""
+        """Sends a request for the latest known try, or for the first if that one is gone."""
         try:
             return await send(self._latest)
         except Rejected as error:
