@@ -104,7 +104,12 @@ class RustWorkerTest(Program, WorkerTest):
 
 class Serving(RustWorkerTest):
     def test_python_calls_rust_and_rust_follows_its_own_tasks(self) -> None:
+        # Its function is not registered yet, so the task waits.
+        early = self.execute(example("test_app"), "keyed").stdout.strip()
         worker = self.serve()
+        self.assertEqual(self.execute(example("test_app"), "keyed").stdout.strip(), early)
+        self.assertEqual((self.result(early), self.ended(early)["message"]), (42, "acme"))
+        self.assertEqual(self.ended(self.logs(early).strip())["key"], "acme")
         pid = self.function("nothing").invoke()
         self.check_arguments()
         self.check_failures()

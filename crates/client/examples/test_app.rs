@@ -160,6 +160,7 @@ async fn misuse(cx: Context<Runs>, how: String) -> Result<(), Failure> {
 async fn parent(cx: Context<Runs>, number: i64) -> Result<i64, Failure> {
     let child = PAIR.submit(cx.project()?, (number, Some(1))).await?;
     cx.log(child.id());
+    cx.progress(50, cx.key().unwrap_or_default()).await;
     Ok(child.result().await?)
 }
 
@@ -229,8 +230,7 @@ async fn check_handles(project: &Project) -> Outcome {
     assert_eq!(misplaced.expect_err("the second call has a key").code, "RequestMalformed");
 
     let absent = Task::<BTreeMap<(u8, u8), u8>>::new("absent");
-    let unknown = absent.submit(project, BTreeMap::new()).await;
-    assert_eq!(unknown.expect_err("nothing serves it").code, "CodeMissing");
+    absent.submit(project, BTreeMap::new()).await?.cancel().await?;
     let invalid = absent.submit(project, BTreeMap::from([((1, 2), 3)])).await;
     assert_eq!(invalid.expect_err("a key of JSON is a string").code, "RequestMalformed");
     Ok(())
@@ -260,6 +260,11 @@ async fn main() -> Outcome {
         [] => serve_tasks().await,
         ["handles"] => check_handles(&Project::from_env()?).await,
         ["python"] => check_python(&Project::from_env()?).await,
+        ["keyed"] => {
+            let call = PARENT.call(41).key("acme").idempotency_key("k");
+            println!("{}", call.submit(&Project::from_env()?).await?.id());
+            Ok(())
+        }
         ["approve", id] => {
             Ok(DURABLE.handle(&Project::from_env()?, id).signal("approval", "Ada").await?)
         }

@@ -42,7 +42,8 @@ impl<R> Call<R> {
         self
     }
 
-    /// Sets the key for per-key limits and fair turns, such as a customer's id.
+    /// Sets the key for per-key limits and fair turns, such as a customer's id. Inside a task, the
+    /// default is that task's key, but without per-key limits.
     pub fn key(mut self, key: impl ToString) -> Call<R> {
         self.task.key = key.to_string();
         self
@@ -109,8 +110,8 @@ impl<R> Call<R> {
         self
     }
 
-    /// If the function is not registered yet, lets the task wait up to 7 days for it. Otherwise
-    /// such a submit fails with `CodeMissing`.
+    /// Has no effect of its own, because every task waits for its function.
+    #[doc(hidden)]
     pub fn accept_unknown(mut self) -> Call<R> {
         self.task.accept_unknown = true;
         self
@@ -129,7 +130,8 @@ impl<R> Call<R> {
         self
     }
 
-    /// Creates the task, and returns when it is committed.
+    /// Creates the task, and returns when it is committed. If no worker has registered the function
+    /// yet, the task waits up to 7 days for it.
     ///
     /// If the arguments cannot be serialized as JSON, it fails with the code `RequestMalformed`.
     pub async fn submit(self, project: &Project) -> Result<TaskHandle<R>, Error> {
@@ -157,7 +159,7 @@ impl Project {
         if count == 0 {
             return Ok(Vec::new());
         }
-        let response = self.call(request).await?;
+        let response = self.submit_or_wait(request).await?;
         if response.ids.len() != count {
             let detail = format!("The response has {} ids for {count} tasks", response.ids.len());
             return Err(Error {
@@ -169,6 +171,21 @@ impl Project {
         let existed = response.existed.into_iter().chain(std::iter::repeat(false));
         let handles = response.ids.into_iter().zip(existed);
         Ok(handles.map(|(id, existed)| TaskHandle::new(self, id, existed)).collect())
+    }
+
+    /// `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
+    /// refusal, so that a repeat finds the first submit whether or not that had to wait.
+    async fn submit_or_wait(
+        &self,
+        mut request: latest::SubmitTasksRequest,
+    ) -> Result<latest::SubmitTasksResponse, Error> {
+        match self.call(request.clone()).await {
+            Err(error) if matches!(&*error.code, "CodeMissing" | "RetryKeyMismatch") => {
+                request.tasks.iter_mut().for_each(|task| task.accept_unknown = true);
+                self.call(request).await
+            }
+            outcome => outcome,
+        }
     }
 
     fn submit_request<R>(

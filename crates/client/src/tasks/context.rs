@@ -67,6 +67,11 @@ impl<S> Context<S> {
         self.number("TASK_RETRIES_LEFT").filter(|_| self.delivery.is_none())
     }
 
+    /// Returns the key that the task was given, or has inherited from the task that started it.
+    pub fn key(&self) -> Option<&str> {
+        self.variable("TASK_KEY")
+    }
+
     /// Returns the time at which the attempt times out.
     pub fn deadline(&self) -> SystemTime {
         self.attempt.deadline

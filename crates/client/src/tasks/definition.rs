@@ -96,8 +96,8 @@ settings! {
     retry_delay(delay: Duration) => delay.as_secs_f64();
     /// Doubles the delay with each retry, up to `delay`.
     retry_delay_max(delay: Duration) => delay.as_secs_f64();
-    /// Limits the run time of an attempt. The default is 1 hour, or the project's quota if that is
-    /// lower.
+    /// Limits the run time of an attempt. The default is the project's maximum, which is initially
+    /// 24 hours.
     timeout(timeout: Duration) => timeout.as_secs_f64();
     /// Sets the priority of the calls that specify none. The default is low.
     priority(priority: Priority) => priority.word();
