@@ -9,6 +9,7 @@ import pathlib
 import socket
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from results_support import ECHO
 from testkit import ClusterTest, ProjectTest
@@ -209,6 +210,26 @@ class Routes(ProjectTest):
         failed = deliver("/code", b"", "3")
         self.assertEqual(failed.status, 502)
         self.assertNotIn(b"private", failed.body)
+
+    def test_a_redelivery_retries_a_job_that_has_failed_for_good(self) -> None:
+        def deliver(code: str) -> Reply:
+            return self.hit(f"POST /{code}", b"event", sign("github", b"event"))
+
+        def tries(code: str) -> int:
+            return len(self.ok(self.call("GET", f"{self.v1}/tasks?code={code}"))["tasks"])
+
+        self.set_secret()
+        for code in "hook", "once":
+            self.put_code(code, "false", at_most_once=code == "once")
+            self.add(f"POST /{code} --code {code} --auth github --secret KEY")
+            self.assertEqual((deliver(code).status, tries(code)), (502, 1))
+            self.assertEqual(deliver(code).status, 502)
+        self.assertEqual((tries("hook"), tries("once")), (2, 1))
+        self.put_code("hook", ECHO)
+        with ThreadPoolExecutor(4) as pool:
+            replies = [*pool.map(deliver, ["hook"] * 4), deliver("hook")]
+        self.assertEqual({(one.status, one.body) for one in replies}, {(200, b"event")})
+        self.assertEqual(tries("hook"), 3)
 
     def test_a_replay_with_a_timestamp_is_dropped_and_uses_no_quota(self) -> None:
         self.set_secret()

@@ -7,8 +7,8 @@
 use bessemer_model::limits::RESERVE_BYTES_MAX;
 use bessemer_model::notify::OUTBOX;
 use bessemer_model::{
-    MessageId, Metadata, Position, ProjectId, QueueName, QueueSettings, Quota, Rejection, TokenId,
-    TokenRecord, Usage,
+    MessageId, Metadata, Outcome, Position, ProjectId, QueueName, QueueSettings, Quota, Rejection,
+    TaskId, TokenId, TokenRecord, Usage, WorkOutcome,
 };
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -24,6 +24,7 @@ use crate::state::{body, find_message};
 use crate::tables::message::{self, MessageRow};
 use crate::tables::project::{self, ProjectRow, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
+use crate::tables::retry::{self, RetryRow};
 use crate::tables::{number_key, read};
 
 /// A queue as it is.
@@ -277,7 +278,21 @@ pub fn list_tokens(
 /// Whether the outcome of a request with this retry key is kept: sent again, it is repeated.
 pub fn retry_key_known(view: &dyn KvRead, project: &ProjectId, key: &str) -> Result<bool, Fault> {
     let Some(project) = find_project(view, project)? else { return Ok(false) };
-    Ok(view.get(Table::Row, &crate::tables::retry::key(project.number, key))?.is_some())
+    Ok(view.get(Table::Row, &retry::key(project.number, key))?.is_some())
+}
+
+/// The task that the request with this idempotency key has submitted, while the key is kept.
+pub fn submitted_under(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    key: &str,
+) -> Result<Option<TaskId>, Fault> {
+    let Some(project) = find_project(view, project)? else { return Ok(None) };
+    let row = read(view, Table::Row, &retry::key(project.number, key), RetryRow::decode)?;
+    Ok(match row.map(|row| row.outcome) {
+        Some(Outcome::Work(WorkOutcome::Submitted { ids })) => ids.first().copied(),
+        Some(_) | None => None,
+    })
 }
 
 /// Above the position of every message.

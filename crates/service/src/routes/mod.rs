@@ -6,6 +6,7 @@
 
 mod rates;
 pub(crate) mod redact;
+mod redelivery;
 mod repeats;
 pub(crate) mod signature;
 
@@ -240,6 +241,9 @@ impl Service {
             Some(identity) => Some(identity.key(&self.derived_key(project, DEDUPE_PURPOSE).await?)),
             None => None,
         };
+        if let (Sender::Signed { .. }, Some(key)) = (&grant.sender, &retry) {
+            self.retry_failed_delivery(project, key).await?;
+        }
         let RouteRequest { method, path, query, headers, headers_json, body, trace, .. } = request;
         // A signed request acts for whoever added the route, who was authorized for its target.
         let caller = grant.caller().unwrap_or(Caller::admin());
