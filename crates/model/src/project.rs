@@ -77,7 +77,7 @@ impl Quota {
         Quota { run_time_ms_max: TASK_TIMEOUT_DEFAULT.0, webhook_bytes_max, ..self }
     }
 
-    /// The timeout of a task that does not specify one.
+    /// The default timeout under `/2`, and of every task below cluster version 6.
     pub fn task_timeout_default(&self) -> Millis {
         TASK_TIMEOUT_DEFAULT.min(Millis(self.run_time_ms_max))
     }

@@ -2683,6 +2683,10 @@ pub struct CodeKey {
     /// `limited_by` is about the key under the code package's shared limit.
     #[prost(bool, tag = "150")]
     pub is_shared: bool,
+    /// The tasks have inherited the key, so no per-key limit applies to them. A key that other tasks
+    /// were given is listed separately.
+    #[prost(bool, tag = "170")]
+    pub is_inherited: bool,
 }
 /// Tasks with a higher priority start first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -7028,7 +7032,7 @@ pub struct NewTask {
     #[prost(enumeration = "Priority", tag = "3")]
     pub priority: i32,
     /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default: the code package's, or
-    /// else 1 hour, or the quota if that is lower.
+    /// else the quota.
     #[prost(uint64, optional, tag = "4")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Delay before the task may start, up to 366 days. Default 0.
@@ -7079,13 +7083,18 @@ pub struct NewTask {
     #[prost(string, tag = "16")]
     pub retry_of: ::prost::alloc::string::String,
     /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
-    /// take turns with other keys. Up to 255 bytes.
+    /// take turns with other keys. Up to 255 bytes. Default: see `inherited_key`.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
     /// If the code package does not exist, the task waits up to 7 days for it, and then takes its
     /// settings. At most 100 unknown names may have tasks. Not allowed in a schedule.
     #[prost(bool, tag = "130")]
     pub accept_unknown: bool,
+    /// The key of a task without `key`. It counts for turns, listing and deletion, but no per-key
+    /// limit applies to it. Default: the key of the task whose token sends the request. Not allowed in
+    /// a schedule, and ignored below cluster version 6.
+    #[prost(string, tag = "170")]
+    pub inherited_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
@@ -7224,6 +7233,9 @@ pub struct Task {
     /// The key whose limits and turns it shares, if any.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
+    /// It has `key` from the task that started it, so no per-key limit applies to it.
+    #[prost(bool, tag = "170")]
+    pub is_key_inherited: bool,
     /// Name of the task group of which it is a member or the callback, if any.
     #[prost(string, optional, tag = "70")]
     pub group: ::core::option::Option<::prost::alloc::string::String>,
@@ -7376,9 +7388,13 @@ pub struct InvokeCodeRequest {
     #[prost(string, tag = "11")]
     pub tracestate: ::prost::alloc::string::String,
     /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
-    /// take turns with other keys. Up to 255 bytes.
+    /// take turns with other keys. Up to 255 bytes. Default: as for a submitted task.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
+    /// If the code package does not exist, the task waits for it as a submitted task does. Ignored
+    /// below cluster version 6.
+    #[prost(bool, tag = "170")]
+    pub accept_unknown: bool,
 }
 /// Over HTTP, the responses are those of InvokeCode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13077,6 +13093,13 @@ pub struct CreateTaskGroupRequest {
     /// have ended. Requires `then`.
     #[prost(bool, tag = "9")]
     pub callback_on_success: bool,
+    /// If the code package of `then` does not exist, the callback waits for it, as a task with
+    /// `accept_unknown` does. Ignored below cluster version 6.
+    #[prost(bool, tag = "170")]
+    pub then_accept_unknown: bool,
+    /// The callback's key, as a task's `inherited_key`, and with the same default.
+    #[prost(string, tag = "171")]
+    pub then_inherited_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTaskGroupResponse {

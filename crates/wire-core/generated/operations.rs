@@ -2155,6 +2155,7 @@ object!(crate::v1::CodeKey, self:
     2 Field::new("running"), &self.running, &mut self.running;
     3 Field { omit_empty: true, ..Field::new("limited_by") }, &self.limited_by, &mut self.limited_by;
     4 Field { omit_empty: true, ..Field::new("is_shared") }, &self.is_shared, &mut self.is_shared;
+    5 Field { omit_empty: true, ..Field::new("is_inherited") }, &self.is_inherited, &mut self.is_inherited;
 );
 object!(crate::v1::CodeLimits, self:
     0 Field::new("concurrency_max"), &self.concurrency_max, &mut self.concurrency_max;
@@ -2285,6 +2286,8 @@ object!(crate::v1::CreateTaskGroupRequest, self:
     6 Field::new("seal_within_ms"), &self.seal_within_ms, &mut self.seal_within_ms;
     7 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
     8 Field { omit_empty: true, ..Field::new("callback_on_success") }, &self.callback_on_success, &mut self.callback_on_success;
+    9 Field { omit_empty: true, ..Field::new("then_accept_unknown") }, &self.then_accept_unknown, &mut self.then_accept_unknown;
+    10 Field { omit_empty: true, ..Field::new("then_inherited_key") }, &self.then_inherited_key, &mut self.then_inherited_key;
 );
 object!(crate::v1::CreateTaskGroupResponse, self:
     0 Field::new("group"), &self.group, &mut self.group;
@@ -2780,6 +2783,7 @@ object!(crate::v1::InvokeCodeRequest, self:
     9 Field { place: Place::Query, ..Field::new("traceparent") }, &self.traceparent, &mut self.traceparent;
     10 Field { place: Place::Query, ..Field::new("tracestate") }, &self.tracestate, &mut self.tracestate;
     11 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
+    12 Field { place: Place::Query, omit_empty: true, ..Field::new("accept_unknown") }, &self.accept_unknown, &mut self.accept_unknown;
 );
 object!(crate::v1::JoinRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
@@ -3432,6 +3436,7 @@ object!(crate::v1::NewTask, self:
     15 Field { omit_empty: true, ..Field::new("retry_of") }, &self.retry_of, &mut self.retry_of;
     16 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, &self.accept_unknown, &mut self.accept_unknown;
+    18 Field { omit_empty: true, ..Field::new("inherited_key") }, &self.inherited_key, &mut self.inherited_key;
 );
 object!(crate::v1::NewTaskGroupMember, self:
     0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
@@ -3452,7 +3457,8 @@ object!(crate::v1::NewTaskGroupMember, self:
     15 Field { omit_empty: true, ..Field::new("retry_of") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.task.get_or_insert_default().get_mut(15);
     16 Field { omit_empty: true, ..Field::new("key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.task.get_or_insert_default().get_mut(16);
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.task.get_or_insert_default().get_mut(17);
-    18 Field::new("name"), &self.name, &mut self.name;
+    18 Field { omit_empty: true, ..Field::new("inherited_key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.task.get_or_insert_default().get_mut(18);
+    19 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -4554,20 +4560,21 @@ object!(crate::v1::Task, self:
     35 Field { omit_empty: true, ..Field::new("summary") }, &self.summary, &mut self.summary;
     36 Field::new("arguments"), &self.arguments, &mut self.arguments;
     37 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
-    38 Field::new("group"), &self.group, &mut self.group;
-    39 Field::new("group_index"), &self.group_index, &mut self.group_index;
-    40 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
-    41 Field { omit_empty: true, ..Field::new("expired") }, &self.expired, &mut self.expired;
-    42 Field::new("error"), &self.error, &mut self.error;
-    43 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
-    44 Field::new("due_at_ms"), &self.due_at_ms, &mut self.due_at_ms;
-    45 Field::new("started_by"), &self.started_by, &mut self.started_by;
-    46 Field { omit_empty: true, ..Field::new("failed_groups") }, &self.failed_groups, &mut self.failed_groups;
-    47 Field { omit_empty: true, ..Field::new("failed_tasks") }, &self.failed_tasks, &mut self.failed_tasks;
-    48 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
-    49 Field::new("wait"), &self.wait, &mut self.wait;
-    50 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
-    51 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
+    38 Field { omit_empty: true, ..Field::new("is_key_inherited") }, &self.is_key_inherited, &mut self.is_key_inherited;
+    39 Field::new("group"), &self.group, &mut self.group;
+    40 Field::new("group_index"), &self.group_index, &mut self.group_index;
+    41 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    42 Field { omit_empty: true, ..Field::new("expired") }, &self.expired, &mut self.expired;
+    43 Field::new("error"), &self.error, &mut self.error;
+    44 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    45 Field::new("due_at_ms"), &self.due_at_ms, &mut self.due_at_ms;
+    46 Field::new("started_by"), &self.started_by, &mut self.started_by;
+    47 Field { omit_empty: true, ..Field::new("failed_groups") }, &self.failed_groups, &mut self.failed_groups;
+    48 Field { omit_empty: true, ..Field::new("failed_tasks") }, &self.failed_tasks, &mut self.failed_tasks;
+    49 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    50 Field::new("wait"), &self.wait, &mut self.wait;
+    51 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
+    52 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;

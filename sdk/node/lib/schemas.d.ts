@@ -25,6 +25,7 @@ export interface NewTask {
   retry_of?: string | null;
   key?: string | null;
   accept_unknown?: boolean | null;
+  inherited_key?: string | null;
 }
 
 export interface Attempt {
@@ -118,6 +119,7 @@ export interface Task {
   summary?: string;
   arguments?: string;
   key?: string;
+  is_key_inherited?: boolean;
   group?: string;
   group_index?: number;
   expires_at_ms?: number;
@@ -227,6 +229,7 @@ export interface NewTaskGroupMember {
   retry_of?: string | null;
   key?: string | null;
   accept_unknown?: boolean | null;
+  inherited_key?: string | null;
   name?: string | null;
 }
 
@@ -349,6 +352,7 @@ export interface NewTaskOutput {
   retry_of?: string;
   key?: string;
   accept_unknown?: boolean;
+  inherited_key?: string;
 }
 
 export interface Schedule {
@@ -678,6 +682,7 @@ export interface InvokeCodeQuery {
   traceparent?: string;
   tracestate?: string;
   key?: string;
+  accept_unknown?: boolean;
 }
 
 export interface GetInvocationQuery {
@@ -728,6 +733,8 @@ export interface CreateTaskGroupRequest {
   seal?: boolean | null;
   seal_within_ms?: number | null;
   callback_on_success?: boolean | null;
+  then_accept_unknown?: boolean | null;
+  then_inherited_key?: string | null;
 }
 
 export interface AddTaskGroupMembersRequest {

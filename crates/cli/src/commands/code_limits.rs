@@ -165,7 +165,10 @@ pub async fn keys(session: &mut Session, args: KeysArgs, json: bool) -> anyhow::
     let request = ListCodeKeysRequest { code: args.name, count: args.count, ..Default::default() };
     let found = session.call(request).await?;
     let keys = found.keys.iter();
-    let rows = keys.map(|it| row![it.key, it.waiting, it.running, dash_if_empty(&it.limited_by)]);
+    let rows = keys.map(|it| {
+        let key = if it.is_inherited { format!("{} (inherited)", it.key) } else { it.key.clone() };
+        row![key, it.waiting, it.running, dash_if_empty(&it.limited_by)]
+    });
     show(json, &found, table(["key", "waiting", "running", "limited_by"], rows));
     if !json && found.total > found.keys.len() as u64 {
         eprintln!("these are the busiest of {} keys", found.total);

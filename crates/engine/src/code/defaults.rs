@@ -5,11 +5,11 @@ use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::work::{CodeSettings, TaskDefaults};
 use bessemer_model::{Millis, PoolName, Quota, Rejection};
 
-use crate::apply::work::check_pool;
+use crate::apply::work::{OpenCode, check_pool};
 use crate::fault::Fault;
 use crate::pool::put::check_mib;
 use crate::queue::check_time;
-use crate::state::State;
+use crate::state::{OpenProject, State};
 use crate::tables::code::RevisionRow;
 
 pub(crate) fn check(settings: &CodeSettings, quota: &Quota) -> Result<(), Rejection> {
@@ -35,14 +35,33 @@ pub(crate) fn check_trigger_timeout(timeout: Millis, quota: &Quota) -> Result<()
 /// revision was created, and then caps its default.
 pub(crate) fn timeout(
     state: &State,
+    code: &OpenCode,
     revision: &RevisionRow,
     given: Millis,
 ) -> Result<Millis, Fault> {
-    let defaults = &revision.settings.scheduling.defaults;
-    let timeout = defaults.timeout_for(given);
-    let project = match &revision.project {
-        Some(id) if given.is_inherited() && defaults.timeout.is_some() => state.find_project(id)?,
-        Some(_) | None => None,
-    };
-    Ok(project.map_or(timeout, |open| timeout.min(Millis(state.quota(&open).run_time_ms_max))))
+    let own = revision.settings.scheduling.defaults.timeout;
+    let default = own.or(runs_to_quota(state, revision).then_some(Millis::NEVER));
+    if let Some(default) = default.filter(|_| given.is_inherited())
+        && let Some(project) = project_of(state, code, revision)?
+    {
+        return Ok(default.min(Millis(state.quota(&project).run_time_ms_max)));
+    }
+    Ok(revision.settings.scheduling.defaults.timeout_for(given))
+}
+
+fn runs_to_quota(state: &State, revision: &RevisionRow) -> bool {
+    revision.settings.runs_to_quota(state.core.cluster.version)
+}
+
+/// The project of a revision whose timeout may depend on its quota.
+pub(super) fn project_of(
+    state: &State,
+    code: &OpenCode,
+    revision: &RevisionRow,
+) -> Result<Option<OpenProject>, Fault> {
+    match &revision.project {
+        Some(id) => state.find_project(id),
+        None if runs_to_quota(state, revision) => state.numbered_project(code.row.project),
+        None => Ok(None),
+    }
 }

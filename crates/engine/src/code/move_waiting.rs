@@ -52,7 +52,7 @@ pub(super) fn change(state: &mut State, code: &mut OpenCode, quota: &Quota) -> R
         state.effects.add(Effect::TasksWaiting);
     }
     let target = newest(state, code)?;
-    let timeout = defaults::timeout(state, &target, quota.inherited_timeout())?;
+    let timeout = defaults::timeout(state, code, &target, quota.inherited_timeout())?;
     let moved = Move { tasks, ..to_newest(code, &target, timeout) };
     code.row.moved = Some(moved);
     Ok(moved)
@@ -66,10 +66,9 @@ pub(crate) fn move_one(state: &State, code: &OpenCode, row: &mut TaskRow) -> Res
 /// Gives a task the newest revision, and its settings.
 pub(super) fn take_newest(state: &State, code: &OpenCode, row: &mut TaskRow) -> Result<(), Fault> {
     let (target, mut timeout) = (newest(state, code)?, row.timeout);
-    if let Some(project) = &target.project
-        && let Some(project) = state.find_project(project)?
-    {
-        timeout = defaults::timeout(state, &target, state.quota(&project).inherited_timeout())?;
+    if let Some(project) = defaults::project_of(state, code, &target)? {
+        timeout =
+            defaults::timeout(state, code, &target, state.quota(&project).inherited_timeout())?;
     }
     to_newest(code, &target, timeout).apply(row);
     Ok(())

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bessemer_model::limits::CODE_NAME_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{CodeSettings, NewTask, Program};
+use bessemer_model::work::{CodeRef, CodeSettings, NewTask, Program};
 use bessemer_model::{CodeId, CodeName, Millis, PoolName, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -19,7 +19,7 @@ use crate::code::put::{new_code, newest};
 use crate::fault::{Fault, Refusal};
 use crate::paging::{Page, each};
 use crate::queue::check_length;
-use crate::state::State;
+use crate::state::{OpenProject, State};
 use crate::tables::code::{self, Registration, RevisionRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::task_flow::Unregistered;
@@ -65,6 +65,21 @@ pub(crate) fn check_names(
         .into());
     }
     Ok(())
+}
+
+/// Checks that the function exists, or else that a task which `may_wait` can have its placeholder.
+/// Rejects: `CodeMissing`, `LengthOutOfRange`, `SettingInvalid`.
+pub(crate) fn check_one(
+    state: &State,
+    project: &OpenProject,
+    name: &CodeName,
+    may_wait: bool,
+) -> Result<(), Refusal> {
+    if may_wait && state.named_code(project.row.number, name)?.is_none() {
+        check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
+        return check_names(state, project.row.number, vec![name]);
+    }
+    state.code_meant(project, &CodeRef::Name(name.clone())).map(drop)
 }
 
 pub(super) fn find(

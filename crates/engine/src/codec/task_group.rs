@@ -1,14 +1,17 @@
 //! Encoding of the commands and outcomes of task groups, and of a task's link to its group.
 
 use bessemer_model::work::task_group::{
-    GroupLink, GroupOutcome, GroupRef, NewGroup, NewMember, TaskGroupCommand, TaskGroupId,
+    CallbackOptions, GroupLink, GroupOutcome, GroupRef, NewGroup, NewMember, TaskGroupCommand,
+    TaskGroupId,
 };
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::fields::{put_prefix, take_prefix};
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_task, take_task};
+use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 
 const CREATE: u8 = 1;
@@ -20,11 +23,30 @@ const CREATE_ON_SUCCESS: u8 = 5;
 /// Added by format 4.
 const RETRY: u8 = 90;
 
+/// Tags of a callback's options, which format 6 added.
+const ACCEPTS_UNKNOWN: u8 = 170;
+const INHERITED_KEY: u8 = 171;
+
+pub(crate) fn put_callback_options(writer: &mut Writer, options: &CallbackOptions) {
+    writer.flag_field(ACCEPTS_UNKNOWN, options.accepts_unknown);
+    put_text_field(writer, INHERITED_KEY, &options.inherited_key);
+}
+
+pub(crate) fn take_callback_options(
+    reader: &mut Reader<'_>,
+) -> Result<CallbackOptions, DecodeError> {
+    Ok(CallbackOptions {
+        accepts_unknown: reader.flag_field(ACCEPTS_UNKNOWN)?,
+        inherited_key: take_text_field(reader, INHERITED_KEY)?,
+    })
+}
+
 pub(crate) fn put_command(writer: &mut Writer, command: &TaskGroupCommand) {
     match command {
         TaskGroupCommand::Create { group, members, seal } => {
             writer.u8(if group.callback_on_success { CREATE_ON_SUCCESS } else { CREATE });
             writer.text(&group.name);
+            put_prefix(writer, |writer| put_callback_options(writer, &group.callback_options));
             writer.option(group.then.as_ref(), put_destination);
             writer.text(&group.payload);
             writer.var(group.seal_within.0);
@@ -58,6 +80,12 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<TaskGroupCommand, 
         kind @ (CREATE | CREATE_ON_SUCCESS) => TaskGroupCommand::Create {
             group: NewGroup {
                 name: reader.text()?.into(),
+                callback_options: {
+                    let fields = &mut take_prefix(reader)?;
+                    let options = take_callback_options(fields)?;
+                    fields.end()?;
+                    options
+                },
                 then: reader.option(take_destination)?,
                 payload: reader.text()?.into(),
                 callback_on_success: kind == CREATE_ON_SUCCESS,

@@ -17,6 +17,7 @@ const REFERENCE: u8 = 21;
 const ONCE: u8 = 22;
 const RETRY_OF: u8 = 23;
 const ACCEPTS_UNKNOWN: u8 = 24;
+const INHERITED_KEY: u8 = 25;
 
 pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
     put_prefix(writer, |writer| {
@@ -27,6 +28,7 @@ pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
         put_text_field(writer, ONCE, &options.once);
         writer.field(RETRY_OF, options.retry_of.map(|task| task.0), Writer::var);
         writer.flag_field(ACCEPTS_UNKNOWN, options.accepts_unknown);
+        put_text_field(writer, INHERITED_KEY, &options.inherited_key);
     });
 }
 
@@ -41,6 +43,7 @@ pub(crate) fn take_options(reader: &mut Reader<'_>) -> Result<TaskOptions, Decod
         once: take_text_field(reader, ONCE)?,
         retry_of: reader.field(RETRY_OF, Reader::var)?.map(TaskId),
         accepts_unknown: reader.flag_field(ACCEPTS_UNKNOWN)?,
+        inherited_key: take_text_field(reader, INHERITED_KEY)?,
     };
     reader.end()?;
     Ok(options)

@@ -19,7 +19,7 @@ pub(super) fn count_task(checker: &mut Checker<'_>, row: &TaskRow) {
     let Some(number) = row.flow.permit else { return };
     checker.count(&limit::key(number), &[("running", 1)]);
     if !row.flow.key.is_empty() {
-        checker.count(&limit::shared_key(number, &row.flow.key), &[("running", 1)]);
+        checker.count(&limit::shared_key(number, &row.flow.key_name()), &[("running", 1)]);
     }
 }
 

@@ -18,9 +18,9 @@ pub(super) fn count_task(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) {
     if row.flow.key.is_empty() || matches!(row.state, TaskState::Delayed { .. }) {
         return;
     }
-    let key = task_key::key(row.code, &row.flow.key);
+    let key = task_key::key(row.code, &row.flow.key_name());
     if row.state == TaskState::Waiting {
-        let queue = task_key::queue(row.code, &row.flow.key, row.priority, &row.pool);
+        let queue = task_key::queue(row.code, &row.flow.key_name(), row.priority, &row.pool);
         checker.require(RULE, Table::Index, &entry(&queue, id.0));
         checker.count(&key, &[("waiting", 1)]);
     } else {
@@ -47,6 +47,8 @@ pub(super) fn check(checker: &mut Checker<'_>) {
         let ((id, name), row) = (number_and_name(key)?, KeyRow::decode(value)?);
         let id = CodeId(id);
         checker.stored(key, &[("waiting", row.waiting), ("running", row.running)]);
+        let is_inherited = task_key::split_name(name).1;
+        checker.ensure(row.is_inherited == is_inherited, RULE, key, "differs from its name");
         // An idle key can outlive its code package.
         if checker.row(&code::key(id)).is_some() {
             let amounts = [("keys", 1), ("keyed", row.waiting), ("limited", row.limited())];

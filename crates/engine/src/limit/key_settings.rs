@@ -5,7 +5,7 @@
 
 use bessemer_model::rejection::Quotum;
 use bessemer_model::work::{KeyPatch, KeySettings, LimitScope};
-use bessemer_model::{Millis, Rejection};
+use bessemer_model::{ClusterVersion, Millis, Rejection};
 use bessemer_seam::kv::Table;
 
 use super::open::OpenLimit;
@@ -14,7 +14,7 @@ use crate::apply::work::OpenCode;
 use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
 use crate::tables::limit::{self, Backoff};
-use crate::tables::task_key::KeyRow;
+use crate::tables::task_key::{self, KeyRow};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, read};
 use crate::task::keys;
@@ -95,12 +95,22 @@ pub(super) fn change(
             row.backoff = Backoff::default();
         }
     };
+    // The tasks that have inherited the key have no settings, but they can back off.
+    let resumes_inherited = ends_backoff && state.is_at_least(ClusterVersion::V6);
+    let inherited = resumes_inherited.then(|| task_key::name(key, true));
+    let resume = |row: &mut KeyRow| row.backoff = Backoff::default();
     match target {
         Target::Shared(open) => {
+            if let Some(name) = inherited {
+                shared_keys::update(state, &open, &name, |row| resume(&mut row.permits))?;
+            }
             shared_keys::update(state, &open, key, |row| copy(&mut row.permits))
         }
         Target::Code(mut code) => {
             code.row.policy.has_key_settings |= is_stored;
+            if let Some(name) = inherited {
+                keys::update(state, &mut code, &name, resume)?;
+            }
             keys::update(state, &mut code, key, copy)?;
             state.save_code(&code)
         }

@@ -153,7 +153,7 @@ fn back_off(
     only_key: bool,
     duration: Millis,
 ) -> Result<(), Fault> {
-    let (now, key) = (state.now(), &*task.flow.key);
+    let (now, key) = (state.now(), &*task.flow.key_name());
     let extend = |backoff: &mut Backoff| backoff.extend(now, duration);
     if let Some(number) = task.flow.permit {
         let mut open = OpenLimit::stored(state, number)?;

@@ -34,7 +34,7 @@ pub(crate) fn take(
         open.row.bucket.charge(rate, now);
     }
     if !task.flow.key.is_empty() {
-        shared_keys::update(state, &open, &task.flow.key, |row| {
+        shared_keys::update(state, &open, &task.flow.key_name(), |row| {
             row.permits.running += 1;
             if let Some(rate) = row.permits.rate(&open.row.limits) {
                 row.permits.bucket.charge(rate, now);
@@ -53,7 +53,7 @@ pub(crate) fn release(state: &mut State, task: &mut TaskRow) -> Result<(), Fault
     let mut open = OpenLimit::stored(state, number)?;
     open.row.running = fewer(open.row.running);
     if !task.flow.key.is_empty() {
-        shared_keys::update(state, &open, &task.flow.key, |row| {
+        shared_keys::update(state, &open, &task.flow.key_name(), |row| {
             row.permits.running = fewer(row.permits.running)
         })?;
     }

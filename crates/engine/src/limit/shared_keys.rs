@@ -20,7 +20,7 @@ fn open(state: &State, scope: (u64, u64), key: &str) -> Result<SharedKeyRow, Fau
     if let Some(row) = limit::find_key(&state.rows, scope.1, key)? {
         return Ok(row);
     }
-    let permits = KeyRow { own: key_settings::get(state, scope, key)?, ..KeyRow::default() };
+    let permits = KeyRow { own: key_settings::get(state, scope, key)?, ..KeyRow::new(key) };
     Ok(SharedKeyRow { permits, ..SharedKeyRow::default() })
 }
 

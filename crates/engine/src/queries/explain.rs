@@ -68,7 +68,7 @@ pub fn explain(
             let of_project = usage.unwrap_or_default().closed.until(now);
             let core = read(view, Table::Meta, core::KEY.as_bytes(), Core::decode)?;
             let of_cluster = core.unwrap_or_default().task_pause.until(now);
-            let key = task_key::find(view, row.code, &row.flow.key)?.unwrap_or_default();
+            let key = task_key::find(view, row.code, &row.flow.key_name())?.unwrap_or_default();
             let own = code.closed.until(now).after(key.closed.until(now));
             row.closed_at(own.after(of_project).after(of_cluster))
         }

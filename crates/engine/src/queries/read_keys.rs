@@ -23,6 +23,8 @@ pub struct KeyView {
     pub limit: Option<KeyLimit>,
     /// `limit` is that of the key under the function's shared limit.
     pub is_shared: bool,
+    /// Its tasks have inherited it. Those that were given the same key are another entry.
+    pub is_inherited: bool,
 }
 
 /// What keeps a waiting task from starting.
@@ -74,8 +76,10 @@ fn closing(
 
 fn key_view(view: &dyn KvRead, key: Box<str>, row: &task_key::KeyRow) -> Result<KeyView, Fault> {
     let limit = row.closed.is_now().then_some(closing(view, &key, row)?.closed_by(row.wake_at));
+    let (key, is_inherited) = task_key::split_name(&key);
     Ok(KeyView {
-        key,
+        key: key.into(),
+        is_inherited,
         waiting: row.waiting,
         running: row.running,
         limit,
@@ -112,7 +116,13 @@ pub fn busiest(view: &dyn KvRead, code: CodeId, count: usize) -> Result<Vec<KeyV
 pub type Named = (Obstacle, Option<Box<str>>);
 
 /// For a waiting task of the code with this key, which is empty if it has none.
-pub fn obstacle(view: &dyn KvRead, code: CodeId, key: &str) -> Result<Option<Named>, Fault> {
+pub fn obstacle(
+    view: &dyn KvRead,
+    code: CodeId,
+    key: &str,
+    is_inherited: bool,
+) -> Result<Option<Named>, Fault> {
+    let key = &*task_key::name(key, is_inherited);
     let Some(row) = read(view, Table::Row, &code::key(code), CodeRow::decode)? else {
         return Ok(None);
     };

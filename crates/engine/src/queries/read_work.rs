@@ -80,6 +80,8 @@ pub struct TaskView {
     pub memory_mib: u32,
     pub label: Box<str>,
     pub key: Box<str>,
+    /// It has `key` from the task that started it.
+    pub inherits_key: bool,
     pub created_at: Millis,
     /// How long it was to wait at first.
     pub delay: Millis,

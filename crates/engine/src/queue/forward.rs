@@ -5,9 +5,10 @@
 
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::Quotum;
-use bessemer_model::work::{CodeRef, NewTask, TaskOptions, Variables};
+use bessemer_model::work::{NewTask, TaskOptions, Variables};
 use bessemer_model::{Millis, NewMessage, QueueName, Rejection, TaskId};
 
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::open_target;
 use crate::queue::post::{self, size};
@@ -26,7 +27,7 @@ const OVERDRAFT_QUEUES: u64 = 100;
 #[derive(Default)]
 pub(crate) struct ForTask {
     pub label: Box<str>,
-    pub key: Box<str>,
+    pub options: TaskOptions,
     pub env: Variables,
     pub parent: Option<TaskId>,
 }
@@ -43,7 +44,7 @@ pub(crate) fn forward(
     let handed = match to {
         Destination::Queue(queue) => to_queue(state, project, queue, message),
         Destination::Code { code, pool } => {
-            let ForTask { label, key, env, parent } = for_task;
+            let ForTask { label, options, env, parent } = for_task;
             let task = NewTask {
                 code: code.clone(),
                 payload: message.body,
@@ -53,7 +54,7 @@ pub(crate) fn forward(
                 pool: pool.clone(),
                 label,
                 trace: message.extras.trace,
-                options: TaskOptions { key, ..Default::default() },
+                options,
             };
             let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
             to_code(state, project, task, addendum, parent)
@@ -112,7 +113,7 @@ fn to_code(
     addendum: Addendum,
     parent: Option<TaskId>,
 ) -> Result<HandedTo, Refusal> {
-    let mut code = state.code_meant(project, &CodeRef::Name(task.code.clone()))?;
+    unknown::check_one(state, project, &task.code, task.options.accepts_unknown)?;
     let (number, bytes) = (project.row.number, (task.payload.len() + addendum.len()) as u64);
     let limit = state.work_usage(number)?.limits().task_bytes_max;
     // A step of a chain takes the place of its parent, which is still counted.
@@ -121,6 +122,7 @@ fn to_code(
     } else if state.work_usage(number)?.payload_bytes + bytes > limit + limit / 10 {
         return Err(Rejection::OverQuota { what: Quotum::PayloadBytes, limit }.into());
     }
+    let mut code = unknown::open(state, number, &task.code)?;
     let new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;

@@ -13,6 +13,7 @@ mod gaps;
 pub(crate) mod key;
 mod memo;
 pub(crate) mod overlay;
+mod project_ids;
 mod sorted;
 pub(crate) mod window;
 
@@ -40,6 +41,7 @@ use crate::state::decoded::{Row, Visibility};
 use crate::state::key::Key;
 use crate::state::memo::Memo;
 use crate::state::overlay::Overlay;
+use crate::state::project_ids::ProjectIds;
 use crate::state::window::{ReadyWindows, WINDOW_READ, Window, Windows};
 use crate::tables::code::RevisionRow;
 use crate::tables::flow::{Entry, Sorted};
@@ -82,6 +84,7 @@ pub(crate) struct State {
     pub revisions: Memo<Arc<RevisionRow>>,
     /// By the function's name.
     pub function_ids: Memo<FunctionId>,
+    project_ids: ProjectIds,
     ready: ReadyWindows,
     sorted: Windows<(StoreId, Sorted), Entry>,
     due: Window<Key>,
@@ -163,6 +166,7 @@ impl State {
             stale_limits: BTreeSet::new(),
             revisions: Memo::default(),
             function_ids: Memo::default(),
+            project_ids: ProjectIds::default(),
             ready: ReadyWindows::default(),
             sorted: Windows::default(),
             due: timers_from(core.log_time),

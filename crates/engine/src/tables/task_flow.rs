@@ -1,5 +1,7 @@
 //! The flow control fields of a task's row, which format 3 added. Defaults write nothing.
 
+use std::borrow::Cow;
+
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{GrantedGrace, RetryHint, Terms};
 use bessemer_model::{Millis, TaskId};
@@ -11,6 +13,7 @@ use crate::codec::task_group::{put_link, take_link};
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 use crate::tables::lineage::{Children, ProvenanceRun};
+use crate::tables::task_key;
 use crate::tables::task_steps::TaskSteps;
 
 /// These continue the tags of `task.rs`.
@@ -40,6 +43,8 @@ const GRACE: u8 = 131;
 const UNREGISTERED: u8 = 132;
 const OWN_CONCURRENCY: u8 = 140;
 const PERMIT: u8 = 150;
+/// Added by format 6.
+const INHERITS_KEY: u8 = 155;
 /// Added by format 6. It follows `GRACE`.
 const GRANTED_GRACE: u8 = 210;
 
@@ -48,6 +53,8 @@ const GRANTED_GRACE: u8 = 210;
 pub(crate) struct TaskFlow {
     /// As in `TaskOptions`.
     pub key: Box<str>,
+    /// It has `key` from the task that started it, so no per-key limit applies to it.
+    pub inherits_key: bool,
     /// Its unique value; empty for none.
     pub unique: Box<str>,
     /// The unfinished task of the same unique value that it follows, or the one that submitted it
@@ -102,6 +109,11 @@ pub(crate) struct Unregistered {
 }
 
 impl TaskFlow {
+    /// The name of the key's row that counts it; empty without a key.
+    pub fn key_name(&self) -> Cow<'_, str> {
+        task_key::name(&self.key, self.inherits_key)
+    }
+
     /// Without what applies to one try only.
     pub fn for_retry(&self) -> TaskFlow {
         TaskFlow {
@@ -156,6 +168,7 @@ impl TaskFlow {
         });
         writer.field(OWN_CONCURRENCY, self.own_concurrency.map(u64::from), Writer::var);
         writer.field(PERMIT, self.permit, Writer::var);
+        writer.flag_field(INHERITS_KEY, self.inherits_key);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -199,6 +212,7 @@ impl TaskFlow {
             })?,
             own_concurrency: reader.field(OWN_CONCURRENCY, Reader::var32)?,
             permit: reader.field(PERMIT, Reader::var)?,
+            inherits_key: reader.flag_field(INHERITS_KEY)?,
         })
     }
 }

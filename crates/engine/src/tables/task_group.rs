@@ -7,11 +7,14 @@
 //! Table `Body`: id → the callback's payload · id, index → a member's result.
 
 use bessemer_model::push::Destination;
-use bessemer_model::work::task_group::{GroupState, MemberCounts, MemberState, TaskGroupId};
+use bessemer_model::work::task_group::{
+    CallbackOptions, GroupState, MemberCounts, MemberState, TaskGroupId,
+};
 use bessemer_model::{AttemptId, CodeName, Millis, ProjectId, TaskId, TraceContext};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_destination, take_destination};
+use crate::codec::task_group::{put_callback_options, take_callback_options};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::take_one;
 use crate::fault::DecodeError;
@@ -62,6 +65,7 @@ pub struct GroupRow {
     /// The task whose token created it.
     pub started_by: Option<TaskId>,
     pub(crate) waiter: Option<Waiter>,
+    pub(crate) callback_options: CallbackOptions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -239,6 +243,7 @@ impl GroupRow {
         self.retry.put_fields(&mut writer);
         writer.field(STARTED_BY, self.started_by.map(|task| task.0), Writer::var);
         writer.field(WAITER, self.waiter, Waiter::put);
+        put_callback_options(&mut writer, &self.callback_options);
         writer.finish()
     }
 
@@ -276,6 +281,7 @@ impl GroupRow {
             retry: GroupRetry::take_fields(&mut reader)?,
             started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
             waiter: reader.field(WAITER, Waiter::take)?,
+            callback_options: take_callback_options(&mut reader)?,
         };
         reader.end()?;
         Ok(row)

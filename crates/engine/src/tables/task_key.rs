@@ -4,6 +4,10 @@
 //! key, priority, pool, task: waits · `N` code, priority, pool, turn → a key that may start a task.
 //! Invariants: a key has a row while it has waiting or held tasks, or its bucket is not full; the
 //! places of a size class are 0..size, so that they are read without a scan over deleted rows.
+//! The tasks that have inherited a key have a row of their own, so that they pass those that a limit
+//! of the key holds back.
+
+use std::borrow::Cow;
 
 use bessemer_model::work::{CodeLimits, KeySettings, Priority, Rate};
 use bessemer_model::{CodeId, Millis, PoolName, TaskId};
@@ -26,6 +30,11 @@ const OWN: u8 = 150;
 const BACKOFF: u8 = 151;
 const LISTED_IN: u8 = 152;
 const WAITS_FOR_SHARED: u8 = 153;
+/// Added by format 6.
+const IS_INHERITED: u8 = 170;
+
+/// Starts the name of an inherited key. No key has a control character.
+const INHERITED: char = '\u{1}';
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeyRow {
@@ -49,6 +58,8 @@ pub(crate) struct KeyRow {
     pub listed_in: Option<u64>,
     /// It is closed by the key of its shared limit, and not by its own limits.
     pub waits_for_shared: bool,
+    /// Its tasks have inherited the key, so it has no concurrency limit and no rate.
+    pub is_inherited: bool,
 }
 
 /// The waiting tasks of one key, priority and pool.
@@ -74,6 +85,16 @@ pub enum KeyLimit {
     Backoff {
         until: Millis,
     },
+}
+
+/// The name under which a key's tasks are stored.
+pub(crate) fn name(key: &str, is_inherited: bool) -> Cow<'_, str> {
+    if is_inherited { format!("{INHERITED}{key}").into() } else { key.into() }
+}
+
+/// The inverse of `name`.
+pub(crate) fn split_name(name: &str) -> (&str, bool) {
+    name.strip_prefix(INHERITED).map_or((name, false), |key| (key, true))
 }
 
 pub(crate) fn key(code: CodeId, name: &str) -> Vec<u8> {
@@ -152,6 +173,11 @@ impl KeyQueue {
 }
 
 impl KeyRow {
+    /// The row of a key that is not stored.
+    pub fn new(name: &str) -> KeyRow {
+        KeyRow { is_inherited: split_name(name).1, ..KeyRow::default() }
+    }
+
     /// The logarithm to base 4 of its waiting and running tasks; `None` if it is idle.
     pub fn size_class(&self) -> Option<usize> {
         (self.waiting + self.running).checked_ilog(4).map(|class| class as usize)
@@ -163,11 +189,11 @@ impl KeyRow {
     }
 
     pub fn concurrency(&self, limits: &CodeLimits) -> Option<u32> {
-        self.own.concurrency.or(limits.key_concurrency)
+        self.own.concurrency.or(limits.key_concurrency).filter(|_| !self.is_inherited)
     }
 
     pub fn rate(&self, limits: &CodeLimits) -> Option<Rate> {
-        self.own.rate.or(limits.key_rate)
+        self.own.rate.or(limits.key_rate).filter(|_| !self.is_inherited)
     }
 
     fn free_permits(&self, limits: &CodeLimits) -> u64 {
@@ -238,6 +264,7 @@ impl KeyRow {
         self.backoff.put_field(&mut writer, BACKOFF);
         writer.field(LISTED_IN, self.listed_in, Writer::var);
         writer.flag_field(WAITS_FOR_SHARED, self.waits_for_shared);
+        writer.flag_field(IS_INHERITED, self.is_inherited);
         writer.finish()
     }
 
@@ -259,6 +286,7 @@ impl KeyRow {
             backoff: Backoff::take_field(&mut reader, BACKOFF)?,
             listed_in: reader.field(LISTED_IN, Reader::var)?,
             waits_for_shared: reader.flag_field(WAITS_FOR_SHARED)?,
+            is_inherited: reader.flag_field(IS_INHERITED)?,
         };
         reader.end()?;
         Ok(row)

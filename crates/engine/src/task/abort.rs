@@ -82,6 +82,10 @@ pub(super) fn create(
     reference: &str,
 ) -> Result<(), Fault> {
     assert_ne!(target.id, row.code, "an upload cannot name itself in on_abort");
+    let mut options = TaskOptions { reference: reference.into(), ..TaskOptions::default() };
+    if state.is_at_least(ClusterVersion::V6) {
+        options.inherited_key = row.flow.key.clone();
+    }
     let task = NewTask {
         code: target.row.name.clone(),
         payload: payload.into_bytes(),
@@ -91,7 +95,7 @@ pub(super) fn create(
         pool: row.pool.clone(),
         label: row.label.clone(),
         trace: row.trace.clone(),
-        options: TaskOptions { reference: reference.into(), ..TaskOptions::default() },
+        options,
     };
     let mut new = fresh(state, &target, task)?;
     (new.parent, new.flow.handles_abort) = (Some(id), true);

@@ -5,7 +5,7 @@
 
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
-use bessemer_model::work::{CodeRef, CodeSettings, End, Ran};
+use bessemer_model::work::{CodeRef, CodeSettings, End, Ran, TaskOptions};
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 
 use crate::code::put::newest;
@@ -77,8 +77,13 @@ pub(crate) fn hand_over(
         row.only_source().map(|source| source::fate(state, row, result, source)).transpose()?;
     let fate = fate.flatten().unwrap_or_default();
     let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message| {
-        let (label, key) = (row.label.clone(), row.flow.key.clone());
-        let for_task = ForTask { label, key, env: Vec::new(), parent: Some(id) };
+        let mut options = TaskOptions::default();
+        match row.flow.inherits_key {
+            true => options.inherited_key = row.flow.key.clone(),
+            false => options.key = row.flow.key.clone(),
+        }
+        let for_task =
+            ForTask { label: row.label.clone(), options, env: Vec::new(), parent: Some(id) };
         let handed = forward(state, &mut project, to, message, for_task)?;
         Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
     };

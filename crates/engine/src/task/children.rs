@@ -25,6 +25,18 @@ pub(crate) fn parent(state: &State) -> Option<TaskId> {
     state.attempt.filter(|_| state.is_at_least(ClusterVersion::V4)).map(|attempt| attempt.task)
 }
 
+/// Fills in the key of the task whose token sent the current request, unless the request names
+/// the key to inherit.
+pub(crate) fn inherit_key(state: &State, inherited_key: &mut Box<str>) -> Result<(), Fault> {
+    if inherited_key.is_empty()
+        && let Some(id) = parent(state).filter(|_| state.is_at_least(ClusterVersion::V6))
+        && let Some(row) = state.find_task(id)?
+    {
+        *inherited_key = row.flow.key;
+    }
+    Ok(())
+}
+
 /// Records what the current request has created.
 pub(crate) fn created(
     state: &mut State,

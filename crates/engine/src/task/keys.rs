@@ -40,9 +40,10 @@ pub(crate) fn may_start(state: &State, code: &OpenCode, task: &TaskRow) -> Resul
     if task.flow.key.is_empty() {
         return Ok(true);
     }
-    let row = task_key::get(&state.rows, code.id, &task.flow.key)?;
+    let name = task.flow.key_name();
+    let row = task_key::get(&state.rows, code.id, &name)?;
     Ok(row.limit(&code.row.flow.limits, state.now()).is_none()
-        && shared_keys::limit(state, code, &task.flow.key)?.is_none())
+        && shared_keys::limit(state, code, &name)?.is_none())
 }
 
 /// The task starts to wait. Returns how long its key has been closed in all.
@@ -55,7 +56,8 @@ pub(crate) fn enqueue(
     if task.flow.key.is_empty() {
         return Ok(Millis::ZERO);
     }
-    let mut key = OpenKey::of(state, code, &task.flow.key)?;
+    let name = task.flow.key_name();
+    let mut key = OpenKey::of(state, code, &name)?;
     let (priority, pool, queues) = (task.priority, &task.pool, &mut key.row.queues);
     let prefix = task_key::queue(code.id, key.name, priority, pool);
     state.rows.insert(Table::Index, entry(&prefix, id.0), Vec::new());
@@ -83,7 +85,8 @@ pub(crate) fn dequeue(
         }
         return Ok(Millis::ZERO);
     }
-    let mut key = OpenKey::of(state, code, &task.flow.key)?;
+    let name = task.flow.key_name();
+    let mut key = OpenKey::of(state, code, &name)?;
     key.remove(state, id, task, exit)?;
     code.row.flow.waiting -= 1;
     if exit == Exit::Started {
@@ -103,7 +106,8 @@ pub(crate) fn release(state: &mut State, code: &mut OpenCode, task: &TaskRow) ->
     if task.flow.key.is_empty() || is_lost && mutants::on(Mutant::LostAttemptKeepsPermit) {
         return Ok(());
     }
-    let mut key = OpenKey::of(state, code, &task.flow.key)?;
+    let name = task.flow.key_name();
+    let mut key = OpenKey::of(state, code, &name)?;
     key.row.running = key.row.running.checked_sub(1).expect("a held task has a permit");
     key.save(state, code).map(drop)
 }
@@ -146,7 +150,7 @@ struct OpenKey<'a> {
 impl<'a> OpenKey<'a> {
     fn open(state: &State, code: CodeId, name: &'a str) -> Result<OpenKey<'a>, Fault> {
         let found = task_key::find(&state.rows, code, name)?;
-        let (was_stored, row) = (found.is_some(), found.unwrap_or_default());
+        let (was_stored, row) = (found.is_some(), found.unwrap_or_else(|| KeyRow::new(name)));
         let (class_before, limited_before) = (row.size_class(), row.limited());
         Ok(OpenKey { code, name, row, was_stored, class_before, limited_before })
     }

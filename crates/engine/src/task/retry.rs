@@ -103,7 +103,7 @@ pub(crate) fn next_try(
         new.pool = revision.settings.scheduling.defaults.pool_for(PoolName::inherited());
     }
     if new.flow.inherits_timeout {
-        new.timeout = defaults::timeout(state, &revision, quota.inherited_timeout())?;
+        new.timeout = defaults::timeout(state, code, &revision, quota.inherited_timeout())?;
     }
     Ok(new)
 }

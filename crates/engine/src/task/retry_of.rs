@@ -59,11 +59,12 @@ pub(super) fn inherit(state: &State, id: TaskId, new: &mut Fresh) -> Result<Task
     new.flow.handles_abort = parent.flow.handles_abort;
     new.flow.started_by = parent.flow.started_by;
     new.flow.steps = parent.flow.steps.for_retry();
-    for (own, inherited) in [
-        (&mut new.label, &parent.label),
-        (&mut new.flow.key, &parent.flow.key),
-        (&mut new.flow.reference, &parent.flow.reference),
-    ] {
+    if new.flow.key.is_empty() {
+        (new.flow.key, new.flow.inherits_key) = (parent.flow.key.clone(), parent.flow.inherits_key);
+    }
+    for (own, inherited) in
+        [(&mut new.label, &parent.label), (&mut new.flow.reference, &parent.flow.reference)]
+    {
         if own.is_empty() {
             own.clone_from(inherited);
         }

@@ -139,6 +139,7 @@ pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Res
     expiry::check(task)?;
     check_trigger_pool(&task.pool)?;
     keys::check(&task.options.key)?;
+    keys::check(&task.options.inherited_key)?;
     check_text(Named::Label, task.label.len(), LABEL_BYTES_MAX)
 }
 
@@ -149,6 +150,9 @@ fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId,
     }
     let mut code = unknown::open(state, project, &task.code)?;
     let (unique, parent_id) = (task.options.unique.take(), task.options.retry_of);
+    if parent_id.is_none() {
+        children::inherit_key(state, &mut task.options.inherited_key)?;
+    }
     let mut new = fresh(state, &code, task)?;
     new.flow.started_by = children::parent(state);
     let parent = parent_id.map(|id| retry_of::inherit(state, id, &mut new)).transpose()?;
@@ -204,11 +208,13 @@ pub(crate) fn make(
 /// A task of the code's newest revision, on its way in.
 pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fresh, Fault> {
     let revision = newest(state, code)?;
-    let timeout = defaults::timeout(state, &revision, task.timeout)?;
+    let timeout = defaults::timeout(state, code, &revision, task.timeout)?;
     let settings = &revision.settings;
     let is_v3 = state.is_at_least(ClusterVersion::V3);
+    let inherits_key = task.options.key.is_empty() && !task.options.inherited_key.is_empty();
     let flow = TaskFlow {
-        key: task.options.key,
+        key: if inherits_key { task.options.inherited_key } else { task.options.key },
+        inherits_key,
         reference: task.options.reference,
         once: task.options.once,
         expires_at: task.options.expires.map(|after| state.now().after(after)),

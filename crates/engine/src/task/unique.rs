@@ -114,7 +114,7 @@ fn replace(
     let keeps_place = row.state == TaskState::Waiting
         && new.delay == Millis::ZERO
         && (row.revision, row.priority, &row.pool) == (new.revision, new.priority, &new.pool)
-        && row.flow.key == new.flow.key;
+        && row.flow.key_name() == new.flow.key_name();
     if keeps_place {
         let mut usage = state.work_usage(row.project)?;
         usage.payload_bytes -= u64::from(row.payload_bytes);

@@ -4,10 +4,11 @@
 
 use bessemer_model::limits::WEBHOOK_HEADERS_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{CodeRef, Headers, NewTask, Variables};
-use bessemer_model::{ProjectId, TaskId, WorkOutcome};
+use bessemer_model::work::{Headers, NewTask, Variables};
+use bessemer_model::{ClusterVersion, ProjectId, TaskId, WorkOutcome};
 
-use crate::apply::work::{OpenCode, check_text, submitted};
+use crate::apply::work::{check_text, submitted};
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::state::State;
@@ -25,36 +26,40 @@ pub(crate) fn apply(
     env: &Variables,
 ) -> Result<WorkOutcome, Refusal> {
     let addendum = Addendum::new(headers, env, &[]);
-    let code = check(state, project, &task, addendum.len())?;
-    let id = change(state, code, task, addendum)?;
+    let project = check(state, project, &task, addendum.len())?;
+    let id = change(state, project, task, addendum)?;
     Ok(submitted(vec![id]))
 }
 
+/// Returns the project's number.
 fn check(
     state: &State,
     project: &ProjectId,
     task: &NewTask,
     header_bytes: usize,
-) -> Result<OpenCode, Refusal> {
+) -> Result<u64, Refusal> {
     let project = state.project(project)?;
     let quota = state.quota(&project);
     check_text(Named::WebhookBody, task.payload.len(), quota.webhook_bytes_max as usize)?;
     check_text(Named::Headers, header_bytes, WEBHOOK_HEADERS_BYTES_MAX)?;
     check_options(state, task, &quota)?;
     unique::check_absent(task)?;
-    let code = state.code_meant(&project, &CodeRef::Name(task.code.clone()))?;
+    let may_wait = task.options.accepts_unknown && state.is_at_least(ClusterVersion::V6);
+    unknown::check_one(state, &project, &task.code, may_wait)?;
     restriction::check_tasks(state, project.row.number, [task])?;
     super::submit::check_function_room(state, project.row.number, [&task.code])?;
     check_room(state, project.row.number, 1, (task.payload.len() + header_bytes) as u64)?;
-    Ok(code)
+    Ok(project.row.number)
 }
 
 fn change(
     state: &mut State,
-    mut code: OpenCode,
-    task: NewTask,
+    project: u64,
+    mut task: NewTask,
     addendum: Addendum,
 ) -> Result<TaskId, Fault> {
+    let mut code = unknown::open(state, project, &task.code)?;
+    children::inherit_key(state, &mut task.options.inherited_key)?;
     let mut new = addendum.attach(fresh(state, &code, task)?);
     new.flow.started_by = children::parent(state);
     let id = begin(state, &mut code, new)?;

@@ -91,6 +91,7 @@ fn check_settings(state: &State, new: &NewGroup, seal: bool) -> Result<(), Rejec
     bounds.check_payload(new.payload.as_bytes())?;
     check_time(Timed::SealWithin, new.seal_within, TASK_GROUP_SEAL_MIN, DELAY_MAX)?;
     new.then.iter().try_for_each(check_destination)?;
+    crate::task::keys::check(&new.callback_options.inherited_key)?;
     // The name is used in URL paths and in an environment variable.
     Err(Rejection::setting(match &*new.name {
         "" if !seal => {
@@ -146,7 +147,7 @@ fn check_same(state: &State, row: &GroupRow, new: &NewGroup) -> Result<(), Refus
 
 fn check_new(state: &State, project: &OpenProject, new: &NewGroup) -> Result<(), Refusal> {
     if let Some(Destination::Code { code, .. }) = &new.then {
-        state.code_meant(project, &CodeRef::Name(code.clone()))?;
+        unknown::check_one(state, project, code, new.callback_options.accepts_unknown)?;
     }
     let active = usage_in(&state.rows, project.row.number)?.active;
     check_quota(Quotum::TaskGroups, active.groups + 1, TASK_GROUPS_MAX)?;
@@ -243,7 +244,10 @@ fn existing(
         .transpose()
 }
 
-fn begin(state: &mut State, project: &OpenProject, new: NewGroup) -> Result<OpenGroup, Fault> {
+fn begin(state: &mut State, project: &OpenProject, mut new: NewGroup) -> Result<OpenGroup, Fault> {
+    if let Some(Destination::Code { .. }) = new.then {
+        children::inherit_key(state, &mut new.callback_options.inherited_key)?;
+    }
     let id = TaskGroupId(state.next_number()?);
     if !new.payload.is_empty() {
         state.rows.insert(Table::Body, keys::payload_key(id), new.payload.as_bytes().to_vec());
@@ -273,6 +277,7 @@ fn begin(state: &mut State, project: &OpenProject, new: NewGroup) -> Result<Open
         retry: Default::default(),
         started_by: children::parent(state),
         waiter: None,
+        callback_options: new.callback_options,
     }))
 }
 

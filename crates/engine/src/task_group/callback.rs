@@ -3,7 +3,8 @@
 //! This runs after a command and not within it: the command that ends the last member holds the row
 //! of its code package, which may be the callback's too.
 
-use bessemer_model::work::task_group::{GroupLink, GroupState, TaskGroupId};
+use bessemer_model::work::TaskOptions;
+use bessemer_model::work::task_group::{CallbackOptions, GroupLink, GroupState, TaskGroupId};
 use bessemer_model::{Extras, NewMessage};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -50,7 +51,9 @@ fn create(
     let body = summary(group, &payload(state, group.id)?).into_bytes();
     let extras = Extras { trace: group.trace.clone(), ..Extras::default() };
     let message = NewMessage { body, extras, ..NewMessage::default() };
-    let for_task = ForTask { label: group.name.clone(), ..ForTask::default() };
+    let CallbackOptions { accepts_unknown, inherited_key } = group.callback_options.clone();
+    let options = TaskOptions { accepts_unknown, inherited_key, ..TaskOptions::default() };
+    let for_task = ForTask { label: group.name.clone(), options, ..ForTask::default() };
     let callback = match forward(state, &mut project, to, message, for_task)? {
         Ok(callback) => callback,
         Err(rejection) => {

@@ -23,11 +23,12 @@ use crate::task_group::lookup::{member, usage_in, with_id};
 pub(super) fn add(
     state: &mut State,
     group: &mut GroupRow,
-    new: NewMember,
+    mut new: NewMember,
     identity: Option<Identity>,
 ) -> Result<TaskId, Fault> {
     let (id, index) = (group.id, group.counts.total());
     let mut code = crate::code::unknown::open(state, group.project, &new.task.code)?;
+    crate::task::children::inherit_key(state, &mut new.task.options.inherited_key)?;
     let mut task = fresh(state, &code, new.task)?;
     task.flow.started_by = crate::task::children::parent(state);
     task.flow.group =

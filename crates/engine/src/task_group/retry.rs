@@ -24,6 +24,7 @@ use super::add::check_quota;
 use super::open::OpenGroup;
 use super::{MEMBERS_PER_STEP, NOT_SEALED, callback, find, members, next_step};
 use crate::apply::work::OpenCode;
+use crate::code::unknown;
 use crate::codec::routing::decode_result;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
@@ -76,7 +77,7 @@ pub(super) fn check(
         return refuse("was never sealed, so it may lack members");
     }
     if let Some(Destination::Code { code, .. }) = &source.then {
-        state.code_meant(project, &CodeRef::Name(code.clone()))?;
+        unknown::check_one(state, project, code, source.callback_options.accepts_unknown)?;
     }
     let (active, counts) = (lookup::usage_in(&state.rows, source.project)?.active, source.counts);
     check_quota(Quotum::TaskGroups, active.groups + 1, TASK_GROUPS_MAX)?;

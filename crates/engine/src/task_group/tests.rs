@@ -53,6 +53,7 @@ impl Fixture {
         let then = Some(Destination::Code { code: code.clone(), pool: pool.clone() });
         let second = Millis::from_secs(1);
         let group = NewGroup {
+            callback_options: Default::default(),
             name: name.into(),
             then,
             payload: "x".into(),

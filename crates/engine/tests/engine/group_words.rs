@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! group g [>>code|>queue] [with=payload] [within=1h] [on-success] [code:payload[#name][*3] …] [seal]
+//!       [then-waits] [then-key=k]              the options of the callback
 //! add g[?] [code:payload[#name] …] [seal]      `?` adds an id that the group does not have
 //! retry-group g
 //! cancel-group g   drop-group g   group-info g   members g [failed]   groups   payload-of t1
@@ -11,8 +12,8 @@ use bessemer_engine::read_task_groups::{self as reads, GroupRow, MemberQuery, Me
 use bessemer_engine::read_work::{self, HandedTo};
 use bessemer_model::limits::TASK_GROUP_SEAL_DEFAULT;
 use bessemer_model::work::task_group::{
-    GroupOutcome, GroupRef, MemberCounts, MemberState, NewGroup, NewMember, TaskGroupCommand,
-    TaskGroupId,
+    CallbackOptions, GroupOutcome, GroupRef, MemberCounts, MemberState, NewGroup, NewMember,
+    TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{TaskId, WorkCommand};
 
@@ -27,6 +28,10 @@ pub fn command(words: &[&str]) -> Option<WorkCommand> {
     Some(WorkCommand::TaskGroup(Box::new(match words {
         ["group", name, rest @ ..] => {
             let group = NewGroup {
+                callback_options: CallbackOptions {
+                    accepts_unknown: words.contains(&"then-waits"),
+                    inherited_key: option("then-key=").unwrap_or_default().into(),
+                },
                 name: long(name).into(),
                 then: rest.iter().copied().find(|word| word.starts_with('>')).map(destination),
                 payload: option("with=").map(long).unwrap_or_default().into(),

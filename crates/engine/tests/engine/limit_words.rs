@@ -2,21 +2,27 @@
 //!
 //! ```text
 //! submit job a@k                       a task with the key k
+//! submit job a@~k                      a task that names the key k to inherit
 //! limits c1 max=2 per-key=1 rate=5/s key-rate=1/m:3     : burst; `none` removes
 //! limited job rate=5/s                 an upload with limits
-//! keys c1                              the busiest keys
+//! keys c1                              the busiest keys; ~ marks an inherited one
+//! key-of t1                            a task's key
 //! ```
 
 use bessemer_engine::read_keys::{self, KeyView};
+use bessemer_engine::read_work;
 use bessemer_model::work::{CodeRef, LimitsPatch, NewTask, Rate};
-use bessemer_model::{CodeId, WorkCommand};
+use bessemer_model::{CodeId, TaskId, WorkCommand};
 
 use crate::words::{cut, long, number};
 use crate::work_words;
 use crate::world::World;
 
 pub fn with_key(mut task: NewTask, key: &str) -> NewTask {
-    task.options.key = long(key).into();
+    match key.strip_prefix('~') {
+        Some(key) => task.options.inherited_key = long(key).into(),
+        None => task.options.key = long(key).into(),
+    }
     task
 }
 
@@ -61,11 +67,18 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
 }
 
 pub fn look(world: &World, words: &[&str]) -> Option<String> {
+    let mark = |is_inherited| if is_inherited { "~" } else { "" };
+    if let ["key-of", task] = words {
+        let id = TaskId(world.number_of(task));
+        let task = read_work::task(world.engine.kv(), &world.project, id).unwrap().unwrap();
+        let key = format!("{}{}", mark(task.inherits_key), task.key);
+        return Some(if key.is_empty() { "none".into() } else { key });
+    }
     let ["keys", code] = words else { return None };
     let keys = read_keys::busiest(world.engine.kv(), CodeId(world.number_of(code)), 3).unwrap();
-    let words = |KeyView { key, waiting, running, limit, .. }| {
+    let words = |KeyView { key, waiting, running, limit, is_inherited, .. }| {
         let limit = limit.map_or(String::new(), |limit| format!(" at {limit:?}"));
-        format!("{key} {waiting} waiting {running} running{limit}")
+        format!("{}{key} {waiting} waiting {running} running{limit}", mark(is_inherited))
     };
     let keys: Vec<String> = keys.into_iter().map(words).collect();
     Some(if keys.is_empty() { "none".into() } else { keys.join(", ") })

@@ -89,7 +89,7 @@ pub fn look(world: &World, words: &[&str]) -> Option<String> {
         }
         ["obstacle", code, ref key @ ..] => {
             let (code, key) = (CodeId(world.number_of(code)), key.first().unwrap_or(&""));
-            let found = read_keys::obstacle(world.engine.kv(), code, key).unwrap();
+            let found = read_keys::obstacle(world.engine.kv(), code, key, false).unwrap();
             Vec::from_iter(
                 found.map(|(what, of)| {
                     format!("{what:?} of {}", of.as_deref().unwrap_or("the code"))

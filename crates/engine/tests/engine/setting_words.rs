@@ -46,6 +46,7 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("memory", mib)) => settings.program.memory_mib = Some(number(mib) as u32),
             Some(("image", name)) => settings.program.image = name.into(),
             None if *word == "latest" => settings.scheduling.runs_latest = true,
+            None if *word == "old-flags" => settings.program.old_flags = true,
             None if ["keep", "move-waiting"].contains(word) => {}
             None if *word == "warm" => settings.program.warm = true,
             None if *word == "workers" => {

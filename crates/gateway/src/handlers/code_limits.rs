@@ -91,7 +91,9 @@ impl Handler for SetCodeLimitsRequest {
     }
 }
 
-fn shown_key(KeyView { key, waiting, running, limit, is_shared }: KeyView) -> CodeKey {
+fn shown_key(
+    KeyView { key, waiting, running, limit, is_shared, is_inherited }: KeyView,
+) -> CodeKey {
     let limited_by = match limit {
         None => "",
         Some(KeyLimit::Concurrency) => "key_concurrency",
@@ -99,7 +101,14 @@ fn shown_key(KeyView { key, waiting, running, limit, is_shared }: KeyView) -> Co
         Some(KeyLimit::Paused) => "paused",
         Some(KeyLimit::Backoff { .. }) => "backoff",
     };
-    CodeKey { key: key.into(), waiting, running, limited_by: limited_by.into(), is_shared }
+    CodeKey {
+        key: key.into(),
+        waiting,
+        running,
+        limited_by: limited_by.into(),
+        is_shared,
+        is_inherited,
+    }
 }
 
 impl Handler for ListCodeKeysRequest {

@@ -1,7 +1,6 @@
 //! How responses show a trigger that has no pool or timeout of its own.
 //!
-//! Invariant: a value is omitted only if the code package has a default for it, so programs that
-//! use no defaults always read a pool and a timeout.
+//! Invariant: a value is omitted only if the code package or the project's quota decides it.
 
 use bessemer_model::push::Destination;
 use bessemer_model::work::CodeSettings;

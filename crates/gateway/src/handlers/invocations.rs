@@ -28,6 +28,7 @@ pub(crate) async fn start(
         pool: request.pool,
         label: request.label,
         key: request.key,
+        accept_unknown: request.accept_unknown,
         traceparent: request.traceparent,
         tracestate: request.tracestate,
         ..Default::default()

@@ -98,6 +98,9 @@ fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Re
         let why = "The runs of a schedule belong to no trace. Remove traceparent from its task";
         return Err(Refusal::Bad(why.to_owned()));
     }
+    if !task.inherited_key.is_empty() {
+        return Err(Refusal::Bad("A schedule inherits no key. Use key instead".to_owned()));
+    }
     if task.accept_unknown {
         let why = "A schedule needs an existing code package. Remove accept_unknown from its task";
         return Err(Refusal::Bad(why.to_owned()));

@@ -6,8 +6,8 @@ use bessemer_model::limits::{
     TASK_GROUP_PAGE_DEFAULT, TASK_GROUP_PAGE_MAX, TASK_GROUP_SEAL_DEFAULT,
 };
 use bessemer_model::work::task_group::{
-    GroupOutcome, GroupRef, GroupState, MemberState, NewGroup, NewMember, TaskGroupCommand,
-    TaskGroupId,
+    CallbackOptions, GroupOutcome, GroupRef, GroupState, MemberState, NewGroup, NewMember,
+    TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_service::{GroupRow, MemberQuery, MemberView};
@@ -54,6 +54,10 @@ impl Handler for v1::CreateTaskGroupRequest {
             callback_on_success: self.callback_on_success,
             seal_within: self.seal_within_ms.map_or(TASK_GROUP_SEAL_DEFAULT, Millis),
             trace: None,
+            callback_options: CallbackOptions {
+                accepts_unknown: self.then_accept_unknown,
+                inherited_key: self.then_inherited_key.into(),
+            },
         };
         let (members, seal) = (new_members(cx, self.tasks)?, self.seal);
         let all_accept = members.iter().all(|member| member.task.options.accepts_unknown);

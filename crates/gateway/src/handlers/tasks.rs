@@ -45,6 +45,7 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
             once: given.once.into(),
             retry_of: (!given.retry_of.is_empty()).then(|| task_id(&given.retry_of)),
             accepts_unknown: given.accept_unknown,
+            inherited_key: given.inherited_key.into(),
         },
     })
 }
@@ -151,6 +152,7 @@ pub(super) fn task(view: TaskView) -> Task {
         memory_mib: Some(view.memory_mib).filter(|mib| *mib > 0),
         label: view.label.into(),
         key: view.key.into(),
+        is_key_inherited: view.inherits_key,
         created_at_ms: view.created_at.0,
         started_at_ms: view.started_at.map(|at| at.0),
         ended_at_ms: view.ended_at.map(|at| at.0),

@@ -179,6 +179,8 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::TaskGroup(command) if command.has_callback_options() => ClusterVersion::V6,
+            _ if self.has_task(|task| !task.options.inherited_key.is_empty()) => ClusterVersion::V6,
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
                 if known.grace_request.is_some() =>
             {

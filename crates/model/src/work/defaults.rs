@@ -7,8 +7,10 @@ use crate::limits::TASK_TIMEOUT_DEFAULT;
 use crate::permission::DEFAULT_POOL;
 use crate::push::{Destination, SubscribersPatch};
 use crate::route::RouteTarget;
-use crate::work::NewTask;
-use crate::{Command, Millis, PoolName, Quota, RoutingCommand, WorkCommand, WorkerPatch};
+use crate::work::{CodeSettings, NewTask};
+use crate::{
+    ClusterVersion, Command, Millis, PoolName, Quota, RoutingCommand, WorkCommand, WorkerPatch,
+};
 
 /// An inherited timeout is this plus its fallback. It is far above any valid timeout.
 const INHERITED_MS: u64 = 1 << 40;
@@ -50,6 +52,14 @@ impl TaskDefaults {
     }
 }
 
+impl CodeSettings {
+    /// Whether a task without any timeout may run for as long as its project's quota allows. A
+    /// package that was uploaded through `/2` keeps that API's default.
+    pub fn runs_to_quota(&self, version: ClusterVersion) -> bool {
+        version >= ClusterVersion::V6 && !self.program.old_flags
+    }
+}
+
 impl PoolName {
     /// In a trigger: the code package's pool, or else the pool `default`.
     pub fn inherited() -> PoolName {
@@ -62,7 +72,7 @@ impl PoolName {
 }
 
 impl Quota {
-    /// In a trigger: the code package's timeout, or else `task_timeout_default`.
+    /// In a trigger: the code package's timeout, or else the one that `runs_to_quota` selects.
     pub fn inherited_timeout(&self) -> Millis {
         Millis(INHERITED_MS).after(self.task_timeout_default())
     }

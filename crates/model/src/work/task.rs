@@ -58,6 +58,9 @@ pub struct TaskOptions {
     pub retry_of: Option<TaskId>,
     /// If its code package does not exist, the task waits for it. Needs cluster version 5.
     pub accepts_unknown: bool,
+    /// The key of a task without `key`, to which no per-key limit applies. If it is empty, the
+    /// task inherits the key of the task whose token submits it. Needs cluster version 6.
+    pub inherited_key: Box<str>,
 }
 
 impl TaskOptions {

@@ -47,6 +47,15 @@ pub struct NewGroup {
     pub seal_within: Millis,
     /// For the callback.
     pub trace: Option<TraceContext>,
+    /// Any value but the default needs cluster version 6.
+    pub callback_options: CallbackOptions,
+}
+
+/// The `TaskOptions` that a group's callback can have.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CallbackOptions {
+    pub accepts_unknown: bool,
+    pub inherited_key: Box<str>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -87,6 +96,11 @@ impl TaskGroupCommand {
     /// Whether it creates a group with `NewGroup::callback_on_success`.
     pub fn has_condition(&self) -> bool {
         matches!(self, Self::Create { group, .. } if group.callback_on_success)
+    }
+
+    pub fn has_callback_options(&self) -> bool {
+        matches!(self, Self::Create { group, .. }
+            if group.callback_options != CallbackOptions::default())
     }
 
     pub fn is_retry(&self) -> bool {

@@ -50,7 +50,8 @@ impl Service {
         task: &TaskView,
     ) -> Result<Option<String>, ServiceError> {
         let (code, key) = (&task.code_name, &task.key);
-        let found = self.look(project, |rows| read_keys::obstacle(rows, task.code, key))?;
+        let found = self
+            .look(project, |rows| read_keys::obstacle(rows, task.code, key, task.inherits_key))?;
         let Some((obstacle, shared)) = found else { return Ok(None) };
         let (owner, command, under) = match &shared {
             Some(name) => (
@@ -108,7 +109,8 @@ impl Service {
         running: u64,
     ) -> Result<String, ServiceError> {
         let view = self.view(project, Freshness::Stale).await?;
-        let is_holder = |held: &TaskView| held.code == task.code && held.key == task.key;
+        let is_holder =
+            |held: &TaskView| held.code == task.code && held.key == task.key && !held.inherits_key;
         let held = list_held_tasks(view.as_ref(), project, &is_holder, None, HOLDERS_MAX)?;
         let ids: Vec<String> = held.iter().map(|held| held.id.to_string()).collect();
         Ok(match running.saturating_sub(ids.len() as u64) {

@@ -4,7 +4,7 @@ use bessemer_duties::ImagePolicy;
 use bessemer_engine::read_pools;
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
 use bessemer_model::work::{CodeRef, CodeSettings, Requirements, RunnerMemory, TaskDefaults};
-use bessemer_model::{CodeName, PoolName, ProjectId, Request};
+use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Request};
 
 use super::runners::missing_architecture;
 use crate::failure::ServiceError;
@@ -30,12 +30,18 @@ pub(crate) fn with_fallbacks<T>(request: &mut Request, read: impl FnOnce(&mut Re
 }
 
 impl Service {
-    /// Those of the newest revision, in this node's state; none for a missing code package.
+    /// Those of the newest revision, in this node's state; none for a missing code package. The
+    /// timeout is the project's maximum if that applies in place of the revision's own.
     pub fn task_defaults(&self, project: &ProjectId, code: &CodeName) -> TaskDefaults {
         let code = CodeRef::Name(code.clone());
         // An unreadable state stops the node.
         let found = self.look(project, |rows| read_work::code(rows, project, &code));
-        found.ok().flatten().map(|code| code.settings.scheduling.defaults).unwrap_or_default()
+        let Ok(Some(code)) = found else { return TaskDefaults::NONE };
+        let runs_to_quota = code.settings.runs_to_quota(self.version_of(project));
+        let quota = self.quota(project).ok().filter(|_| runs_to_quota);
+        let mut defaults = code.settings.scheduling.defaults;
+        defaults.timeout = defaults.timeout.or(quota.map(|quota| Millis(quota.run_time_ms_max)));
+        defaults
     }
 
     /// A warning if no runner could take tasks with these defaults.

@@ -15,8 +15,8 @@ use bessemer_model::work::task_group::{
     GroupLink, GroupOutcome, GroupRef, GroupState, OWN_GROUP, TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{
-    CodeName, Command, Millis, NotDone, Outcome, ProjectId, Rejection, Role, WorkCommand,
-    WorkOutcome,
+    ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, ProjectId, Rejection, Role,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -36,9 +36,19 @@ impl Service {
         &self,
         caller: &Caller,
         project: &ProjectId,
-        command: TaskGroupCommand,
+        mut command: TaskGroupCommand,
         key: Option<&str>,
     ) -> Result<(GroupOutcome, Option<GroupRow>), ServiceError> {
+        if let TaskGroupCommand::Create { members, .. } | TaskGroupCommand::Add { members, .. } =
+            &mut command
+        {
+            self.drop_unsupported_keys(project, members.iter_mut().map(|member| &mut member.task));
+        }
+        if let TaskGroupCommand::Create { group, .. } = &mut command
+            && self.version_of(project) < ClusterVersion::V6
+        {
+            group.callback_options = Default::default();
+        }
         // The idempotency key covers the name as it was given, and not the id.
         let mut request =
             keyed(project, Command::Work(WorkCommand::TaskGroup(command.into())), key);

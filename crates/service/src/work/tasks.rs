@@ -10,8 +10,8 @@ use bessemer_engine::{Fault, read_log};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
-    AuditClass, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
-    ScopedAction, TaskId, WorkCommand, WorkOutcome,
+    AuditClass, ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId,
+    Rejection, ScopedAction, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -114,10 +114,25 @@ impl Service {
         &self,
         caller: &Caller,
         project: &ProjectId,
-        tasks: Vec<NewTask>,
+        mut tasks: Vec<NewTask>,
         key: Option<&str>,
     ) -> Result<Vec<(TaskId, bool)>, ServiceError> {
+        self.drop_unsupported_keys(project, &mut tasks);
         submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
+    }
+
+    /// An outbox row can have inherited keys while the cluster is still at version 5. Its tasks then
+    /// get none, as those that a task submits directly.
+    pub(super) fn drop_unsupported_keys<'a>(
+        &self,
+        project: &ProjectId,
+        tasks: impl IntoIterator<Item = &'a mut NewTask>,
+    ) {
+        for task in tasks.into_iter().filter(|task| !task.options.inherited_key.is_empty()) {
+            if self.version_of(project) < ClusterVersion::V6 {
+                task.options.inherited_key = Box::default();
+            }
+        }
     }
 
     /// Returns the task if `caller` may submit it, for `TaskResult::successor`.

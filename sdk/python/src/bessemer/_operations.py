@@ -63,6 +63,7 @@ def invoke_code(
     traceparent: str | None = None,
     tracestate: str | None = None,
     key: str | None = None,
+    accept_unknown: bool | None = None,
     idempotency_key: str | None = None,
 ) -> Request[bytes]:
     return Request(
@@ -78,6 +79,7 @@ def invoke_code(
             "traceparent": traceparent,
             "tracestate": tracestate,
             "key": key,
+            "accept_unknown": accept_unknown,
         },
         idempotency_key=idempotency_key,
         raw=True,

@@ -35,6 +35,7 @@ class NewTask(TypedDict):
     retry_of: NotRequired[str | None]
     key: NotRequired[str | None]
     accept_unknown: NotRequired[bool | None]
+    inherited_key: NotRequired[str | None]
 
 
 class Attempt(TypedDict):
@@ -130,6 +131,7 @@ class Task(TypedDict):
     summary: NotRequired[str]
     arguments: NotRequired[str]
     key: NotRequired[str]
+    is_key_inherited: NotRequired[bool]
     group: NotRequired[str]
     group_index: NotRequired[int]
     expires_at_ms: NotRequired[int]
@@ -243,6 +245,7 @@ class NewTaskGroupMember(TypedDict):
     retry_of: NotRequired[str | None]
     key: NotRequired[str | None]
     accept_unknown: NotRequired[bool | None]
+    inherited_key: NotRequired[str | None]
     name: NotRequired[str | None]
 
 
@@ -368,6 +371,7 @@ class NewTaskOutput(TypedDict):
     retry_of: NotRequired[str]
     key: NotRequired[str]
     accept_unknown: NotRequired[bool]
+    inherited_key: NotRequired[str]
 
 
 class Schedule(TypedDict):
@@ -731,6 +735,8 @@ class CreateTaskGroupRequest(TypedDict):
     seal: NotRequired[bool | None]
     seal_within_ms: NotRequired[int | None]
     callback_on_success: NotRequired[bool | None]
+    then_accept_unknown: NotRequired[bool | None]
+    then_inherited_key: NotRequired[str | None]
 
 
 class AddTaskGroupMembersRequest(TypedDict):

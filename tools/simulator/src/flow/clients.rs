@@ -29,6 +29,7 @@ pub(super) fn new_group(name: &str, has_next: bool) -> NewGroup {
     let then = Destination::Code { code: CodeName::new(CALLBACK), pool: PoolName::inherited() };
     let payload = if has_next { "next" } else { "" }.into();
     NewGroup {
+        callback_options: Default::default(),
         name: name.into(),
         then: Some(then),
         payload,

@@ -42,7 +42,7 @@ impl Round {
         let key_of = |(index, head): Head| {
             state
                 .find_task(self.lines[index].tasks[head].id)
-                .map(|row| row.map(|row| row.flow.key).unwrap_or_default())
+                .map(|row| row.map(|row| row.flow.key_name().into_owned()).unwrap_or_default())
         };
         let key = key_of(next)?;
         let rotation =
