@@ -4,10 +4,8 @@
 //! instead; the cluster has the logs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::future::ready;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -44,15 +42,12 @@ pub fn status(line: &str) {
 pub struct Printer {
     /// The unwritten text, and the number of lines that did not fit.
     pending: Arc<Mutex<(String, u64)>>,
-    /// A copy of the descriptor, because the exit would wait for the lock of `io::stdout`.
-    out: Arc<Mutex<File>>,
     json: bool,
 }
 
 impl Printer {
     pub fn start(json: bool) -> io::Result<Printer> {
-        let out = Arc::new(Mutex::new(io::stdout().as_fd().try_clone_to_owned()?.into()));
-        let printer = Printer { pending: Arc::default(), out, json };
+        let printer = Printer { pending: Arc::default(), json };
         let writer = printer.clone();
         std::thread::Builder::new().name("output".into()).spawn(move || {
             loop {
@@ -70,7 +65,7 @@ impl Printer {
     }
 
     fn write(&self) {
-        let mut out = lock(&self.out);
+        let mut out = io::stdout().lock();
         let (text, dropped) = std::mem::take(&mut *lock(&self.pending));
         if out.write_all(text.as_bytes()).is_ok() && dropped > 0 {
             tracing::warn!(
