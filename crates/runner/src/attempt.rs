@@ -1,11 +1,12 @@
 //! One attempt, from what it needs to the last report.
 //!
-//! Invariants: it is prepared once, and started at most once; its log is reported before its end.
+//! Invariants: its code begins at most once, so it gets another place only if its instance has ended
+//! before it got the event; its log is reported before its end.
 //! With `Terms::confirms_start`, it starts only after the cluster has recorded that.
 
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -42,6 +43,9 @@ const START_MARGIN: Duration = Duration::from_secs(2);
 /// A supervisor that signals every process may reach a task this long before its runner.
 const SIGNAL_SPREAD: Duration = Duration::from_millis(500);
 
+/// How often an `at_most_once` attempt may move to another instance before it counts as lost.
+const MOVES_MAX: u32 = 100;
+
 /// How long what took until there was a place, or none.
 type Prepared = (Took, Result<Box<dyn Place>, NoPlace>);
 
@@ -62,6 +66,10 @@ pub(crate) struct Attempt {
     project: Option<u64>,
     /// Why it was lost, if the cluster would assume the other cause.
     loss: OnceLock<LossCause>,
+    /// The cluster has recorded its start, so a loss would fail an `at_most_once` task.
+    moves_left: AtomicU32,
+    /// As `start_clock`.
+    started: OnceLock<Millis>,
     /// The runner's lease has ended at some time while it ran.
     outlasted_lease: AtomicBool,
 }
@@ -80,6 +88,8 @@ impl Attempt {
             awaited: AtomicBool::new(false),
             project: None,
             loss: OnceLock::new(),
+            moves_left: AtomicU32::new(0),
+            started: OnceLock::new(),
             outlasted_lease: AtomicBool::new(false),
         }
     }
@@ -99,34 +109,64 @@ impl Attempt {
             if is_busy && job.shared.is_some() { BUSY_START_DEFERRAL } else { START_DEFERRAL };
         self.start_deferral = job.may_defer_start.then_some(deferral);
         self.counted = self.held.attempt.saturating_sub(job.planned_stops);
-        let attempt = Arc::new(Attempt { project: Some(job.project), ..self });
-        let preparing: BoxFuture<'static, _> = {
-            let attempt = attempt.clone();
-            Box::pin(async move { attempt.prepare(job, began).await })
-        };
-        match select(preparing, pin!(attempt.orders.unwanted())).await {
-            Either::Left(((took, place), _)) => attempt.use_place(place, took).await,
-            Either::Right(((), preparing)) => attempt.give_up(preparing, began).await,
+        let spare = (job.at_most_once).then(|| Box::new(job.clone()));
+        let moves_left = AtomicU32::new(if spare.is_some() { MOVES_MAX } else { 0 });
+        let attempt = Arc::new(Attempt { project: Some(job.project), moves_left, ..self });
+        while attempt.try_place(job, began).await {
+            job = Job::clone(spare.as_ref().expect("an attempt without a spare job cannot move"));
         }
     }
 
-    async fn use_place(&self, place: Result<Box<dyn Place>, NoPlace>, took: Took) {
-        let mut place = match place {
-            Ok(place) => place,
+    /// Prepares a place and uses it. Returns whether the attempt needs another one.
+    async fn try_place(self: &Arc<Self>, job: Job, began: Duration) -> bool {
+        let preparing: BoxFuture<'static, _> = {
+            let attempt = self.clone();
+            Box::pin(async move { attempt.prepare(job, began).await })
+        };
+        match select(preparing, pin!(self.orders.unwanted())).await {
+            Either::Left(((took, Ok(place)), _)) => return self.use_place(place, took).await,
+            Either::Left(((took, Err(why)), _)) => self.lack_place(why, took).await,
+            Either::Right(((), preparing)) => self.give_up(preparing, began).await,
+        }
+        false
+    }
+
+    async fn lack_place(&self, why: NoPlace, took: Took) {
+        match why {
             // The last one tells why.
-            Err(NoPlace::Machine(why)) if self.counted < TASK_ATTEMPTS_MAX => {
+            NoPlace::Machine(why) if self.counted < TASK_ATTEMPTS_MAX => {
                 tracing::warn!(task = %self.held.task, why, "cannot run a task on this machine");
                 self.tell_awaited(&why).await;
-                return self.pass_on().await;
+                self.pass_on().await;
             }
-            Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
+            NoPlace::Task(why) | NoPlace::Machine(why) => {
                 tracing::debug!(task = %self.held.task, why, "cannot prepare a task");
-                return self.end_without_place(Finish { end: End::Error, why }, took).await;
+                self.end_without_place(Finish { end: End::Error, why }, took).await;
             }
-        };
+        }
+    }
+
+    /// Returns whether the attempt needs another place.
+    async fn use_place(&self, mut place: Box<dyn Place>, took: Took) -> bool {
         let mut live = Live::new(&self.shared, &self.reporter, self.concurrency);
         let finish = self.work(&mut *place, &mut live, took).await;
-        self.close(place, live, finish, took).await;
+        if finish.is_some() || !self.can_move(&*place) {
+            self.close(place, live, finish, took).await;
+            return false;
+        }
+        let (told, log) = (live.end().await, place.log().await);
+        // The cluster ignores the repeated start, and keeps the log's note on the instance's end.
+        self.end(&log, told, Event::Running(took)).await;
+        self.reporter.continue_log_after(log.bytes);
+        self.moves_left.fetch_sub(1, Ordering::Relaxed);
+        place.remove().await;
+        true
+    }
+
+    fn can_move(&self, place: &dyn Place) -> bool {
+        place.is_undelivered()
+            && self.moves_left.load(Ordering::Relaxed) > 0
+            && self.orders.newest().wish == Wish::Run
     }
 
     /// Nobody wants it any more. What is being prepared may take long, as an image does: it is removed when it is there.
@@ -334,9 +374,10 @@ impl Attempt {
         }
     }
 
-    /// `Took::clock` of a start at this moment.
+    /// `Took::clock` of its first start, which is the one that the cluster keeps.
     fn start_clock(&self) -> Option<Millis> {
-        self.held.terms.granted.map(|_| clock(self.shared.runtime.elapsed()))
+        let now = || clock(self.shared.runtime.elapsed());
+        self.held.terms.granted.map(|_| *self.started.get_or_init(now))
     }
 
     /// The events that are reported together with the start.
@@ -443,7 +484,10 @@ impl Attempt {
                 }
                 match event {
                     Either::Left((None, _)) => {
-                        self.note_loss(told);
+                        drop(event);
+                        if !self.can_move(place) {
+                            self.note_loss(told);
+                        }
                         return None;
                     }
                     Either::Left((finish, _)) => return finish,

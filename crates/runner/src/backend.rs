@@ -141,6 +141,12 @@ pub trait Place: Send {
     /// Cancel-safe.
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>>;
 
+    /// After `ended` has returned `None`: whether it is certain that the task's code has not begun,
+    /// because its instance ended before it got the event.
+    fn is_undelivered(&self) -> bool {
+        false
+    }
+
     fn log(&mut self) -> BoxFuture<'_, Log>;
 
     /// What the worker has written by now from byte `from` on, `bytes_max` bytes at most; less than

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a deferred start precedes the next event, and says how long ago it was.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,12 +19,20 @@ pub(crate) struct Reporter {
     end_cost: usize,
     /// A start that is not reported yet, with its time by the runtime's `elapsed`.
     deferred: Mutex<Option<(Took, Duration)>>,
+    /// The length of the logs of the attempt's earlier places.
+    log_offset: AtomicU64,
 }
 
 impl Reporter {
     pub fn new(shared: &Arc<Shared>, held: &HeldTask) -> Reporter {
         let (shared, held) = (shared.clone(), held.clone());
-        Reporter { shared, held, end_cost: COST_MAX, deferred: Mutex::default() }
+        Reporter {
+            shared,
+            held,
+            end_cost: COST_MAX,
+            deferred: Mutex::default(),
+            log_offset: 0.into(),
+        }
     }
 
     /// Lets the end be merged with other reports, as far as the job's input allows: a retry or an
@@ -43,8 +52,18 @@ impl Reporter {
         *self.deferred() = Some((took, self.shared.runtime.elapsed()));
     }
 
+    /// The attempt moves to another place, whose log follows these bytes.
+    pub fn continue_log_after(&self, bytes: u64) {
+        self.log_offset.fetch_add(bytes, Ordering::Relaxed);
+    }
+
     /// Reports up to 99 events in order, without waiting. `None` if there is nothing to report.
-    pub fn post(&self, events: Vec<Event>) -> Option<Arc<Receipt>> {
+    pub fn post(&self, mut events: Vec<Event>) -> Option<Arc<Receipt>> {
+        for event in &mut events {
+            if let Event::Logged { from, .. } = event {
+                *from += self.log_offset.load(Ordering::Relaxed);
+            }
+        }
         let start = self.deferred().take().map(|(took, at)| {
             Event::Running(Took { run: ms(self.shared.runtime.elapsed() - at), ..took })
         });

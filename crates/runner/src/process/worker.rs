@@ -73,6 +73,10 @@ pub(crate) struct Worker {
     pub serving: Option<u32>,
     /// Set if a preloaded application has forked the instance.
     forked: Option<ForkedInit>,
+    /// Its guard has sent its last message, so it has reported every attempt that it got.
+    pub has_said_end: bool,
+    /// As `Place::is_undelivered`, for the attempt that `finish` was last called for.
+    is_undelivered: bool,
 }
 
 /// How a shared attempt has ended.
@@ -80,6 +84,7 @@ pub(crate) struct Worker {
 pub(crate) struct Outcome {
     /// As `Place::ended`.
     pub finish: Option<Finish>,
+    pub is_undelivered: bool,
     pub returned: Option<TaskResult>,
     pub retry_hint: Option<String>,
     pub times: Times,
@@ -121,6 +126,10 @@ impl Place for Worker {
             self.times.run = if own { self.since.elapsed() } else { ran(self.home.dir()) };
             self.finish(how)
         })
+    }
+
+    fn is_undelivered(&self) -> bool {
+        self.is_undelivered
     }
 
     fn log(&mut self) -> BoxFuture<'_, Log> {
@@ -210,6 +219,8 @@ impl Worker {
             hello: None,
             serving: None,
             forked: None,
+            has_said_end: false,
+            is_undelivered: false,
         }
     }
 
@@ -250,6 +261,7 @@ impl Worker {
         self.assign(assigned);
         Outcome {
             finish: self.finish(how),
+            is_undelivered: self.is_undelivered,
             returned: self.returned.take(),
             retry_hint: self.retry_hint.take(),
             times: Times { run, ..self.times },
@@ -300,7 +312,10 @@ impl Worker {
                 self.times.release += startup;
                 self.since += startup;
             }
-            Some(Said::Ended(how)) => return Some(how),
+            Some(Said::Ended(how)) => {
+                self.has_said_end = true;
+                return Some(how);
+            }
             Some(Said::Announced(Announcement { process, hello })) => {
                 (self.serving, self.hello) = (process, Some(hello.into_bytes()));
             }
@@ -344,9 +359,11 @@ impl Worker {
     }
 
     pub fn finish(&mut self, mut how: How) -> Option<Finish> {
+        self.is_undelivered = how == How::Undelivered;
         if let How::Answered(Answer { id, result, retry, error_document }) = &how {
             if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
                 // The instance ended before it got this attempt.
+                self.is_undelivered = true;
                 return None;
             }
             self.retry_hint.clone_from(retry);

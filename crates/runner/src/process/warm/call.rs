@@ -124,6 +124,10 @@ impl Place for Call {
         })
     }
 
+    fn is_undelivered(&self) -> bool {
+        self.instance.worker.is_undelivered()
+    }
+
     fn log(&mut self) -> BoxFuture<'_, Log> {
         if self.is_silent() { Box::pin(ready(Log::default())) } else { self.instance.worker.log() }
     }

@@ -263,20 +263,23 @@ impl Driver {
     fn conclude(&mut self, how: How) {
         let (mut state, worker) = (self.group.state(), &mut *self.instance.worker);
         (self.stage, state.is_closed) = (Stage::Ended, true);
-        let mut rest = How::Abandoned;
+        let mut failure = None;
         match &self.claim {
             // An attempt without a record runs again.
             None => state.restore(worker, read_shared(&self.group.dir).unwrap_or_default()),
             Some(claim) if self.is_starting => {
                 if worker.finish(how.clone()).is_some_and(|finish| finish.end == End::Error) {
                     claim.note_start(false);
-                    rest = how;
+                    failure = Some(how);
                 }
             }
             Some(_) => {}
         }
         for entry in state.members.values_mut() {
-            entry.end(worker, rest.clone(), Duration::ZERO);
+            // A guard that was killed may have delivered attempts that it has not reported.
+            let is_undelivered = self.claim.is_some() && (worker.has_said_end || !entry.is_started);
+            let loss = if is_undelivered { How::Undelivered } else { How::Abandoned };
+            entry.end(worker, failure.clone().unwrap_or(loss), Duration::ZERO);
         }
     }
 }

@@ -140,6 +140,10 @@ impl Place for Member {
         })
     }
 
+    fn is_undelivered(&self) -> bool {
+        self.outcome.is_undelivered
+    }
+
     fn log(&mut self) -> BoxFuture<'_, Log> {
         Box::pin(async {
             let (part, bytes) = self.read_log(0, LOG_BYTES_MAX).await;
