@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -197,6 +199,40 @@ async fn serve_tasks() -> Outcome {
     Ok(std::fs::write(format!("returned-{}", std::process::id()), "")?)
 }
 
+/// The jobs of `tests/sdk_python/neighbors_app`.
+async fn serve_neighbors() -> Outcome {
+    async fn once(cx: Context, (file, name): (PathBuf, String)) -> Result<(), Failure> {
+        if name == "crash" {
+            std::process::exit(1);
+        }
+        if name.starts_with("kill") {
+            return Ok(run(&cx, name).await?);
+        }
+        let mut marks = std::fs::File::options().append(true).open(file)?;
+        Ok(marks.write_all(format!("{name}\n").as_bytes())?)
+    }
+    async fn run(cx: &Context, script: String) -> std::io::Result<()> {
+        cx.blocking(move || Command::new("sh").args(["-c", &script]).status()).await.map(drop)
+    }
+    async fn shared(cx: Context, script: String) -> Result<(), Failure> {
+        cx.log("first");
+        run(&cx, script).await?;
+        cx.log("last");
+        Ok(())
+    }
+    async fn alone(cx: Context, script: String) -> Result<(), Failure> {
+        println!("first");
+        run(&cx, script).await?;
+        eprintln!("last");
+        Ok(())
+    }
+    let router = Router::new()
+        .task(Task::new("once").at_most_once(true).instance_concurrency(50), once)
+        .task(Task::new("shared").instance_concurrency(50), shared)
+        .task(Task::new("alone"), alone);
+    Ok(serve(router).await?)
+}
+
 async fn failure<R: for<'a> Deserialize<'a>>(handle: &TaskHandle<R>) -> (TaskState, String) {
     match handle.result().await {
         Err(ResultError::Failed(task)) => (task.state(), task.error.unwrap_or_default().kind),
@@ -258,6 +294,7 @@ async fn main() -> Outcome {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => serve_tasks().await,
+        ["neighbors"] => serve_neighbors().await,
         ["handles"] => check_handles(&Project::from_env()?).await,
         ["python"] => check_python(&Project::from_env()?).await,
         ["keyed"] => {
