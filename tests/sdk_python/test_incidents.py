@@ -188,8 +188,9 @@ class Deploys(IncidentTest):
         self.start("--celery", "shop:app")
         self.assert_ran_once("a")
 
-    def test_both_sdks_and_the_cli_accept_an_unknown_function_only_if_they_are_told_to(self):
-        submit = "import tasks; tasks.plain.options(idempotency_key='k').submit('python')"
+    def test_a_submit_by_name_accepts_an_unknown_function_only_if_it_is_told_to(self):
+        plain = "bessemer.function('plain').options(idempotency_key='k')"
+        submit = f"import bessemer; {plain}.submit('python')"
         self.assertIn("accept_unknown", self.python(submit, status=1).stderr)
         self.python(submit, env={"BESSEMER_ACCEPT_UNKNOWN": "1"})
         program = f"""const {{ configure, remote }} = require({json.dumps(f"{ROOT}/sdk/node")});

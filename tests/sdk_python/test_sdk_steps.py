@@ -203,7 +203,7 @@ class OnWorker(Everywhere, StepTest):
 class Lifecycle(StepTest):
     def test_a_step_that_a_watched_deploy_renames_runs_again(self):
         output, command = self.tmp / "watch.log", [binary(), "deploy", "--watch"]
-        start(self, output, "atching", command, self.environment, cwd=self.work)
+        start(self, output, "watching for changes", command, self.environment, cwd=self.work)
         handle = self.suspended(self.begin("fulfil"))
         task = handle.status()["id"]
         wait_until("the wait", 60, lambda: f"{task} suspended: approved" in output.read_text())

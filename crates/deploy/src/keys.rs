@@ -100,8 +100,8 @@ const PLACEMENT_ROWS: &[Setting] = &[
         "Maximum run time of a task.",
     )
     .api("timeout_ms")
-    .sdk("Default: 1 hour, or the project's quota if that is lower.")
-    .console("Default timeout", "1h"),
+    .sdk("Default: the project's maximum, which is initially 24 hours.")
+    .console("Default timeout", "Project maximum"),
 ];
 
 /// The other task settings. Run `./dev fix` after a change.

@@ -148,7 +148,7 @@ pub struct UploadArgs {
     /// Runner pool of tasks that specify none. Default: default.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pool: Option<String>,
-    /// Timeout in seconds of tasks that specify none. Default: 3600.
+    /// Timeout in seconds of tasks that specify none. Default: the project's maximum.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
     /// Memory limit per task in MiB. A task waits for a runner that has this much left. Default:

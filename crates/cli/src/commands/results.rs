@@ -25,7 +25,7 @@ pub struct InvokeArgs {
     /// Tasks with a higher priority start first. Default: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of the task in seconds. Default: the package's, or 3600.
+    /// Timeout of the task in seconds. Default: the package's.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
     /// Runner pool. Default: the package's, or default.

@@ -74,7 +74,7 @@ pub struct AddArgs {
     /// Content type of the reply. Default: JSON or plain text, according to the body.
     #[arg(long, value_name = "TYPE", requires = "reply")]
     reply_content_type: Option<String>,
-    /// Timeout of a task in seconds. Default: the package's, or 3600.
+    /// Timeout of a task in seconds. Default: the package's.
     #[arg(long, value_name = "SECS", value_parser = whole_number, conflicts_with = "queue")]
     timeout_secs: Option<u64>,
     /// Runner pool. Default: the package's, or default.

@@ -140,7 +140,7 @@ pub struct Options {
     /// Priority of the tasks. Default for a new schedule: the code package's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of each run in seconds. Default for a new schedule: the package's, or 3600.
+    /// Timeout of each run in seconds. Default for a new schedule: the package's.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
     /// Cancel a run unless it starts within this many seconds. Default for a new schedule: never.

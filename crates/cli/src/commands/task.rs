@@ -165,7 +165,7 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     expires_secs: Option<u64>,
     /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: the
-    /// package's, or 3600.
+    /// package's, or that quota.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
     /// Runner pool. Default: the package's, or default.

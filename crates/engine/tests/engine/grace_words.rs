@@ -5,7 +5,7 @@
 //! clock 90s [grace=1m] join a 2   any join that asks for graces, with the runner's clock and setting
 //! clock 5s report t1.1@a/1 running    a start, with the runner's clock
 //! end-grace a 1 30s             how often it had joined, and for how long its lease has been over
-//! unknown submit job a b        a submit or a group command, with accept_unknown
+//! unknown submit job a b        a submit, hook or group command, with accept_unknown
 //! ```
 
 use bessemer_model::work::task_group::TaskGroupCommand;
@@ -56,6 +56,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             let mut submit = group_words::command(rest).or_else(|| inner(rest))?;
             let tasks = match &mut submit {
                 WorkCommand::SubmitTasks { tasks } => Vec::from_iter(tasks),
+                WorkCommand::SubmitWebhook { task, .. } => vec![&mut **task],
                 WorkCommand::TaskGroup(command) => {
                     let TaskGroupCommand::Create { members, .. } = &mut **command else {
                         return None;

@@ -30,7 +30,7 @@ import { KeySettings, pauseKey } from "./key-settings.js";
  * @typedef {import("./settings.js").CodeProps} Props
  * @typedef {import("./inputs.js").Limits} Limits
  * @typedef {{key: string, waiting: number, running: number, limited_by?: string,
- *   is_shared?: boolean}} Key
+ *   is_shared?: boolean, is_inherited?: boolean}} Key
  */
 
 const KEYS_SHOWN = 30;
@@ -124,8 +124,8 @@ export function LimitsDialog({ url, name, before, withPolicy, onClose }) {
 function BusiestKeys({ project, code: { name: code, limits } }) {
   const { can } = useSession();
   /** @param {Key} row */
-  function limitedBy({ key, limited_by: cause, is_shared }) {
-    if (!cause) return null;
+  function limitedBy({ key, limited_by: cause, is_shared, is_inherited }) {
+    if (!cause) return is_inherited ? "No limit: the key is inherited" : null;
     const name = (is_shared && limits?.limit) || code;
     const label = PAUSES[cause] ?? LIMIT_INPUTS[cause]?.label ?? cause;
     const onClick = () =>
@@ -146,7 +146,7 @@ function BusiestKeys({ project, code: { name: code, limits } }) {
     h(Table, {
       label: "Busiest keys",
       rows: keys,
-      rowKey: ({ key }) => key,
+      rowKey: ({ key, is_inherited = false }) => `${is_inherited} ${key}`,
       empty: h(Empty, {
         icon: "tasks",
         title: "No task with a key is waiting or running",

@@ -112,7 +112,8 @@ export function EditDialog({ project, task, hasSteps, onClose }) {
     // Naming a pool takes a permission that using the code package's default does not.
     const defaults = await api.get(path`/v1/projects/${project}/codes/${code}`);
     const pool = task.pool === defaults.pool ? undefined : task.pool;
-    const settings = { code, priority, timeout_ms, pool, label, key: task.key, unique };
+    const keyField = task.is_key_inherited && !("key" in changes) ? "inherited_key" : "key";
+    const settings = { code, priority, timeout_ms, pool, label, [keyField]: task.key, unique };
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
     return submit(project, { ...settings, reference: task.reference, ...kept, ...changes }, key);

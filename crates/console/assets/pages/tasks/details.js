@@ -67,7 +67,10 @@ export function Properties({ project, task }) {
         h(Copyable, { text: task.reference, label: "Copy reference" }),
       ],
       ["Label", task.label],
-      task.key && ["Key", h(KeyLink, { project, code: task.code, value: task.key })],
+      task.key && [
+        task.is_key_inherited ? "Inherited key" : "Key",
+        h(KeyLink, { project, code: task.code, value: task.key }),
+      ],
       ["Unique", task.unique],
       task.group && [
         task.group_index === undefined ? "Callback of" : "Group",
