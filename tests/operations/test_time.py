@@ -58,7 +58,7 @@ class ClockTest(ClusterTest):
 @pytest.mark.slow
 class LeaseTest(ClusterTest):
     def start_task(self, *settings):
-        """Runs a task without a grace on node 1, the only runner, then pauses the other two nodes."""
+        """Runs a task without a grace on node 1, the only runner, then pauses the other nodes."""
         runner, *others = self.create_nodes(runner_slots=0)
         runner.config["runner_slots"] = 1
         for node in self.nodes:

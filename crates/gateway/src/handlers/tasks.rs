@@ -309,13 +309,19 @@ pub(crate) async fn hint(
         let value = &task.unique;
         return Ok(format!("It starts after task {before}, which has the unique value {value:?}"));
     }
+    if matches!(task.state, TaskState::Assigned | TaskState::Preparing | TaskState::Running)
+        && let Some(hint) = service.grace_hint(project, task.id)?
+    {
+        return Ok(hint);
+    }
     match task.state {
         TaskState::Waiting => {}
         // Its runner reports what it waits for, such as an image.
         TaskState::Assigned | TaskState::Preparing => return Ok(task.message.to_string()),
         TaskState::Ended(_) if task.has_expired => return Ok(task.message.to_string()),
-        TaskState::Running => return Ok(service.grace_hint(project, task.id)?.unwrap_or_default()),
-        TaskState::Delayed { .. } | TaskState::Ended(_) => return Ok(String::new()),
+        TaskState::Running | TaskState::Delayed { .. } | TaskState::Ended(_) => {
+            return Ok(String::new());
+        }
     }
     if let Some(hint) = service.restriction_hint(project, &task.pool)? {
         return Ok(hint);
@@ -350,18 +356,20 @@ pub(crate) async fn hint(
     }
     // It may be deleted meanwhile.
     let code = service.code(caller, project, &CodeRef::Id(task.code), Freshness::Stale).await;
+    let is_full = code.as_ref().is_ok_and(|code| {
+        code.settings.scheduling.concurrency_max.is_some_and(|max| code.running >= max.into())
+    });
+    if !code.as_ref().is_ok_and(|code| code.paused)
+        && let Some(hint) = service.lost_holder_hint(project, task, is_full)?
+    {
+        return Ok(hint);
+    }
     Ok(match code {
         Ok(code) if code.paused => {
             let name = &task.code_name;
             format!("The code {name} is paused. Resume it with `bessemer code resume {name}`")
         }
-        Ok(code)
-            if code
-                .settings
-                .scheduling
-                .concurrency_max
-                .is_some_and(|max| code.running >= max.into()) =>
-        {
+        Ok(code) if is_full => {
             let (name, running) = (&task.code_name, code.running);
             format!("The code {name} is at its concurrency limit, with {running} running")
         }

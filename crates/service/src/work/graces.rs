@@ -111,8 +111,9 @@ impl Service {
         task: &TaskView,
         is_code_full: bool,
     ) -> Result<Option<String>, ServiceError> {
-        let obstacle =
-            self.look(project, |rows| read_keys::obstacle(rows, task.code, &task.key))?;
+        let obstacle = self.look(project, |rows| {
+            read_keys::obstacle(rows, task.code, &task.key, task.inherits_key)
+        })?;
         let (is_of_key, is_shared) = match obstacle {
             _ if is_code_full => (false, false),
             Some((Obstacle::KeyConcurrency { .. }, shared)) => (true, shared.is_some()),
