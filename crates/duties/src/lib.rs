@@ -8,6 +8,7 @@ mod desk;
 pub mod egress_moves;
 mod eligible;
 mod events;
+mod history_space;
 mod images;
 mod job_secrets;
 mod keyring;
@@ -31,6 +32,7 @@ pub use desk::Desk;
 #[cfg(any(test, feature = "fuzz"))]
 pub use events::fuzz;
 pub use events::shown_payload;
+pub use history_space::{deciding_disk, trim_histories};
 pub use images::ImagePolicy;
 pub use keyring::{EncryptionKey, Keyring, Owner};
 pub use mover::advance_moves;

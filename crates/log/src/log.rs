@@ -277,6 +277,11 @@ impl<D: LogDisk> Log<D> {
         self.shared.stats()
     }
 
+    /// Below this many free bytes, `LogStats::low` is set.
+    pub fn low_water_bytes(&self) -> u64 {
+        self.shared.options.low_water_bytes
+    }
+
     fn write(&self, seal: bool) -> Result<bool, LogError> {
         let shared = &*self.shared;
         let mut writer = lock(&shared.writer);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bessemer_duties::egress_moves::move_addresses;
-use bessemer_duties::{advance_moves, once_served, place, plan};
+use bessemer_duties::{advance_moves, once_served, place, plan, trim_histories};
 use bessemer_log::Log;
 use bessemer_replica::{Replica, ReplicaOptions, StartError, World};
 use bessemer_seam::BoxFuture;
@@ -52,7 +52,7 @@ impl<W: World> Node<W> {
         log: Log<W::Disk>,
         states: Vec<W::State>,
     ) -> Result<Node<W>, StartError> {
-        let runtime = world.runtime();
+        let (runtime, low_water_bytes) = (world.runtime(), log.low_water_bytes());
         let replicas = Replica::start(world, options.replica, log, states, options.members).await?;
         let replicas: Vec<Arc<Replica<W>>> = replicas.into_iter().map(Arc::new).collect();
         let groups: Vec<_> = replicas.iter().map(|it| it.clone() as Arc<dyn Consensus>).collect();
@@ -65,6 +65,8 @@ impl<W: World> Node<W> {
             spawn_duty(group, Box::pin(place(group.clone(), runtime.clone())));
             spawn_duty(group, Box::pin(plan(group.clone(), runtime.clone())));
             spawn_duty(group, Box::pin(advance_moves(group.clone(), runtime.clone())));
+            let trim = trim_histories(group.clone(), runtime.clone(), low_water_bytes);
+            spawn_duty(group, Box::pin(trim));
         }
         let (service, duty) = Service::new(groups, runtime.clone(), options.service);
         let (ended, duty_ended) = oneshot::channel::<()>();

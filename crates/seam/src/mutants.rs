@@ -173,8 +173,10 @@ mutants! {
         "A key runs one task more than its concurrency limit." "";
     SharedPermitLost "shared-permit-lost" "engine/limit/permits.rs"
         "A task that ran before does not count towards its shared limit." "";
-    FailuresKeptAsSuccesses "failures-kept-as-successes" "engine/task/function_history.rs"
+    FailuresKeptAsSuccesses "failures-kept-as-successes" "engine/task/history/function.rs"
         "A failed task expires after the retention of successes." "";
+    TryKeptAlone "try-kept-alone" "engine/task/history.rs"
+        "Each try of a job expires on its own." "";
     DeletionForgetsOnce "deletion-forgets-once" "engine/task/once.rs"
         "The once value of a deleted task creates a second task." "";
     QueueWorkerSkipsRate "queue-worker-skips-rate" "engine/code/limits.rs"

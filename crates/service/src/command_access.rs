@@ -175,6 +175,7 @@ impl Service {
             | WorkCommand::DrainRunner { .. }
             | WorkCommand::AssignTasks { .. }
             | WorkCommand::EnableRefill { .. }
+            | WorkCommand::TrimHistory { .. }
             | WorkCommand::AssignMessages { .. }
             | WorkCommand::ReportAttempts { .. } => return caller.may_operate(),
         };

@@ -196,6 +196,7 @@ impl Service {
         let result = async {
             self.check_still_valid(caller)?;
             self.authorize_command(caller, &project, &request.command).await?;
+            self.allow_shortening(caller, &project, &mut request.command)?;
             let consensus = &self.groups.of_project(&project).consensus;
             if !changes.is_empty() || caller.fence().is_some() {
                 let audit = audit::events(caller, &changes, "ok");

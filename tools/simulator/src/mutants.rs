@@ -149,6 +149,7 @@ fn hint(mutant: Mutant) -> Hint {
         M::KeyLimitOffByOne
         | M::SharedPermitLost
         | M::FailuresKeptAsSuccesses
+        | M::TryKeptAlone
         | M::DeletionForgetsOnce
         | M::QueueWorkerSkipsRate
         | M::RetrySkipsKeyRate

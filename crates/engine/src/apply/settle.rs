@@ -115,6 +115,9 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::FunctionHistory { project, code, .. } => {
             return history::expire_function(state, *project, *code, budget);
         }
+        Timer::AdoptHistory { from, .. } => {
+            return history::upgrade::come_due(state, timer, *from, budget);
+        }
         Timer::Once { project, digest, .. } => {
             crate::task::once::expire(state, timer, *project, digest)
         }

@@ -51,6 +51,9 @@ pub(crate) fn apply(
             return code::limits::apply(state, project, &code, &patch, &policy);
         }
         WorkCommand::Limit(command) => return crate::limit::apply(state, project, *command),
+        WorkCommand::TrimHistory { bytes_max } => {
+            return task::history::trim(state, project, bytes_max);
+        }
         WorkCommand::DeleteTask { task } => return task::delete::apply(state, project, task),
         WorkCommand::MoveWaitingTasks { code } => code::move_waiting::apply(state, project, &code)?,
         WorkCommand::DeleteCode { code } => return code::delete::apply(state, project, &code),

@@ -14,7 +14,7 @@ use crate::limit::key_settings;
 use crate::limit::open::OpenLimit;
 use crate::state::State;
 use crate::tables::code_policy::Link;
-use crate::task::function_history;
+use crate::task::history;
 
 /// `code` is `None` for a function that is being created.
 pub(super) fn check(
@@ -45,7 +45,7 @@ pub(super) fn change(
     code.row.policy.unfinished_max = after.unfinished_max;
     let ages = [after.keep_successes, after.keep_failures];
     if std::mem::replace(&mut code.row.policy.ages, ages) != ages {
-        function_history::set_ages(state, project, code.id, ages)?;
+        history::set_ages(state, (project, code.id), ages, patch.shortens_ended)?;
     }
     if after.limit == before.limit {
         return Ok(());

@@ -61,6 +61,7 @@ const END_GRACE: u8 = 41;
 const REPORT_OUTBOX: u8 = 140;
 const LIMIT: u8 = 150;
 const DELETE_TASK: u8 = 151;
+const TRIM_HISTORY: u8 = 158;
 const PAUSE_VERSION: u8 = 160;
 const MOVE_WAITING_TASKS: u8 = 80;
 const STEP: u8 = 110;
@@ -248,6 +249,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(LIMIT);
             super::shared_limit::put_command(writer, command);
         }
+        WorkCommand::TrimHistory { bytes_max } => {
+            writer.u8(TRIM_HISTORY);
+            writer.var(*bytes_max);
+        }
         WorkCommand::DeleteTask { task } => {
             writer.u8(DELETE_TASK);
             writer.var(task.0);
@@ -397,6 +402,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             WorkCommand::EndGrace { runner, joins: reader.var()?, grace: Millis(reader.var()?) }
         }
         LIMIT => WorkCommand::Limit(super::shared_limit::take_command(reader)?.into()),
+        TRIM_HISTORY => WorkCommand::TrimHistory { bytes_max: reader.var()? },
         DELETE_TASK => WorkCommand::DeleteTask { task: TaskId(reader.var()?) },
         REPORT_OUTBOX => WorkCommand::ReportOutbox(super::outbox::take_report(reader)?.into()),
         DRAIN_RUNNER => {

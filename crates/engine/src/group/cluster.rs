@@ -15,7 +15,7 @@ use crate::package::share;
 use crate::push::retention;
 use crate::queue::check_time;
 use crate::state::State;
-use crate::task::by_message;
+use crate::task::{by_message, history};
 
 /// How far log time may run ahead of real time while an old lease runs out: it covers the step
 /// that one wrong clock can cause at an election, and clock drift.
@@ -24,12 +24,16 @@ const LOWERED_LEASE_MARGIN: Millis = Millis::from_secs(180);
 pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcome, Refusal> {
     check(command)?;
     let was_older = !state.is_at_least(ClusterVersion::V3);
+    let had_jobs = state.is_at_least(ClusterVersion::V6);
     change(state, command);
     if was_older && state.is_at_least(ClusterVersion::V3) {
         by_message::start(state)?;
         state.core.v3_at = state.now();
         retention::adopt_from(state, StoreId(0))?;
         share::index_from(state, PackageId(0), TIMERS_PER_BATCH_MAX)?;
+    }
+    if !had_jobs && state.is_at_least(ClusterVersion::V6) {
+        history::upgrade::start(state)?;
     }
     Ok(Outcome::Done)
 }

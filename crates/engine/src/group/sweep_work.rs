@@ -44,6 +44,7 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
         || !crate::reference::retention::sweep(state, project, left)?
         || !sweep_codes(state, project, left)?
         || !crate::limit::sweep(state, project, left)?
+        || !sweep_prefix(state, &once::order_prefix(project), left)?
         || !sweep_prefix(state, &once::spent_prefix(project), left)?
         || !sweep_schedules(state, project, left)?
         || !sweep_prefix(state, &stats::prefix(project), left)?
@@ -105,9 +106,8 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     let missing = || Fault::corrupt("a listed task is missing", task::key(id));
     let mut row: TaskRow = state.find_task(id)?.ok_or_else(missing)?;
     let mut rows = TASK_ROWS + row.log.rows().count() + row.messages.len();
-    if let TaskState::Ended(_) = row.state {
-        rows += history::unlist(state, id, &row)?;
-    } else {
+    rows += history::unlist(state, id, &row)?;
+    if row.ended_at.is_none() {
         let mut code = state.code_of(&row)?;
         let held = row.clone();
         take_out(state, &mut code, id, &mut row)?;

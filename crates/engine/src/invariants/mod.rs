@@ -21,7 +21,7 @@ mod tasks;
 use std::fmt;
 use std::ops::ControlFlow;
 
-use bessemer_model::TaskId;
+use bessemer_model::{ClusterVersion, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use self::checker::{Checker, Rows};
@@ -89,7 +89,8 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
     tasks::check(&mut checker, &projects);
     task_keys::check(&mut checker);
     limits::check(&mut checker, &projects);
-    function_history::check(&mut checker, &projects);
+    let has_jobs = group.cluster.version >= ClusterVersion::V6 && !group.adopts_history;
+    function_history::check(&mut checker, &projects, has_jobs);
     groups::check(&mut checker, &projects);
     references::check(&mut checker, &projects);
     steps::check(&mut checker, &projects);
@@ -144,6 +145,7 @@ fn needs_claim(timer: &Timer) -> bool {
             | Timer::Keys { .. }
             | Timer::Adopt { .. }
             | Timer::Once { .. }
+            | Timer::AdoptHistory { .. }
             | Timer::KeySettings { .. }
     )
 }

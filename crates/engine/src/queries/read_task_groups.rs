@@ -10,7 +10,7 @@ use crate::fault::Fault;
 use crate::project::lookup::number_of;
 pub use crate::tables::task_group::{GroupLoad, GroupRow, GroupUsage, MemberRow};
 pub use crate::tables::task_group_retry::{GroupRetry, LinkedGroup, RetryProgress};
-pub use crate::task_group::lookup::{MemberPage, MemberQuery, MemberView, members, with_id};
+pub use crate::task_group::lookup::{MemberPage, MemberQuery, MemberView, with_id};
 use crate::task_group::lookup::{latest_try, list_in, member, named, unsuccessful, usage_in};
 
 /// `None` if the group or the project is missing.
@@ -22,6 +22,19 @@ pub fn group(
     let Some(project) = number_of(view, project)? else { return Ok(None) };
     let found = named(view, project, &which.name)?;
     Ok(found.filter(|row| which.id.is_none_or(|id| id == row.id)))
+}
+
+/// A page of a group's members. It omits the results that only a retry of the group will count.
+pub fn members(
+    view: &dyn KvRead,
+    group: &GroupRow,
+    query: &MemberQuery,
+) -> Result<MemberPage, Fault> {
+    let mut page = crate::task_group::lookup::members(view, group, query)?;
+    for member in page.members.iter_mut().filter(|member| member.row.succeeded_as.is_some()) {
+        (member.result, member.row.is_result_dropped) = (None, false);
+    }
+    Ok(page)
 }
 
 /// Up to `count` groups that are older than `after`, newest first.

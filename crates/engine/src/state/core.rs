@@ -23,6 +23,8 @@ const TASK_PAUSE: u8 = 5;
 const PUSHES_PAUSED: u8 = 6;
 /// Added by format 3.
 const V3_AT: u8 = 7;
+/// Added by format 6.
+const ADOPTS_HISTORY: u8 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Core {
@@ -49,6 +51,8 @@ pub(crate) struct Core {
     pub task_pause: Closed,
     /// Log time of the upgrade to cluster version 3; 0 without one. Invariant: `<= log_time`.
     pub v3_at: Millis,
+    /// The upgrade to cluster version 6 has not visited every task yet.
+    pub adopts_history: bool,
 }
 
 impl Default for Core {
@@ -69,6 +73,7 @@ impl Default for Core {
             retry_keys: 0,
             task_pause: Closed::default(),
             v3_at: Millis::ZERO,
+            adopts_history: false,
         }
     }
 }
@@ -113,6 +118,7 @@ impl Core {
         writer.field(TASK_PAUSE, task_pause, |writer, pause| pause.put(writer));
         writer.flag_field(PUSHES_PAUSED, self.cluster.pushes_paused);
         writer.number_field(V3_AT, self.v3_at.0, 0);
+        writer.flag_field(ADOPTS_HISTORY, self.adopts_history);
         writer.finish()
     }
 
@@ -157,10 +163,12 @@ impl Core {
                 pause => pause.unwrap_or_default(),
             },
             v3_at: Millis::ZERO,
+            adopts_history: false,
         };
         core.cluster.tasks_paused = core.task_pause.is_now();
         core.cluster.pushes_paused = reader.flag_field(PUSHES_PAUSED)?;
         core.v3_at = Millis(reader.number_field(V3_AT, 0)?);
+        core.adopts_history = reader.flag_field(ADOPTS_HISTORY)?;
         reader.end()?;
         Ok(core)
     }

@@ -2,8 +2,8 @@
 //!
 //! Table `Index`: `F` project number, end, id: recent · `G` the same: protected failures. The value
 //! is empty for a task with its own `Timer::Ended`, which ended before cluster version 3.
-//! Invariant: a task that ended before cluster version 5 is in exactly one list. Later ones are in
-//! those of `function_history.rs`.
+//! Invariant: a task that ended before cluster version 5 is in exactly one list, until the upgrade
+//! to version 6 moves it. Later ones are in those of `function_history.rs`.
 
 use bessemer_model::{Millis, Quota, TaskId};
 
@@ -62,6 +62,7 @@ impl List {
 
 impl Cursor {
     pub const START: Cursor = Cursor { ended_at: Millis::ZERO, task: TaskId(0) };
+    pub const END: Cursor = Cursor { ended_at: Millis(u64::MAX), task: TaskId(u64::MAX) };
 
     pub fn of(key: &[u8]) -> Result<Cursor, Fault> {
         let at = key.len().saturating_sub(2 * size_of::<u64>());

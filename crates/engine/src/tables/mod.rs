@@ -29,7 +29,8 @@
 //! `journal.rs` has `*` in `Row`, and its own numbers in `Body`.
 //! `subscription.rs` has `$` in `Row`. `outbox.rs` has `;` in `Row`.
 //! `task/once.rs` has `+` in `Row`. `refill.rs` has `!` in `Row`. `code.rs` has `?` in `Row`.
-//! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`.
+//! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`
+//! and `]` in `Row`. `job.rs` has `}` in `Row`.
 //! `limit.rs` has `(`, `)`, `<` and `{` in `Row`.
 
 pub mod activity;
@@ -50,6 +51,7 @@ pub mod flow;
 pub mod function_history;
 pub mod garbage;
 pub mod history;
+pub mod job;
 pub mod journal;
 pub mod lane;
 pub mod limit;

@@ -47,6 +47,8 @@ const PERMIT: u8 = 150;
 const INHERITS_KEY: u8 = 155;
 /// Added by format 6. It follows `GRACE`.
 const GRANTED_GRACE: u8 = 210;
+/// Added by format 6.
+const JOB: u8 = 158;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -99,6 +101,8 @@ pub(crate) struct TaskFlow {
     pub unregistered: Option<Unregistered>,
     /// The shared limit that its attempt counts towards, while a runner holds it.
     pub permit: Option<u64>,
+    /// Its row in `job.rs`, unless it is the only try of its job.
+    pub job: Option<TaskId>,
 }
 
 /// What the submit of a task asked for, where the row cannot show it before the registration.
@@ -131,6 +135,7 @@ impl TaskFlow {
             terms: Terms::default(),
             unregistered: None,
             permit: None,
+            job: None,
             ..self.clone()
         }
     }
@@ -169,6 +174,7 @@ impl TaskFlow {
         writer.field(OWN_CONCURRENCY, self.own_concurrency.map(u64::from), Writer::var);
         writer.field(PERMIT, self.permit, Writer::var);
         writer.flag_field(INHERITS_KEY, self.inherits_key);
+        writer.field(JOB, self.job.map(|job| job.0), Writer::var);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -213,6 +219,7 @@ impl TaskFlow {
             own_concurrency: reader.field(OWN_CONCURRENCY, Reader::var32)?,
             permit: reader.field(PERMIT, Reader::var)?,
             inherits_key: reader.flag_field(INHERITS_KEY)?,
+            job: reader.field(JOB, Reader::var)?.map(TaskId),
         })
     }
 }

@@ -24,6 +24,7 @@ use crate::tables::task_group_retry::GroupRetry;
 
 const VERSION: u8 = 1;
 /// Tag of the field that format 4 added to a member.
+const SUCCEEDED_AS: u8 = 158;
 const MANUAL_RETRY: u8 = 90;
 /// Tag of the field that format 4 added.
 const CALLBACK_ON_SUCCESS: u8 = 1;
@@ -90,6 +91,8 @@ pub struct MemberRow {
     pub(crate) identity: Option<Identity>,
     /// Its newest manual retry since the group ended. Only a retry of the group counts it.
     pub(crate) manual_retry: Option<TaskId>,
+    /// Such a retry that has completed. The stored result is then that of this task.
+    pub(crate) succeeded_as: Option<TaskId>,
 }
 
 pub(crate) type Digest = [u8; 16];
@@ -304,6 +307,7 @@ impl MemberRow {
             writer.var(identity.occurrence.into());
         });
         writer.field(MANUAL_RETRY, self.manual_retry.map(|task| task.0), Writer::var);
+        writer.field(SUCCEEDED_AS, self.succeeded_as.map(|task| task.0), Writer::var);
         writer.finish()
     }
 
@@ -322,6 +326,7 @@ impl MemberRow {
                 Ok(Identity { digest: reader.array()?, occurrence: reader.var32()? })
             })?,
             manual_retry: reader.field(MANUAL_RETRY, Reader::var)?.map(TaskId),
+            succeeded_as: reader.field(SUCCEEDED_AS, Reader::var)?.map(TaskId),
         };
         reader.end()?;
         Ok(row)

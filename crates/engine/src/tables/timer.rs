@@ -51,6 +51,7 @@ const ONCE: u8 = 151;
 const LIMIT: u8 = 152;
 const SHARED_KEY: u8 = 153;
 const KEY_SETTINGS: u8 = 154;
+const ADOPT_HISTORY: u8 = 160;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -113,6 +114,8 @@ pub(crate) enum Timer {
     FunctionHistory { due: Millis, project: u64, code: CodeId },
     /// The `once` value of a deleted task is forgotten.
     Once { due: Millis, project: u64, digest: [u8; 16] },
+    /// More tasks of older cluster versions come under the rules of version 6. The value is the last.
+    AdoptHistory { due: Millis, from: TaskId },
     /// A shared limit's rate or backoff allows a start again.
     Limit { due: Millis, limit: u64 },
     /// An idle key of a shared limit is forgotten.
@@ -161,6 +164,7 @@ impl Timer {
             | Timer::Journal { due, .. }
             | Timer::FunctionHistory { due, .. }
             | Timer::Once { due, .. }
+            | Timer::AdoptHistory { due, .. }
             | Timer::Limit { due, .. }
             | Timer::SharedKey { due, .. }
             | Timer::KeySettings { due, .. }
@@ -199,6 +203,7 @@ impl Timer {
             Timer::Journal { number, .. } => (JOURNAL, *number),
             Timer::FunctionHistory { project, .. } => (FUNCTION_HISTORY, *project),
             Timer::Once { project, .. } => (ONCE, *project),
+            Timer::AdoptHistory { from, .. } => (ADOPT_HISTORY, from.0),
             Timer::Limit { limit, .. } => (LIMIT, *limit),
             Timer::SharedKey { limit, .. } => (SHARED_KEY, *limit),
             Timer::KeySettings { project, .. } => (KEY_SETTINGS, *project),
@@ -243,6 +248,7 @@ impl Timer {
             | Timer::AdoptStatuses { .. }
             | Timer::TaskGroup { .. }
             | Timer::History { .. }
+            | Timer::AdoptHistory { .. }
             | Timer::Rate { .. }
             | Timer::Keys { .. }
             | Timer::Adopt { .. }
@@ -308,6 +314,7 @@ impl Timer {
                 Timer::FunctionHistory { due, project: subject, code: CodeId(reader.fixed()?) }
             }
             ONCE => Timer::Once { due, project: subject, digest: reader.array()? },
+            ADOPT_HISTORY => Timer::AdoptHistory { due, from: TaskId(subject) },
             LIMIT => Timer::Limit { due, limit: subject },
             SHARED_KEY => {
                 Timer::SharedKey { due, limit: subject, key: task_key::decode_name(reader.rest())? }

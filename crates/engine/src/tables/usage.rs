@@ -3,6 +3,7 @@
 //! `n` → the newest number that a code, a task, a schedule or a package was given.
 
 use bessemer_model::capacity::{Capacity, CapacityLimits};
+use bessemer_model::limits::ONCE_VALUES_MIN;
 use bessemer_model::work::Share;
 use bessemer_seam::mutants::{self, Mutant};
 
@@ -12,6 +13,7 @@ use crate::fault::DecodeError;
 use crate::tables::closed::Closed;
 use crate::tables::function_history::Totals;
 use crate::tables::history::Retention;
+use crate::tables::job::{JobTotals, Size};
 use crate::tables::short_key;
 use crate::tables::stats::{Embedded, TaskCounters};
 
@@ -33,6 +35,8 @@ const IS_VERSION_5: u8 = 150;
 const CAPACITY: u8 = 151;
 const BY_FUNCTION: u8 = 152;
 const KEY_SETTINGS: u8 = 153;
+/// Added by format 6.
+const JOBS: u8 = 160;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -76,6 +80,7 @@ pub(crate) struct WorkUsage {
     pub by_function: Totals,
     /// Keys with settings of their own.
     pub key_settings: u64,
+    pub jobs: JobTotals,
 }
 
 pub(crate) fn key(project: u64) -> [u8; 9] {
@@ -95,6 +100,24 @@ impl WorkUsage {
         } else {
             tasks_max
         }
+    }
+
+    /// Both history quotas.
+    pub fn history_max(&self) -> Size {
+        Size { tasks: self.history_tasks_max(), bytes: self.retention.bytes_max }
+    }
+
+    /// The tries of finished jobs other than unresolved failures.
+    pub fn successes(&self) -> Size {
+        let mut size = Size { tasks: self.ended, bytes: self.ended_bytes };
+        size -= self.jobs.held;
+        size -= self.jobs.failures;
+        size
+    }
+
+    /// The `once` values that may outlive their jobs. A low history quota does not lower it.
+    pub fn once_values_max(&self) -> u64 {
+        self.history_tasks_max().max(ONCE_VALUES_MIN)
     }
 
     /// Slots that its tasks use.
@@ -150,6 +173,7 @@ impl WorkUsage {
         self.capacity.put_field(&mut writer, CAPACITY);
         self.by_function.put_field(&mut writer, BY_FUNCTION);
         writer.number_field(KEY_SETTINGS, self.key_settings, 0);
+        self.jobs.put_field(&mut writer, JOBS);
         writer.finish()
     }
 
@@ -180,6 +204,7 @@ impl WorkUsage {
             capacity: Capacity::take_field(&mut reader, CAPACITY)?,
             by_function: Totals::take_field(&mut reader, BY_FUNCTION)?,
             key_settings: reader.number_field(KEY_SETTINGS, 0)?,
+            jobs: JobTotals::take_field(&mut reader, JOBS)?,
         };
         reader.end()?;
         Ok(usage)

@@ -1,145 +1,198 @@
-//! Retention of finished tasks: by age, and within the project's history quotas.
+//! The task history: finished jobs are kept by age, and within their project's quotas.
 //!
-//! From cluster version 5, a task enters a list of its function (`function_history.rs`), and over a
-//! quota the function that uses the most of it loses a task. The older lists count as one function.
+//! A job is a task with its other tries (`job.rs`). Once all of them have ended, the job enters a
+//! list of its function (`function.rs`), from which it expires or is evicted as a whole.
+//! `replay.rs` has the rules of cluster versions 1 to 5, and `upgrade.rs` converts their rows.
 //!
-//! Before that, every task enters the recent list. Over a quota the oldest one leaves it: a failure moves to the
-//! protected list, and any other task is deleted. The protected list loses its oldest while it holds
-//! more than its share. So tasks of cluster version 2 need no migration.
-//!
-//! Invariants, from cluster version 3: the newest task is not evicted, nor below version 5 are the
-//! newest three quarters of the quotas; work per task and per timer is bounded; the project's timer is due
-//! no later than the first task without a timer expires, and soon while there is something to evict.
+//! Invariants: an unfinished job is neither evicted nor expired; successes never evict failures;
+//! the job that ended last is not evicted; work per task and per timer is bounded; the project's
+//! timer is due soon while there is something to evict.
+
+mod function;
+mod job;
+pub(crate) mod replay;
+pub(crate) mod upgrade;
+
+#[cfg(test)]
+mod tests;
 
 use bessemer_model::limits::{HISTORY_AGE, HISTORY_STEP_BYTES};
-use bessemer_model::work::{End, TaskState};
-use bessemer_model::{ClusterVersion, CodeId, Millis, Quota, TaskId};
-use bessemer_seam::kv::{KvRead, Table};
+use bessemer_model::{ClusterVersion, CodeId, Millis, Outcome, ProjectId, Quota, TaskId};
+use bessemer_seam::mutants::{self, Mutant};
 
-use crate::fault::Fault;
+use self::function::OpenFunction;
+use self::job::Job;
+use crate::fault::{Fault, Refusal};
 use crate::reference::link;
 use crate::state::State;
 use crate::stats::failures;
 use crate::step::journal;
 use crate::tables::code_policy::Ages;
-use crate::tables::end_of;
-use crate::tables::function_history::{Measure, Totals};
-use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
+use crate::tables::function_history::{Class, Kind, Measure};
+use crate::tables::job::Size;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::usage::WorkUsage;
-use crate::task::function_history::{self, OpenFunction};
 use crate::task::life::delete_rows;
 use crate::task::once;
 
-/// Protected failures get one part in this many of each quota.
-const PROTECTED_PARTS: u64 = 4;
-/// Eviction steps for each finishing task. It causes at most two: one move and one deletion.
+/// Failures may take one part in this many of each quota.
+const FAILURE_PARTS: u64 = 2;
+/// Eviction steps for each finishing task.
 const STEPS_PER_TASK: usize = 3;
-/// Eviction steps of one timer, and the time until the next.
+/// Eviction steps of one timer or command, and the time until the next timer.
 const STEPS_PER_TIMER: usize = 100;
 const PAUSE: Millis = Millis(20);
 /// Deleting a task counts as one more step for each multiple of this size.
 const BYTES_PER_STEP: u64 = 128 << 10;
+/// The most rows that `unlist` writes: three list entries, the job, the project's usage and timer,
+/// and for two functions their row, their timer and the old and new keys of their four sizes.
+const UNLIST_ROWS_MAX: usize = 28;
 
-/// Adds a task that has just ended, and evicts older ones if the history is full.
+fn is_current(state: &State) -> bool {
+    state.is_at_least(ClusterVersion::V6)
+}
+
+/// Adds a task that has just ended and is saved, and evicts older jobs if the history is full.
+/// `row.again` is the unfinished task that takes its place.
 pub(crate) fn add(state: &mut State, id: TaskId, row: &TaskRow, ages: Ages) -> Result<(), Fault> {
+    if !is_current(state) {
+        return replay::add(state, id, row, ages);
+    }
     let mut history = History::open(state, row.project)?;
-    history.usage.tasks -= 1;
-    history.usage.payload_bytes -= u64::from(row.payload_bytes);
-    history.usage.ended += 1;
-    history.usage.ended_bytes += row.kept_bytes();
-    let at = Cursor { ended_at: state.now(), task: id };
-    let extra_steps = (row.kept_bytes() / HISTORY_STEP_BYTES) as usize;
-    if !state.is_at_least(ClusterVersion::V3) {
-        return add_at_version_2(state, history, at, 1 + extra_steps);
-    }
-    if state.is_at_least(ClusterVersion::V5) {
-        function_history::add(state, id, row, ages)?;
-        let totals = &mut history.usage.by_function;
-        *totals = Totals {
-            tasks: totals.tasks + 1,
-            bytes: totals.bytes + row.kept_bytes(),
-            newest: id.0,
-        };
+    let (usage, bytes) = (&mut history.usage, row.kept_bytes());
+    usage.tasks -= 1;
+    usage.payload_bytes -= u64::from(row.payload_bytes);
+    usage.ended += 1;
+    usage.ended_bytes += bytes;
+    usage.by_function.tasks += 1;
+    usage.by_function.bytes += bytes;
+    usage.by_function.newest = id.0;
+    let next = row.again.filter(|_| !mutants::on(Mutant::TryKeptAlone));
+    if row.flow.job.is_none() && next.is_none() {
+        history.list(state, (id, row), Kind::of(row), Size::of(row))?;
     } else {
-        history.insert(state, List::Recent, at, WITHOUT_TIMER.to_vec());
-        history.wake_by(state, expiry(at));
+        let mut job = Job::take_ending(state, &mut history, id, row)?;
+        if let Some(next) = next {
+            job.join(state, &mut history, next)?;
+        }
+        job.prune(state, &mut history, upgrade::adopted_before(state))?;
+        job.put(state, &mut history)?;
     }
-    // A sweep deletes finished tasks without counting them.
-    if history.is_over_quota() && !state.has_ended(row.project)? {
-        history.evict(state, STEPS_PER_TASK + extra_steps)?;
-    }
+    history.evict(state, STEPS_PER_TASK + (bytes / HISTORY_STEP_BYTES) as usize)?;
     history.save(state);
     Ok(())
 }
 
-/// The hash chain covers these writes and their order.
-fn add_at_version_2(
-    state: &mut State,
-    mut history: History,
-    at: Cursor,
-    steps: usize,
-) -> Result<(), Fault> {
-    history.save(state);
-    history.insert(state, List::Recent, at, Vec::new());
-    state.insert_timer(&own_timer(at), Vec::new());
-    for _ in 0..steps {
-        if !history.is_over_quota() || state.has_ended(history.project)? {
-            break;
-        }
-        let oldest = history.oldest(state, List::Recent)?;
-        history.delete(state, oldest)?;
-        history.save(state);
+/// Makes `next` a try of the job of `task`. Both must be saved, and the caller's copies of their
+/// rows are outdated afterwards.
+pub(crate) fn link(state: &mut State, task: TaskId, next: TaskId) -> Result<(), Fault> {
+    if !is_current(state) || mutants::on(Mutant::TryKeptAlone) {
+        return Ok(());
     }
+    let row = stored(state, task)?;
+    let mut history = History::open(state, row.project)?;
+    let mut job = Job::take(state, &mut history, task, row)?;
+    job.join(state, &mut history, next)?;
+    job.prune(state, &mut history, upgrade::adopted_before(state))?;
+    job.put(state, &mut history)?;
+    history.save(state);
+    Ok(())
+}
+
+/// The tries of the task's job, the oldest first.
+pub(super) fn tries(state: &State, id: TaskId, row: &TaskRow) -> Result<Vec<TaskId>, Fault> {
+    row.flow.job.map_or(Ok(vec![id]), |job| Ok(crate::tables::job::stored(&state.rows, job)?.tries))
+}
+
+/// Whether the task's job is unfinished, or is kept as an unresolved failure.
+pub(crate) fn is_unresolved(state: &State, id: TaskId) -> Result<bool, Fault> {
+    let Some(mut row) = state.find_task(id)? else { return Ok(false) };
+    if let Some(job) = row.flow.job {
+        let job = crate::tables::job::stored(&state.rows, job)?;
+        let Some(last) = job.last.filter(|_| job.unfinished == 0) else { return Ok(true) };
+        row = stored(state, last)?;
+    }
+    Ok(row.ended_at.is_none() || Kind::of(&row) == Kind::Failures)
+}
+
+/// Deletes the finished job of a task on request.
+pub(super) fn erase(state: &mut State, id: TaskId, row: TaskRow) -> Result<(), Fault> {
+    let mut history = History::open(state, row.project)?;
+    history.delete_job(state, id, row)?;
+    history.save(state);
     Ok(())
 }
 
 /// Follows a project's new quotas. Its timer deletes what exceeds them.
 pub(crate) fn set_quota(state: &mut State, project: u64, quota: &Quota) -> Result<(), Fault> {
+    if !is_current(state) {
+        return replay::set_quota(state, project, quota);
+    }
     let mut history = History::open(state, project)?;
-    let retention = &mut history.usage.retention;
-    let limits = (quota.history_tasks_max, quota.history_bytes_max);
-    if (retention.tasks_max, retention.bytes_max) != limits
-        || history.usage.capacity != quota.capacity
-    {
-        (retention.tasks_max, retention.bytes_max) = limits;
-        history.usage.capacity = quota.capacity;
-        history.evict_later(state);
+    let (before, usage) = (history.usage, &mut history.usage);
+    usage.retention.tasks_max = quota.history_tasks_max;
+    usage.retention.bytes_max = quota.history_bytes_max;
+    usage.capacity = quota.capacity;
+    if history.usage != before {
         history.save(state);
     }
     Ok(())
 }
 
-/// Settles `Timer::History`: deletes expired tasks, then evicts. Returns what it took of `budget`.
-pub(crate) fn come_due(state: &mut State, project: u64, budget: usize) -> Result<usize, Fault> {
+/// Follows a function's new retention. Unless `shortens_ended` is set, the jobs that have ended
+/// already are kept for at least as long as before.
+pub(crate) fn set_ages(
+    state: &mut State,
+    (project, code): (u64, CodeId),
+    ages: Ages,
+    shortens_ended: bool,
+) -> Result<(), Fault> {
+    if !is_current(state) {
+        return replay::set_ages(state, project, code, ages);
+    }
     let mut history = History::open(state, project)?;
-    if state.has_ended(project)? {
-        history.stop_timer(state);
+    if let Some(function) = history.find_function(state, code)? {
+        function.set_ages(state.now(), ages, shortens_ended);
         history.save(state);
+    }
+    Ok(())
+}
+
+/// Applies `WorkCommand::TrimHistory`.
+pub(crate) fn trim(
+    state: &mut State,
+    project: &ProjectId,
+    bytes_max: u64,
+) -> Result<Outcome, Refusal> {
+    let mut history = History::open(state, state.project(project)?.row.number)?;
+    let mut spent = 0;
+    while spent < STEPS_PER_TIMER
+        && !upgrade::is_running(state)
+        && history.usage.successes().disk_bytes() > bytes_max
+        && let Some(steps) = history.evict_one(state, Class::Successes, Measure::Bytes)?
+    {
+        spent += steps;
+    }
+    history.save(state);
+    Ok(Outcome::Done)
+}
+
+/// Settles `Timer::History`: forgets old `once` values, and evicts. Returns what it took of `budget`.
+pub(crate) fn come_due(state: &mut State, project: u64, budget: usize) -> Result<usize, Fault> {
+    if !is_current(state) {
+        return replay::come_due(state, project, budget);
+    }
+    let mut history = History::open(state, project)?;
+    history.set_timer(state, None);
+    // A sweep deletes the rows of a deleted project.
+    if state.has_ended(project)? {
+        state.save_work_usage(project, history.usage);
         return Ok(1);
     }
-    let (mut spent, mut expiries) = (0, Vec::new());
-    for list in [List::Protected, List::Recent] {
-        while history.count(list) > 0 {
-            let oldest = history.oldest(state, list)?;
-            if expiry(oldest.at) > state.now() {
-                expiries.push(expiry(oldest.at));
-                break;
-            }
-            if spent >= budget {
-                // The timer stays due, so the next entry continues.
-                history.save(state);
-                return Ok(budget);
-            }
-            spent += history.delete(state, oldest)?;
-        }
-    }
-    history.stop_timer(state);
-    spent += history.evict(state, budget.saturating_sub(spent).min(STEPS_PER_TIMER))?;
-    if let Some(due) = expiries.into_iter().min() {
-        history.wake_by(state, due);
-    }
+    let steps = budget.min(STEPS_PER_TIMER);
+    let forgotten = once::forget_expired(state, project, &mut history.usage, steps)?;
+    let spent = forgotten + history.evict(state, steps)?;
     history.save(state);
     Ok(spent.clamp(1, budget))
 }
@@ -151,320 +204,239 @@ pub(crate) fn expire_function(
     code: CodeId,
     budget: usize,
 ) -> Result<usize, Fault> {
-    let (mut history, mut function) =
-        (History::open(state, project)?, OpenFunction::stored(state, project, code)?);
-    // A sweep deletes the tasks of a deleted project.
-    if state.has_ended(project)? {
-        function.save(state, None);
-        return Ok(1);
+    if !is_current(state) {
+        return replay::expire_function(state, project, code, budget);
     }
+    let mut history = History::open(state, project)?;
+    history.function(state, code)?.stop_timer(state);
+    let may_expire = !upgrade::is_running(state) && !state.has_ended(project)?;
     let mut spent = 0;
-    while spent < budget
-        && let Some(id) = function.next_expired(state)?
+    while may_expire
+        && spent < budget
+        && let Some(id) = history.function(state, code)?.next_expired(state)?
     {
-        let row = finished(state, id)?;
-        once::outlive(state, id, &row, once_until(&row, None));
-        spent += history.delete_of(state, &mut function, id, row)?;
+        spent += history.delete_job(state, id, stored(state, id)?)?;
     }
-    // After the entry's target, so that a shorter retention never holds log time back.
-    let due = function.next_expiry().map(|due| due.max(state.target.after(PAUSE)));
-    function.save(state, due);
+    history.is_closed = state.has_ended(project)?;
     history.save(state);
     Ok(spent.clamp(1, budget))
 }
 
-/// Deletes a finished task on request.
-pub(super) fn erase(state: &mut State, id: TaskId, row: TaskRow) -> Result<(), Fault> {
-    let mut history = History::open(state, row.project)?;
-    if let Some(mut function) = OpenFunction::listing(state, id, &row)? {
-        once::outlive(state, id, &row, once_until(&row, Some(function.age_of(&row))));
-        history.delete_of(state, &mut function, id, row)?;
-        function.keep_timer(state);
-    } else {
-        once::outlive(state, id, &row, once_until(&row, None));
-        let (list, at, value) = locate(state, id, &row)?;
-        history.delete(state, Listed { list, at, value, row })?;
-    }
-    history.save(state);
-    Ok(())
-}
-
-/// A `once` value lasts as long as the task would have, and at least for the default retention.
-fn once_until(row: &TaskRow, age: Option<Millis>) -> Millis {
-    row.ended_at.unwrap_or_default().after(age.unwrap_or_default().max(HISTORY_AGE))
-}
-
 /// Settles `Timer::Ended`, of a task that ended before cluster version 3.
 pub(crate) fn expire(state: &mut State, id: TaskId) -> Result<(), Fault> {
-    let row = finished(state, id)?;
-    let (list, at, value) = locate(state, id, &row)?;
-    let mut history = History::open(state, row.project)?;
-    history.delete(state, Listed { list, at, value, row })?;
-    history.save(state);
-    Ok(())
+    match is_current(state) {
+        true => upgrade::adopt(state, id).map(drop),
+        false => replay::expire(state, id),
+    }
 }
 
-/// For a sweep: takes a finished task out of its list, without counting it for its project. Returns
-/// the rows that this may write beyond the task's entry and its timer.
+/// For a sweep: takes a task out of its job and its list. Returns the rows that this may write
+/// beyond the task's entry and its timer.
 pub(crate) fn unlist(state: &mut State, id: TaskId, row: &TaskRow) -> Result<usize, Fault> {
-    if let Some(mut function) = OpenFunction::listing(state, id, row)? {
-        function.remove(state, id, row);
-        function.keep_timer(state);
-        return Ok(function_history::SAVE_ROWS_MAX);
+    if row.ended_at.is_none() && row.flow.job.is_none() {
+        return Ok(0);
     }
-    let (list, at, value) = locate(state, id, row)?;
-    state.rows.delete(Table::Index, list.key(row.project, at));
-    if value != WITHOUT_TIMER {
-        state.remove_timer(&own_timer(at));
+    if !is_current(state) {
+        return replay::unlist(state, id, row);
     }
-    Ok(0)
+    let mut history = History::open(state, row.project)?;
+    let mut job = Job::take(state, &mut history, id, row.clone())?;
+    job.remove(state, &mut history, id, row)?;
+    job.put(state, &mut history)?;
+    history.is_closed = true;
+    history.save(state);
+    Ok(UNLIST_ROWS_MAX)
 }
 
 /// For a sweep: removes the project's timer. The caller deletes its usage.
 pub(crate) fn close(state: &mut State, project: u64) -> Result<(), Fault> {
-    History::open(state, project)?.stop_timer(state);
+    History::open(state, project)?.set_timer(state, None);
     Ok(())
 }
 
-fn expiry(at: Cursor) -> Millis {
-    at.ended_at.after(HISTORY_AGE)
+fn stored(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
+    state.find_task(id)?.ok_or_else(|| Fault::corrupt("a try of a job is missing", task::key(id)))
 }
 
-fn own_timer(at: Cursor) -> Timer {
-    Timer::Ended { due: expiry(at), task: at.task }
+/// The earliest time for a timer that continues some work. It is after the entry's target, so that
+/// long work never holds log time back.
+fn soon(state: &State) -> Millis {
+    state.target.max(state.now()).after(PAUSE)
 }
 
-fn finished(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
-    state.find_task(id)?.ok_or_else(|| Fault::corrupt("a finished task is missing", task::key(id)))
-}
-
-/// The list of a finished task, with its position and value there.
-fn locate(state: &State, id: TaskId, row: &TaskRow) -> Result<(List, Cursor, Vec<u8>), Fault> {
-    let missing = || Fault::corrupt("a finished task is in no list", task::key(id));
-    let at = Cursor { ended_at: row.ended_at.ok_or_else(missing)?, task: id };
-    for list in [List::Recent, List::Protected] {
-        if let Some(value) = state.rows.get(Table::Index, &list.key(row.project, at))? {
-            return Ok((list, at, value));
-        }
-    }
-    Err(missing())
-}
-
-/// A finished task with its index entry.
-struct Listed {
-    list: List,
-    at: Cursor,
-    value: Vec<u8>,
-    row: TaskRow,
-}
-
-/// A project's usage row, between `open` and `save`.
+/// A project's usage and some of its functions, between `open` and `save`.
 struct History {
     project: u64,
     usage: WorkUsage,
+    functions: Vec<OpenFunction>,
+    /// An eviction has found nothing that it may delete, so a timer would not either.
+    is_settled: bool,
+    /// The project was deleted, so it needs no new timer.
+    is_closed: bool,
 }
 
 impl History {
     fn open(state: &State, project: u64) -> Result<History, Fault> {
-        Ok(History { project, usage: state.work_usage(project)? })
+        let (usage, functions) = (state.work_usage(project)?, Vec::new());
+        Ok(History { project, usage, functions, is_settled: false, is_closed: false })
     }
 
-    fn save(&self, state: &mut State) {
+    fn save(mut self, state: &mut State) {
+        for function in std::mem::take(&mut self.functions) {
+            function.save(state, self.is_closed);
+        }
+        let must_evict = !self.is_settled && self.excesses().next().is_some();
+        let once = Some(self.usage.jobs.once_from).filter(|_| self.usage.jobs.once_values > 0);
+        let needed = if must_evict { Some(Millis::ZERO) } else { once };
+        if let Some(due) = needed.filter(|_| !self.is_closed).map(|due| due.max(soon(state))) {
+            self.set_timer(state, Some(self.usage.retention.due.map_or(due, |it| it.min(due))));
+        }
         state.save_work_usage(self.project, self.usage);
     }
 
-    fn count(&self, list: List) -> u64 {
-        match list {
-            List::Recent => {
-                self.usage.ended - self.usage.by_function.tasks - self.usage.retention.protected
-            }
-            List::Protected => self.usage.retention.protected,
+    fn set_timer(&mut self, state: &mut State, due: Option<Millis>) {
+        let project = self.project;
+        state.move_timer(&mut self.usage.retention.due, due, |due| Timer::History { due, project });
+    }
+
+    fn find_function(
+        &mut self,
+        state: &State,
+        code: CodeId,
+    ) -> Result<Option<&mut OpenFunction>, Fault> {
+        if self.functions.iter().all(|function| function.code != code) {
+            self.functions.extend(OpenFunction::find(state, self.project, code, &mut self.usage)?);
         }
+        Ok(self.functions.iter_mut().find(|function| function.code == code))
     }
 
-    fn is_over_quota(&self) -> bool {
-        let WorkUsage { ended, ended_bytes, retention, .. } = &self.usage;
-        *ended > self.usage.history_tasks_max() || *ended_bytes > retention.bytes_max
+    /// A function that has a task in the history.
+    fn function(&mut self, state: &State, code: CodeId) -> Result<&mut OpenFunction, Fault> {
+        let project = self.project;
+        self.find_function(state, code)?.ok_or_else(|| {
+            let key = crate::tables::function_history::key(project, code);
+            Fault::corrupt("a function has no history", key)
+        })
     }
 
-    fn fits_protected(&self, tasks: u64, bytes: u64) -> bool {
-        let retention = &self.usage.retention;
-        tasks <= retention.tasks_max / PROTECTED_PARTS
-            && bytes <= retention.bytes_max / PROTECTED_PARTS
-    }
-
-    /// The list that loses a task next, if one must.
-    fn list_to_evict(&self) -> Option<List> {
-        let retention = &self.usage.retention;
-        if !self.is_over_quota() {
-            None
-        } else if self.fits_protected(retention.protected, retention.protected_bytes) {
-            (self.count(List::Recent) > 1).then_some(List::Recent)
-        } else {
-            Some(List::Protected)
+    /// Gives a finished task its entry. `size` is what the entry adds to the list.
+    fn list(
+        &mut self,
+        state: &mut State,
+        (id, row): (TaskId, &TaskRow),
+        kind: Kind,
+        size: Size,
+    ) -> Result<(), Fault> {
+        if self.find_function(state, row.code)?.is_none() {
+            self.functions.push(OpenFunction::new(state, row)?);
         }
+        if kind == Kind::Failures {
+            self.usage.jobs.failures += size;
+        }
+        self.function(state, row.code)?.insert(state, kind, function::cursor(id, row), size);
+        Ok(())
+    }
+
+    /// Undoes `list`.
+    fn unlist(
+        &mut self,
+        state: &mut State,
+        (id, row): (TaskId, &TaskRow),
+        kind: Kind,
+        size: Size,
+    ) -> Result<(), Fault> {
+        self.function(state, row.code)?.remove(state, kind, function::cursor(id, row), size);
+        if kind == Kind::Failures {
+            self.usage.jobs.failures -= size;
+        }
+        Ok(())
+    }
+
+    /// The classes that must lose a job, each with the quota that it exceeds.
+    fn excesses(&self) -> impl Iterator<Item = (Class, Measure)> + use<> {
+        let (max, failures) = (self.usage.history_max(), self.usage.jobs.failures);
+        let share = Size { tasks: max.tasks / FAILURE_PARTS, bytes: max.bytes / FAILURE_PARTS };
+        // Failures beyond their share are about to go, and must not evict successes meanwhile.
+        let mut counted = self.usage.successes();
+        counted += failures.min(share);
+        let found =
+            [(Class::Failures, failures.over(share)), (Class::Successes, counted.over(max))];
+        found.into_iter().filter_map(|(class, measure)| Some((class, measure?)))
     }
 
     /// Evicts until `steps` are spent, and leaves the rest to the timer. Returns the steps taken.
     fn evict(&mut self, state: &mut State, steps: usize) -> Result<usize, Fault> {
         let mut spent = 0;
-        while spent < steps {
-            let list = match self.usage.is_version_5 {
-                true if !self.has_excess() => break,
-                true => match self.evict_of_largest(state)? {
-                    Some(steps) => {
-                        spent += steps;
-                        continue;
-                    }
-                    None => Some(self.older_list()),
-                },
-                false => self.list_to_evict(),
-            };
-            let Some(list) = list else { break };
-            let oldest = self.oldest(state, list)?;
-            let is_failure =
-                matches!(oldest.row.state, TaskState::Ended(End::Error | End::TimedOut));
-            let bytes = oldest.row.kept_bytes();
-            if list == List::Recent && is_failure && self.fits_protected(1, bytes) {
-                state.rows.delete(Table::Index, list.key(self.project, oldest.at));
-                self.insert(state, List::Protected, oldest.at, oldest.value);
-                self.usage.retention.protected += 1;
-                self.usage.retention.protected_bytes += bytes;
-                spent += 1;
-            } else {
-                spent += self.delete(state, oldest)?;
+        if self.excesses().next().is_none()
+            || upgrade::is_running(state)
+            || state.has_ended(self.project)?
+        {
+            return Ok(0);
+        }
+        while spent < steps && !self.is_settled {
+            self.is_settled = true;
+            for (class, measure) in self.excesses() {
+                if let Some(steps) = self.evict_one(state, class, measure)? {
+                    (spent, self.is_settled) = (spent + steps, false);
+                }
             }
         }
-        self.evict_later(state);
         Ok(spent)
     }
 
-    /// From cluster version 5: whether a task must be evicted, and can be.
-    fn has_excess(&self) -> bool {
-        self.is_over_quota() && self.usage.ended > 1
-    }
-
-    /// Of the lists from before cluster version 5, which are not both empty, the one that loses a task.
-    fn older_list(&self) -> List {
-        let retention = &self.usage.retention;
-        let fits = self.fits_protected(retention.protected, retention.protected_bytes);
-        if fits && self.count(List::Recent) > 0 { List::Recent } else { List::Protected }
-    }
-
-    /// Evicts a task of the function that uses the most of the exceeded quota, and returns the steps
-    /// that this counts as. `None` if the older lists use more.
-    fn evict_of_largest(&mut self, state: &mut State) -> Result<Option<usize>, Fault> {
-        let WorkUsage { ended, ended_bytes, by_function, retention, .. } = self.usage;
-        let (measure, older) = match ended_bytes > retention.bytes_max {
-            true => (Measure::Bytes, ended_bytes - by_function.bytes),
-            false => (Measure::Tasks, ended - by_function.tasks),
-        };
-        // The largest may have nothing but the newest task.
-        for code in function_history::largest(state, self.project, measure, 2)? {
-            let mut function = OpenFunction::stored(state, self.project, code)?;
-            if ended > by_function.tasks && older >= function.size(measure) {
-                break;
-            }
-            if let Some(id) = function.next_evicted(state, measure, TaskId(by_function.newest))? {
-                let steps = self.delete_of(state, &mut function, id, finished(state, id)?)?;
-                function.keep_timer(state);
-                return Ok(Some(steps));
+    /// Evicts the oldest job of the function that has the most of a class. Returns the steps that
+    /// this counts as, or `None` if the class has no job but the newest.
+    fn evict_one(
+        &mut self,
+        state: &mut State,
+        class: Class,
+        measure: Measure,
+    ) -> Result<Option<usize>, Fault> {
+        self.functions.iter_mut().for_each(|function| function.index_sizes(state));
+        let newest = TaskId(self.usage.by_function.newest);
+        // The largest may have nothing but the newest job.
+        for code in function::largest(state, self.project, (class, measure), 2)? {
+            if let Some(id) = self.function(state, code)?.next_evicted(state, class, newest)? {
+                return self.delete_job(state, id, stored(state, id)?).map(Some);
             }
         }
-        assert!(ended > by_function.tasks, "of two tasks, one is not the newest");
         Ok(None)
     }
 
-    fn evict_later(&mut self, state: &mut State) {
-        let is_due = if self.usage.is_version_5 {
-            self.has_excess()
-        } else {
-            self.list_to_evict().is_some()
-        };
-        if is_due {
-            // After the entry's target, so that a long eviction never holds log time back.
-            let due = state.target.max(state.now()).after(PAUSE);
-            self.wake_by(state, due);
+    /// Deletes the finished job of a task. Returns the steps that this counts as.
+    fn delete_job(&mut self, state: &mut State, id: TaskId, row: TaskRow) -> Result<usize, Fault> {
+        let job = Job::take(state, self, id, row)?;
+        let ((last, row), earlier) = job.dissolve(state);
+        // A `once` value lasts as long as its job would have, and at least for the default time.
+        let age = self.function(state, row.code)?.retention(Kind::of(&row));
+        let once_until = row.ended_at.unwrap_or_default().after(age.max(HISTORY_AGE));
+        let mut steps = self.delete_task(state, last, row, once_until)?;
+        for id in earlier {
+            let row = stored(state, id)?;
+            self.unlist(state, (id, &row), Kind::Earlier, Size::ENTRY)?;
+            steps += self.delete_task(state, id, row, once_until)?;
         }
+        Ok(steps)
     }
 
-    fn insert(&mut self, state: &mut State, list: List, at: Cursor, value: Vec<u8>) {
-        // Tasks of one millisecond end in any order, and the clock can be rewound.
-        let cursor = self.usage.retention.cursor(list);
-        *cursor = at.min(*cursor);
-        state.rows.insert(Table::Index, list.key(self.project, at), value);
-    }
-
-    /// The first task of a list that is not empty.
-    fn oldest(&mut self, state: &mut State, list: List) -> Result<Listed, Fault> {
-        let cursor = self.usage.retention.cursor(list);
-        let (from, end) = (list.key(self.project, *cursor), end_of(&list.prefix(self.project)));
-        let first = state.rows.list(Table::Index, &from, &end, 1)?.pop();
-        let (key, value) = first.ok_or_else(|| Fault::corrupt("no task has ended", &from))?;
-        let at = Cursor::of(&key)?;
-        if state.is_at_least(ClusterVersion::V3) {
-            *cursor = at;
-        }
-        Ok(Listed { list, at, value, row: finished(state, at.task)? })
-    }
-
-    /// Returns the steps that it counts as.
-    fn delete(&mut self, state: &mut State, listed: Listed) -> Result<usize, Fault> {
-        let Listed { list, at, value, row } = listed;
-        let bytes = row.kept_bytes();
-        if value != WITHOUT_TIMER {
-            state.remove_timer(&own_timer(at));
-        }
-        state.rows.delete(Table::Index, list.key(self.project, at));
-        if list == List::Protected {
-            self.usage.retention.protected -= 1;
-            self.usage.retention.protected_bytes -= bytes;
-        }
-        self.delete_unlisted(state, at.task, row)
-    }
-
-    /// `delete` for a task in a list of its function, which the caller saves.
-    fn delete_of(
-        &mut self,
-        state: &mut State,
-        function: &mut OpenFunction,
-        id: TaskId,
-        row: TaskRow,
-    ) -> Result<usize, Fault> {
-        function.remove(state, id, &row);
-        self.usage.by_function.tasks -= 1;
-        self.usage.by_function.bytes -= row.kept_bytes();
-        self.delete_unlisted(state, id, row)
-    }
-
-    fn delete_unlisted(
+    /// Deletes a finished task that is in no list. Returns the steps that this counts as.
+    fn delete_task(
         &mut self,
         state: &mut State,
         id: TaskId,
         row: TaskRow,
+        once_until: Millis,
     ) -> Result<usize, Fault> {
         let bytes = row.kept_bytes();
+        once::keep(state, &mut self.usage, (id, &row), once_until)?;
         link::deleted(state, id, &row)?;
         failures::resolve(state, id, &row)?;
         journal::leave(state, id, &row)?;
         delete_rows(state, id, row);
         self.usage.ended -= 1;
         self.usage.ended_bytes -= bytes;
+        self.usage.by_function.tasks -= 1;
+        self.usage.by_function.bytes -= bytes;
         Ok(1 + (bytes / BYTES_PER_STEP) as usize)
-    }
-
-    /// Makes the project's timer due at `due` or earlier.
-    fn wake_by(&mut self, state: &mut State, due: Millis) {
-        if self.usage.retention.due.is_none_or(|known| due < known) {
-            self.stop_timer(state);
-            self.usage.retention.due = Some(due);
-            state.insert_timer(&Timer::History { due, project: self.project }, Vec::new());
-        }
-    }
-
-    fn stop_timer(&mut self, state: &mut State) {
-        if let Some(due) = self.usage.retention.due.take() {
-            state.remove_timer(&Timer::History { due, project: self.project });
-        }
     }
 }

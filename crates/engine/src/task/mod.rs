@@ -8,7 +8,6 @@ pub(crate) mod chain;
 pub(crate) mod children;
 pub(crate) mod delete;
 pub(crate) mod expiry;
-pub(crate) mod function_history;
 pub(crate) mod history;
 pub(crate) mod input;
 pub(crate) mod keys;

@@ -3,8 +3,9 @@
 //! Table `Row`: `+` project number, code package's name, value → task id. The name is part of the
 //! key so that a token cannot suppress the tasks of code that it may not invoke.
 //!
-//! A task that is deleted on request, or by a short retention, leaves `-` project number, digest of
-//! the name and the value → task id. The digest keeps no personal data, and has a timer.
+//! A task that leaves the history early leaves `-` project number, digest of the name and the value
+//! → task id. The digest keeps no personal data. `]` project number, expiry, digest orders these
+//! rows; those of cluster version 5 have a timer instead, and do not count towards the quota.
 
 use bessemer_model::work::NewTask;
 use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
@@ -16,7 +17,8 @@ use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::task::TaskRow;
 use crate::tables::timer::Timer;
-use crate::tables::{bytes_key, number_at, number_key};
+use crate::tables::usage::WorkUsage;
+use crate::tables::{bytes_key, end_of, number_at, number_key};
 
 fn key(project: u64, code: &CodeName, value: &str) -> Option<Vec<u8>> {
     (!value.is_empty()).then(|| {
@@ -65,10 +67,71 @@ fn digest(key: &[u8]) -> [u8; 16] {
     *blake3::hash(key).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
-/// Lets the value of a task that is being deleted find its id until `due`.
-pub(super) fn outlive(state: &mut State, id: TaskId, row: &TaskRow, due: Millis) {
+pub(crate) fn order_prefix(project: u64) -> Vec<u8> {
+    number_key(b']', project)
+}
+
+/// Lets the value of a task that is being deleted find its id until `due`. If that exceeds the
+/// project's quota, the value that expires first is forgotten. The caller saves `usage`.
+pub(super) fn keep(
+    state: &mut State,
+    usage: &mut WorkUsage,
+    (id, row): (TaskId, &TaskRow),
+    due: Millis,
+) -> Result<(), Fault> {
     let is_needed = due > state.target && !mutants::on(Mutant::DeletionForgetsOnce);
-    let Some(key) = key_of(row).filter(|_| is_needed) else { return };
+    let Some(key) = key_of(row).filter(|_| is_needed) else { return Ok(()) };
+    let (project, digest, totals) = (row.project, digest(&key), &mut usage.jobs);
+    state.rows.put(Table::Row, spent_key(project, &digest), id.0.to_be_bytes().to_vec());
+    let order = [&order_prefix(project)[..], &due.0.to_be_bytes(), &digest].concat();
+    state.rows.insert(Table::Row, order, Vec::new());
+    totals.once_from = if totals.once_values == 0 { due } else { due.min(totals.once_from) };
+    totals.once_values += 1;
+    if usage.jobs.once_values > usage.once_values_max() {
+        forget_first(state, project, usage, (1, Millis(u64::MAX)))?;
+    }
+    Ok(())
+}
+
+/// Forgets up to `count` values that have expired, and returns how many. The caller saves `usage`.
+pub(super) fn forget_expired(
+    state: &mut State,
+    project: u64,
+    usage: &mut WorkUsage,
+    count: usize,
+) -> Result<usize, Fault> {
+    let target = state.target;
+    if usage.jobs.once_values == 0 || usage.jobs.once_from > target {
+        return Ok(0);
+    }
+    forget_first(state, project, usage, (count, target))
+}
+
+fn forget_first(
+    state: &mut State,
+    project: u64,
+    usage: &mut WorkUsage,
+    (count, until): (usize, Millis),
+) -> Result<usize, Fault> {
+    let (prefix, totals, mut forgotten) = (order_prefix(project), &mut usage.jobs, 0);
+    let from = [&prefix[..], &totals.once_from.0.to_be_bytes()].concat();
+    for (key, _) in state.rows.list(Table::Row, &from, &end_of(&prefix), count)? {
+        totals.once_from = Millis(number_at(&key, prefix.len())?);
+        if totals.once_from > until {
+            break;
+        }
+        let digest = key.last_chunk().ok_or_else(|| Fault::corrupt("a key is too short", &key))?;
+        state.rows.delete(Table::Row, spent_key(project, digest));
+        state.rows.delete(Table::Row, key);
+        totals.once_values -= 1;
+        forgotten += 1;
+    }
+    Ok(forgotten)
+}
+
+/// `keep` at cluster version 5.
+pub(super) fn outlive(state: &mut State, id: TaskId, row: &TaskRow, due: Millis) {
+    let Some(key) = key_of(row).filter(|_| due > state.target) else { return };
     let (project, digest) = (row.project, digest(&key));
     state.rows.put(Table::Row, spent_key(project, &digest), id.0.to_be_bytes().to_vec());
     state.insert_timer(&Timer::Once { due, project, digest }, Vec::new());

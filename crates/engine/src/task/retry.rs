@@ -21,6 +21,7 @@ use crate::step::journal::begin_run;
 use crate::step::reopen;
 use crate::tables::journal;
 use crate::tables::task::TaskRow;
+use crate::task::history;
 use crate::task::life::{Fresh, like, restart};
 use crate::task::submit::{check_room, tell};
 use crate::task::{backoff, unique};
@@ -171,6 +172,8 @@ fn change(
     members::retried(state, &row, again)?;
     if let TaskState::Ended(_) = row.state {
         link_again(state, task, row, again)?;
+    } else if !existed {
+        history::link(state, task, again)?;
     }
     Ok((again, existed))
 }
@@ -185,7 +188,7 @@ pub(crate) fn link_again(
     failures::retried(state, (task, &row), again)?;
     row.again = Some(again);
     state.save_task(task, row);
-    Ok(())
+    history::link(state, task, again)
 }
 
 /// What is left of the task's delay.

@@ -13,7 +13,7 @@ use crate::stats::tasks as stats;
 use crate::step::journal;
 use crate::tables::task::{self, TaskRow};
 use crate::task::life::{self, Fresh};
-use crate::task::{cancel, unique};
+use crate::task::{cancel, history, unique};
 
 /// The parent that an unfinished task waits for. A successor has a unique value instead.
 pub(crate) fn awaited(row: &TaskRow) -> Option<TaskId> {
@@ -80,6 +80,7 @@ pub(super) fn record(
     parent.again = Some(retry);
     let project = parent.project;
     state.save_task(id, parent);
+    history::link(state, id, retry)?;
     stats::retried(state, project)
 }
 

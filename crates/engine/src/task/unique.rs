@@ -109,6 +109,8 @@ fn replace(
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
     journal::leave(state, id, &row)?;
+    // Earlier tries still point to it.
+    new.flow.job = row.flow.job;
     code.row.apply_move(&mut row);
     // Otherwise frequent updates would keep it at the end of its queue.
     let keeps_place = row.state == TaskState::Waiting

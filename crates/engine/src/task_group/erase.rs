@@ -17,7 +17,7 @@ use crate::task_group::lookup::{member, with_id};
 const RETRIES_MAX: usize = 100;
 
 /// The task's group with its sources and its retries, as far as they exist.
-fn groups_of(state: &State, task: &TaskRow) -> Result<Vec<GroupRow>, Fault> {
+pub(super) fn groups_of(state: &State, task: &TaskRow) -> Result<Vec<GroupRow>, Fault> {
     let own = task.flow.group.as_ref().map(|link| with_id(&state.rows, link.id)).transpose()?;
     let Some(own) = own.flatten() else { return Ok(Vec::new()) };
     let mut all = Vec::new();
@@ -57,7 +57,7 @@ pub(crate) fn change(state: &mut State, id: TaskId, task: &TaskRow) -> Result<()
     for row in groups_of(state, task)?.into_iter().filter(|row| index < row.counts.total()) {
         let (mut group, mut own) =
             (OpenGroup::of(row.clone()), member(&state.rows, row.id, index)?);
-        if own.task != id {
+        if own.task != id && own.succeeded_as != Some(id) {
             continue;
         }
         if let Some(bytes) = own.result_bytes.take() {

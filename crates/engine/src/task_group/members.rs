@@ -48,6 +48,7 @@ pub(super) fn add(
         is_result_dropped: false,
         identity,
         manual_retry: None,
+        succeeded_as: None,
     };
     append(state, group, &row);
     Ok(task)
@@ -88,7 +89,7 @@ pub(crate) fn ended(
     };
     let mut row = member(&state.rows, group.row.id, index)?;
     if row.task != id {
-        return Ok(());
+        return super::late_tries::ended(state, (id, task), index, result);
     }
     assert_eq!(row.state, MemberState::Pending, "a task ends once");
     if let Some(again) = task.again.filter(|_| !mutants::on(Mutant::CallbackBeforeRetry)) {
@@ -170,12 +171,20 @@ pub(super) fn replace_try(
     (index, row): (u32, &mut MemberRow),
     task: TaskId,
 ) {
+    drop_result(state, group, (index, row));
+    (row.task, row.message, row.manual_retry, row.succeeded_as) = (task, "".into(), None, None);
+}
+
+pub(super) fn drop_result(
+    state: &mut State,
+    group: &mut GroupRow,
+    (index, row): (u32, &mut MemberRow),
+) {
     if let Some(bytes) = row.result_bytes.take() {
         group.bytes -= u64::from(bytes);
         state.rows.delete(Table::Body, keys::result_key(group.id, index));
     }
     group.results_dropped -= u32::from(std::mem::take(&mut row.is_result_dropped));
-    (row.task, row.message, row.manual_retry) = (task, "".into(), None);
 }
 
 /// Saves the member and the group.

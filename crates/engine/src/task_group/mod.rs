@@ -9,6 +9,7 @@ pub(crate) mod callback;
 mod cancel;
 pub(crate) mod erase;
 pub(crate) mod identity;
+mod late_tries;
 pub(crate) mod lookup;
 pub(crate) mod members;
 mod open;
@@ -59,7 +60,7 @@ pub(crate) fn come_due(state: &mut State, id: TaskGroupId, budget: usize) -> Res
     let (project, members_max) = (group.row.project, budget.min(MEMBERS_PER_STEP));
     let is_over = group.row.is_deleted || group.row.idle_since.is_some();
     let expires = is_over && !group.row.is_deleted;
-    let members = if expires && awaited::journal_of(state, &group.row)?.is_some() {
+    let members = if expires && retention::is_needed(state, &group.row)? {
         awaited::keep(state, group)?;
         0
     } else if is_over || state.has_ended(project)? {

@@ -3,9 +3,9 @@
 //! Invariants: in a live project only idle groups are deleted; a deleted group has no name and
 //! counts for nothing, and its timer deletes its members in bounded steps.
 
-use bessemer_model::Rejection;
 use bessemer_model::limits::{TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX};
-use bessemer_model::work::task_group::{GroupRef, TaskGroupId};
+use bessemer_model::work::task_group::{GroupRef, MemberState, TaskGroupId};
+use bessemer_model::{ClusterVersion, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
 use super::members::{self, MEMBER_ROWS_MAX};
@@ -13,11 +13,15 @@ use super::open::OpenGroup;
 use super::{awaited, find, next_step};
 use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
-use crate::tables::task_group as keys;
-use crate::task_group::lookup::{list_in, numbers, stored, usage_in};
+use crate::tables::task::HandedTo;
+use crate::tables::task_group::{self as keys, GroupRow};
+use crate::task::history;
+use crate::task_group::lookup::{list_in, member, numbers, stored, usage_in};
 
 /// Rows that `discard` writes besides those of members.
 const GROUP_ROWS_MAX: usize = 8;
+/// The failed members whose tasks can keep their group.
+const FAILED_MEMBERS_READ: usize = 20;
 
 pub(super) fn delete(
     state: &mut State,
@@ -34,6 +38,33 @@ pub(super) fn delete(
     let id = row.id;
     discard(state, OpenGroup::of(row), 0)?;
     Ok(id)
+}
+
+/// Whether an idle group must outlast its age, because a job that reads it can still run or be
+/// retried. Without the group, a retry of its creator would run the successful members again.
+pub(super) fn is_needed(state: &State, row: &GroupRow) -> Result<bool, Fault> {
+    let is_awaited = awaited::journal_of(state, row)?.is_some();
+    if is_awaited || !state.is_at_least(ClusterVersion::V6) {
+        return Ok(is_awaited);
+    }
+    let mut tasks = Vec::from_iter(row.started_by);
+    if let Some(HandedTo::Task(callback)) = row.callback
+        && row.retry.by.is_none()
+    {
+        tasks.push(callback);
+    }
+    let count = if row.retry.by.is_none() { FAILED_MEMBERS_READ } else { 0 };
+    for index in numbers(&state.rows, &keys::members_in(row.id, MemberState::Failed), None, count)?
+    {
+        let member = member(&state.rows, row.id, index as u32)?;
+        tasks.push(member.manual_retry.unwrap_or(member.task));
+    }
+    for task in tasks {
+        if history::is_unresolved(state, task)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Starts or continues the deletion, with up to `members_max` members. Returns how many.

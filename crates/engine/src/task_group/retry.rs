@@ -254,9 +254,18 @@ fn rerun(
 ) -> Result<usize, Fault> {
     let mut group = OpenGroup::of(stored(&state.rows, id)?);
     let mut member = lookup::member(&state.rows, id, index)?;
+    if let Some(task) = member.succeeded_as.take() {
+        (member.task, member.message, member.manual_retry) = (task, "".into(), None);
+        return members::set_state(state, group, (index, member), MemberState::Complete)
+            .map(|()| 0);
+    }
     let Some((mut latest, mut row)) = lookup::latest_try(&state.rows, &member)? else {
         return skip(state, group, index, "its task has left the history").map(|()| 0);
     };
+    if has_failed(&row) && super::late_tries::is_lost(state, &member, &row)? {
+        let why = "its retry has left the history, and may have succeeded";
+        return skip(state, group, index, why).map(|()| 0);
+    }
     let bytes = (row.payload_bytes + row.result_bytes.unwrap_or(0)) as usize;
     let link = Some(Box::new(GroupLink { id, name: group.row.name.clone(), member: Some(index) }));
     let (mut to, mut result) = (MemberState::Pending, None);

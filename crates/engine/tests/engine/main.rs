@@ -19,6 +19,7 @@ mod grace_words;
 mod group_words;
 mod interplay;
 mod invariants;
+mod job_history;
 mod leftovers;
 mod lifecycle;
 mod limit_words;

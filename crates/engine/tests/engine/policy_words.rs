@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! limit api max=2 per-key=1 rate=5/s [pause|resume]      drop-limit api
-//! policy c1 limit=api unfinished=2 successes=1m failures=30d      `none` removes
+//! policy c1 limit=api unfinished=2 successes=1m failures=30d [erasing]      `none` removes
 //! set-key api|c1 acme [per-key=2] [key-rate=1/s] [pause|resume]   back-off t1 30s [key]
-//! erase t1      retained      obstacle c1 [key]      running
+//! erase t1      trim 1000      retained      obstacle c1 [key]      running
 //! ```
 
 use bessemer_engine::read_history::{self, Retained};
@@ -31,6 +31,7 @@ fn policy(words: &[&str]) -> PolicyPatch {
         unfinished_max: given("unfinished=").map(|count| count.map(number)),
         keep_successes: given("successes=").map(|age| age.map(millis)),
         keep_failures: given("failures=").map(|age| age.map(millis)),
+        shortens_ended: words.contains(&"erasing"),
     }
 }
 
@@ -39,6 +40,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     let task = |name| TaskId(world.number_of(name));
     Some(WorkCommand::Limit(Box::new(match *words {
         ["erase", name] => return Some(WorkCommand::DeleteTask { task: task(name) }),
+        ["trim", bytes] => return Some(WorkCommand::TrimHistory { bytes_max: number(bytes) }),
         ["policy", name, ref rest @ ..] => {
             let (code, patch, policy) = (code(name), patch(rest), policy(rest));
             return Some(WorkCommand::SetCodeLimits { code, patch, policy });

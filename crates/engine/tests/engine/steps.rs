@@ -126,7 +126,7 @@ fn a_loop_stops_at_a_limit_and_its_journal_is_read_and_deleted_in_parts() {
             next = found.next;
         }
         assert_eq!(names, Vec::from_iter((0..count).map(|index| format!("s{index}"))));
-        say_all(&mut world, "report t1.1@a/1 error | at 8d tick");
+        say_all(&mut world, "report t1.1@a/1 error | at 91d tick");
         let mut parts = 0;
         while world.rows().contains('*') {
             world.assert_invariants("during the deletion");

@@ -33,6 +33,7 @@ pub(super) fn policy(given: Option<&CodeLimits>) -> Result<PolicyPatch, Rejectio
     let Some(given) = given else { return Ok(PolicyPatch::default()) };
     let age = |ms: u64| (ms > 0).then_some(Millis(ms));
     let patch = PolicyPatch {
+        shortens_ended: false,
         limit: given.limit.as_deref().map(|name| (name != "none").then(|| name.into())),
         unfinished_max: given.unfinished_max.map(|count| (count > 0).then_some(count.into())),
         keep_successes: given.keep_successes_ms.map(age),

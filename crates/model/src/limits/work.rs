@@ -153,8 +153,14 @@ pub const RUNNER_LOG_BYTES_PER_SECOND: usize = 4 << 20;
 pub const USAGE_DAYS_KEPT: u64 = 400;
 /// Maximum code packages with a usage row of their own, per project and day. Others share one row.
 pub const USAGE_CODES_PER_DAY_MAX: u64 = 2_000;
-/// Default retention of finished tasks.
+/// Default retention of finished jobs, other than unresolved failures.
 pub const HISTORY_AGE: Millis = Millis::from_secs(604_800);
+/// Default retention of a job that has failed and was not retried.
+pub const HISTORY_FAILURE_AGE: Millis = Millis::from_secs(7_776_000);
+/// Tries that the history keeps of one job. Beyond that, the oldest retries are deleted.
+pub const JOB_TRIES_KEPT: usize = 101;
+/// `once` values that may outlive their jobs in a project, unless `history_tasks_max` is higher.
+pub const ONCE_VALUES_MIN: u64 = 1_000_000;
 /// Shortest retention that a function can choose.
 pub const HISTORY_AGE_MIN: Millis = Millis::from_secs(60);
 /// Longest retention that a function can choose.

@@ -43,6 +43,9 @@ pub enum WorkCommand {
     /// reference, and their group's copy of the result. Their `once` value still finds them. Needs
     /// cluster version 5. → `Done`. `TaskMissing`, `RunBusy`, `TaskGroupBusy`.
     DeleteTask { task: TaskId },
+    /// Deletes some of the project's oldest successful jobs, if they take more than about
+    /// `bytes_max` of disk space. Needs cluster version 6. → `Done`.
+    TrimHistory { bytes_max: u64 },
     /// Gives the newest revision to the waiting and delayed tasks, and to later attempts and retries
     /// of the running ones. → `TasksMoved`. `CodeMissing`.
     MoveWaitingTasks { code: CodeRef },
@@ -179,6 +182,13 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::TrimHistory { .. } => ClusterVersion::V6,
+            WorkCommand::SetCodeLimits { policy, .. } if policy.shortens_ended => {
+                ClusterVersion::V6
+            }
+            WorkCommand::PutCode { upload, .. } if upload.policy.shortens_ended => {
+                ClusterVersion::V6
+            }
             WorkCommand::TaskGroup(command) if command.has_callback_options() => ClusterVersion::V6,
             _ if self.has_task(|task| !task.options.inherited_key.is_empty()) => ClusterVersion::V6,
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
@@ -434,6 +444,7 @@ impl WorkCommand {
             | WorkCommand::ReportOutbox(_)
             | WorkCommand::Limit(_)
             | WorkCommand::DeleteTask { .. }
+            | WorkCommand::TrimHistory { .. }
             | WorkCommand::EnableRefill { .. }
             | WorkCommand::PauseSchedule { .. }
             | WorkCommand::ReportAttempts { .. } => false,

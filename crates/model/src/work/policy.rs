@@ -15,7 +15,7 @@ pub struct Policy {
     pub unfinished_max: Option<u64>,
     /// How long completed and cancelled tasks are kept; `None` for `HISTORY_AGE`.
     pub keep_successes: Option<Millis>,
-    /// The same for tasks that failed or timed out.
+    /// The same for jobs that failed or timed out; `None` for `HISTORY_FAILURE_AGE`.
     pub keep_failures: Option<Millis>,
 }
 
@@ -26,6 +26,9 @@ pub struct PolicyPatch {
     pub unfinished_max: Option<Option<u64>>,
     pub keep_successes: Option<Option<Millis>>,
     pub keep_failures: Option<Option<Millis>>,
+    /// A shorter retention also applies to the jobs that have ended already. The service sets it for
+    /// a caller who may delete them. Needs cluster version 6; below that, it always applies.
+    pub shortens_ended: bool,
 }
 
 impl PolicyPatch {

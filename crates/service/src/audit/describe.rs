@@ -238,6 +238,7 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::EndGrace { .. }
         | WorkCommand::ReportOutbox(_)
         | WorkCommand::DeleteTask { .. }
+        | WorkCommand::TrimHistory { .. }
         | WorkCommand::DrainRunner { .. }
         | WorkCommand::AssignTasks { .. }
         | WorkCommand::EnableRefill { .. }

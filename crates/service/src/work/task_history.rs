@@ -2,7 +2,10 @@
 
 use bessemer_engine::read_history::{self, FunctionHistory};
 use bessemer_engine::read_work;
-use bessemer_model::{AuditClass, ProjectId, TaskId, WorkCommand};
+use bessemer_model::work::CodeRef;
+use bessemer_model::{
+    AuditClass, ClusterVersion, Command, ProjectId, ScopedAction, TaskId, WorkCommand,
+};
 
 use super::BulkOutcome;
 use crate::audit::Change;
@@ -24,6 +27,39 @@ impl Service {
         let mut all = read_history::by_function(view.as_ref(), project, self.now(project))?;
         all.retain(|function| caller.sees(function.name.as_str()));
         Ok(all)
+    }
+
+    /// Lets a command's retention apply to the jobs that have ended already, if the caller may delete
+    /// those. Otherwise a shorter retention would be a way around the permission `erase`.
+    pub(crate) fn allow_shortening(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        command: &mut Command,
+    ) -> Result<(), ServiceError> {
+        let (code, policy) = match command {
+            Command::Work(WorkCommand::PutCode { name, upload, .. }) => {
+                (CodeRef::Name(name.clone()), &mut upload.policy)
+            }
+            Command::Work(WorkCommand::SetCodeLimits { code, policy, .. }) => {
+                (code.clone(), policy)
+            }
+            _ => return Ok(()),
+        };
+        let version = self.groups.of_project(project).consensus.cluster().version;
+        if policy.keep_successes.or(policy.keep_failures).is_none() || version < ClusterVersion::V6
+        {
+            return Ok(());
+        }
+        let name = match code {
+            CodeRef::Name(name) => Some(name),
+            code => {
+                self.look(project, |rows| read_work::code(rows, project, &code))?.map(|it| it.name)
+            }
+        };
+        policy.shortens_ended = name
+            .is_some_and(|name| caller.may_do(ScopedAction::Erase, project, name.as_str()).is_ok());
+        Ok(())
     }
 
     /// The audit log gets the task's id and function, and nothing of what is deleted.

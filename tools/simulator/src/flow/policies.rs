@@ -3,6 +3,8 @@
 //!
 //! They have their own project, because the other checkers need every task to stay in the history.
 
+mod jobs;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -50,6 +52,7 @@ impl Client {
     /// Submits and deletes tasks until virtual time `until`, and returns when they have ended.
     pub(super) async fn use_policies(mut self, until: Duration) {
         self.declare_policies().await;
+        self.declare_jobs().await;
         let mut submitted: Vec<(TaskId, NewTask)> = Vec::new();
         while self.workload.sim.now() < until {
             let tasks = Vec::from_iter((0..3).map(|_| {
@@ -66,6 +69,7 @@ impl Client {
                 self.work_there(WorkCommand::DeleteTask { task }).await;
                 self.work_there(WorkCommand::SubmitTasks { tasks: vec![again] }).await;
             }
+            self.run_jobs().await;
             self.sleep(1_200).await;
         }
         let own = project(self.workload.groups());
@@ -139,7 +143,9 @@ struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     fn submit(&mut self, tasks: &'a [NewTask], ids: &[TaskId], findings: &mut Findings) {
-        for (task, id) in tasks.iter().zip(ids) {
+        for (task, id) in
+            tasks.iter().zip(ids).filter(|(task, _)| task.code.as_str() != jobs::FUNCTION)
+        {
             let first = *self.once.entry(&task.options.once).or_insert(*id);
             findings.require(first == *id, || format!("{id} duplicates {first} in spite of once"));
             findings.count("once values of deleted tasks", self.deleted.contains(&first));
@@ -220,6 +226,12 @@ pub(super) fn check(
         }
     }
     let (Some(own), rows) = (own, MemoryKv::load(rows.dump())) else { return Ok(()) };
+    jobs::check(&rows, (group, own), findings)?;
+    let kept = |rows: &MemoryKv, own| {
+        let mut all = kept(rows, own)?;
+        all.retain(|task| task.code_name.as_str() != jobs::FUNCTION);
+        Ok::<_, Fault>(all)
+    };
     pass_time(&rows, group, KEEP_SUCCESSES);
     // A task that was lost too often has failed without a report.
     let reported = kept(&rows, own)?

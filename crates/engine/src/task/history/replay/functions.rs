@@ -1,34 +1,35 @@
-//! One function's part of the task history: which of its tasks expires or is evicted next.
+//! One function's part of the task history at cluster version 5, whose writes are frozen.
 //!
-//! Not here: deleting a task, and the project's totals (`history.rs`).
+//! Not here: deleting a task, and the project's totals (`replay.rs`).
 //! Invariant: failures are evicted only after successes while they are at most a quarter of the
 //! function's history.
 
 use bessemer_model::{CodeId, Millis, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
-use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::code_policy::Ages;
-use crate::tables::function_history::{self as keys, FunctionRow, Kind, Measure, TaskList};
+use crate::tables::function_history::{self as keys, Class, FunctionRow, Kind, Measure};
 use crate::tables::history::Cursor;
 use crate::tables::task::TaskRow;
 use crate::tables::timer::Timer;
-use crate::tables::{end_of, number_at, read};
+use crate::tables::{end_of, read};
+use crate::task::history::function::cursor;
 
 /// A retry's entry, the function's row and timer, and the old and new key of both of its sizes.
 pub(super) const SAVE_ROWS_MAX: usize = 7;
 /// Failures are spared up to one part in this many.
 const PROTECTED_PARTS: u64 = 4;
+const KINDS: [Kind; 2] = [Kind::Successes, Kind::Failures];
 const MEASURES: [Measure; 2] = [Measure::Tasks, Measure::Bytes];
 
 /// Lists a task that has just ended.
 pub(super) fn add(state: &mut State, id: TaskId, task: &TaskRow, ages: Ages) -> Result<(), Fault> {
-    let (project, code, kind) = (task.project, task.code, Kind::of(task));
+    let (project, code, kind) = (task.project, task.code, Kind::at_version_5(task));
     let mut function = OpenFunction::find(state, project, code)?.unwrap_or_else(|| {
-        let lists = ages.map(|age| TaskList { age, ..TaskList::EMPTY });
-        let row = FunctionRow { name: task.code_name.clone(), lists, due: None };
+        let mut row = FunctionRow::new(task.code_name.clone());
+        row.lists.iter_mut().zip(ages).for_each(|(list, age)| list.age = age);
         OpenFunction { project, code, row, sizes_before: None }
     });
     let (at, list) = (cursor(id, task), &mut function.row.lists[kind as usize]);
@@ -56,22 +57,6 @@ pub(crate) fn set_ages(
     }
     function.wake_for_expiry(state);
     Ok(())
-}
-
-/// Up to `count` functions, the largest first. Those within a quarter of each other may swap.
-pub(super) fn largest(
-    state: &mut State,
-    project: u64,
-    measure: Measure,
-    count: usize,
-) -> Result<Vec<CodeId>, Fault> {
-    let prefix = keys::sizes(project, measure);
-    let found = state.rows.list(Table::Index, &prefix, &end_of(&prefix), count)?;
-    found.iter().map(|(key, _)| number_at(key, prefix.len() + 1).map(CodeId)).collect()
-}
-
-fn cursor(id: TaskId, task: &TaskRow) -> Cursor {
-    Cursor { ended_at: task.ended_at.unwrap_or_default(), task: id }
 }
 
 /// A function's row between a read and a write.
@@ -103,7 +88,8 @@ impl OpenFunction {
         id: TaskId,
         task: &TaskRow,
     ) -> Result<Option<OpenFunction>, Fault> {
-        let entry = keys::entry(task.project, task.code, Kind::of(task), cursor(id, task));
+        let entry =
+            keys::entry(task.project, task.code, Kind::at_version_5(task), cursor(id, task));
         let is_listed = state.rows.show(Table::Index, &entry, &mut |_| ())?;
         is_listed.then(|| OpenFunction::stored(state, task.project, task.code)).transpose()
     }
@@ -113,17 +99,15 @@ impl OpenFunction {
     }
 
     pub fn age_of(&self, task: &TaskRow) -> Millis {
-        self.retention(Kind::of(task))
+        self.retention(Kind::at_version_5(task))
     }
 
     fn retention(&self, kind: Kind) -> Millis {
-        let kind =
-            if mutants::on(Mutant::FailuresKeptAsSuccesses) { Kind::Successes } else { kind };
-        self.row.list(kind).retention()
+        self.row.retention(kind)
     }
 
     pub fn remove(&mut self, state: &mut State, id: TaskId, task: &TaskRow) {
-        let kind = Kind::of(task);
+        let kind = Kind::at_version_5(task);
         state
             .rows
             .delete(Table::Index, keys::entry(self.project, self.code, kind, cursor(id, task)));
@@ -156,7 +140,7 @@ impl OpenFunction {
 
     /// No task expires before this.
     pub fn next_expiry(&self) -> Option<Millis> {
-        Kind::ALL.into_iter().filter_map(|kind| self.expiry(kind)).min()
+        KINDS.into_iter().filter_map(|kind| self.expiry(kind)).min()
     }
 
     fn expiry(&self, kind: Kind) -> Option<Millis> {
@@ -168,7 +152,7 @@ impl OpenFunction {
     pub fn next_expired(&mut self, state: &mut State) -> Result<Option<TaskId>, Fault> {
         let target = state.target;
         let is_due = |function: &Self, kind| function.expiry(kind).is_some_and(|due| due <= target);
-        for kind in Kind::ALL {
+        for kind in KINDS {
             // The scan moves the cursor to the first task, which may be later.
             if is_due(self, kind)
                 && let Some(oldest) = self.oldest(state, kind, None)?
@@ -223,7 +207,9 @@ impl OpenFunction {
         let timer = |due| Timer::FunctionHistory { due, project, code };
         state.move_timer(&mut self.row.due, due.filter(|_| is_kept), timer);
         for (index, measure) in MEASURES.into_iter().enumerate() {
-            let key = |size| keys::size_key(project, code, measure, size);
+            let key = |size| {
+                keys::size_key(project, code, (Class::Successes, measure), keys::size_class(size))
+            };
             let before = self.sizes_before.map(|sizes| key(sizes[index]));
             let after = is_kept.then(|| key(self.size(measure)));
             if before != after {
