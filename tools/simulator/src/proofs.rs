@@ -134,6 +134,7 @@ pub const OF_FLOW: [&str; 53] = [
     "shared limits reached",
     "once values of deleted tasks",
     "failures kept longer than successes",
+    "failed tries deleted with their success",
     "key limits reached",
     "key rates reached",
     "members added after sealing",
