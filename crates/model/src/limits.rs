@@ -403,7 +403,7 @@ pub const RUNNER_POOLS_MAX: usize = 16;
 pub const RUNNER_STACKS_MAX: usize = 256;
 /// Maximum length of a stack name.
 pub const STACK_NAME_BYTES_MAX: usize = 255;
-/// Default runner lease. A runner that has not reached a quorum for this long stops its tasks.
+/// Default runner lease. Without a quorum, a runner stops its tasks after this plus their graces.
 pub const RUNNER_LEASE: Millis = Millis::from_secs(10);
 /// Minimum runner lease.
 ///

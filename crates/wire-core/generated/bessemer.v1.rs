@@ -1293,6 +1293,9 @@ pub enum AttentionKind {
     /// In the last hour, a history quota deleted tasks of the function `subject` before the retention
     /// that it has chosen. `age_ms` is how old they were.
     RetentionCut = 20,
+    /// The worker or runner `subject` has lost its lease, and holds `count` tasks for their graces.
+    /// `task` has the longest grace, and `age_ms` is the time since the last contact.
+    WorkerLost = 21,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1322,6 +1325,7 @@ impl AttentionKind {
             Self::OutboxRefused => "ATTENTION_KIND_OUTBOX_REFUSED",
             Self::OutboxWaiting => "ATTENTION_KIND_OUTBOX_WAITING",
             Self::RetentionCut => "ATTENTION_KIND_RETENTION_CUT",
+            Self::WorkerLost => "ATTENTION_KIND_WORKER_LOST",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1348,6 +1352,7 @@ impl AttentionKind {
             "ATTENTION_KIND_OUTBOX_REFUSED" => Some(Self::OutboxRefused),
             "ATTENTION_KIND_OUTBOX_WAITING" => Some(Self::OutboxWaiting),
             "ATTENTION_KIND_RETENTION_CUT" => Some(Self::RetentionCut),
+            "ATTENTION_KIND_WORKER_LOST" => Some(Self::WorkerLost),
             _ => None,
         }
     }
@@ -2216,7 +2221,8 @@ pub struct CodeSettings {
     pub architecture: ::prost::alloc::string::String,
     /// How long its tasks keep running after their worker or runner has lost its lease, up to 24
     /// hours. The cluster waits as long before it treats them as lost. Default: the worker's
-    /// `--disconnect-grace-secs`, or 0.
+    /// `--disconnect-grace-secs`, or the time that a task has run, from 1 to 10 minutes. With
+    /// `at_most_once`, the default is 10 minutes.
     #[prost(uint64, optional, tag = "130")]
     pub disconnect_grace_ms: ::core::option::Option<u64>,
 }

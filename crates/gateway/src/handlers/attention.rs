@@ -72,6 +72,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::ScheduleSkipped => v1::AttentionKind::ScheduleSkipped,
         AttentionKind::OutboxRefused => v1::AttentionKind::OutboxRefused,
         AttentionKind::OutboxWaiting => v1::AttentionKind::OutboxWaiting,
+        AttentionKind::WorkerLost => v1::AttentionKind::WorkerLost,
         AttentionKind::RetentionCut => v1::AttentionKind::RetentionCut,
     };
     let AttentionItem { subject, count, age, detail, error, task, version, .. } = item;

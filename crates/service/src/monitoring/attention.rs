@@ -11,6 +11,7 @@ use std::time::Duration;
 use bessemer_engine::Fault;
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_dependents::{self, Dependent, Dependents};
+use bessemer_engine::read_graces;
 use bessemer_engine::read_history;
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
 use bessemer_engine::read_outbox;
@@ -31,6 +32,7 @@ use crate::dead_letters::describe_sources;
 use crate::failure::ServiceError;
 use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
+use crate::work::graces::{advice, kind_and_name};
 use crate::work::runners::missing_architecture;
 use crate::work::sees_group;
 use crate::work::worker_versions::{Origin, origin};
@@ -77,6 +79,7 @@ pub enum AttentionKind {
     CodeMissing,
     NodesDiffer,
     NoWorker,
+    WorkerLost,
     TasksFailed,
     ScheduleSkipped,
     OutboxRefused,
@@ -157,6 +160,7 @@ impl Examination {
         search.missing_codes(&dependents);
         search.paused_workers(&dependents)?;
         search.node_policies();
+        search.lost_workers(&project)?;
         search.outboxes()?;
         search.retentions()?;
         let mut found = search.finish(per_kind_max);
@@ -285,6 +289,22 @@ impl Search<'_> {
                     detail,
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn lost_workers(&mut self, project: &ProjectInfo) -> Result<(), Fault> {
+        let Some(number) = read_workers::project_number(self.view, &project.id)? else {
+            return Ok(());
+        };
+        for mut lost in read_graces::lost_runners(self.view, number)? {
+            lost.tasks.retain(|task| self.of.caller.sees(task.code_name.as_str()));
+            let Some(last) = lost.tasks.iter().max_by_key(|task| task.grace) else { continue };
+            let ((kind, name), count) = (kind_and_name(&lost.id), lost.tasks.len() as u64);
+            let (tasks, advice) = (counted(count, "task"), advice(&lost.id, last.grace));
+            let detail = format!("This {kind} has lost its lease, and holds {tasks}. {advice}.");
+            let age = lost.joined_at.map(|at| self.age_of(at));
+            self.add((AttentionKind::WorkerLost, name), count, age, detail).task = Some(last.id);
         }
         Ok(())
     }

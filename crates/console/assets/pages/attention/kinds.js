@@ -17,6 +17,7 @@ const KINDS = {
   task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],
   code_missing: ["bad", "Code package missing", () => ["code", []]],
   no_worker: ["bad", "No worker", () => ["workers", []]],
+  worker_lost: ["warn", "Lost worker holds tasks", () => ["workers", []]],
   outbox_refused: ["bad", "Outbox jobs refused"],
   outbox_waiting: ["warn", "Outbox jobs waiting"],
   nodes_differ: ["bad", "Nodes differ in a setting"],
