@@ -148,6 +148,7 @@ declare module "node:zlib" {
   function inflateSync(data: Uint8Array): Uint8Array;
 }
 
+declare function setImmediate(callback: () => void): unknown;
 declare function setTimeout(callback: () => void, ms: number): number & { unref(): void };
 declare const require: {
   (name: string): ReturnType<typeof JSON.parse>;

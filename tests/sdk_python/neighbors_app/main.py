@@ -1,7 +1,6 @@
 """Serves the jobs as a command."""
 
-import jobs
-
 import bessemer
+import jobs
 
 bessemer.serve([jobs])

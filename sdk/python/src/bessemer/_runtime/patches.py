@@ -68,7 +68,7 @@ def attribute_output(undo: contextlib.ExitStack, is_attached: bool) -> None:
     """Changes the streams in place, because log handlers already refer to them.
 
     A worker reads the output of the processes that it started, and so of a task that is alone,
-    unless that has an `OWN_LOG`. The output of an attached process goes to the developer's terminal.
+    unless that has an `OWN_LOG`. An attached process also prints to the developer's terminal.
     """
 
     def write(plain: Callable[[bytes], int], data: bytes) -> int:
