@@ -180,12 +180,13 @@ class ChildrenTest(WorkerTest):
         return handle.result(60)
 
     def check_waits(self) -> None:
+        before = len(self.tasks("code=echo"))
         with self.assertRaisesRegex(bessemer.TaskFailed, "each'? had 2 calls, and now has 3"):
             self.replay("abc")
         with self.assertRaisesRegex(bessemer.TaskFailed, "StepError.*each.*call 2 of 2, echo"):
             self.replay("bd")
         self.assertEqual(self.replay("cb"), {"b": "b", "c": "c"})
-        self.assertEqual(len(self.tasks("code=echo")), 6)
+        self.assertEqual(len(self.tasks("code=echo")), before + 6)
 
     def check_sdk(self, *client: str) -> None:
         """The client starts before any worker has registered its functions."""
@@ -235,7 +236,7 @@ class OtherPaths(ChildrenTest):
         submit = "import shop; shop.root.apply_async(bessemer={'key': 'acme'})"
         self.execute(sys.executable, "-c", submit)
         for task in self.completed(3, "key=acme&code=leaf"):
-            self.assertEqual(self.result(task["id"]), "acme")
+            self.assertEqual(self.result(task["id"])["result"], "acme")
 
     def test_a_wait_that_an_older_sdk_has_begun_keeps_its_children(self) -> None:
         """The SDK of 0.5.0 named the members by position. This attempt ended after the first."""

@@ -18,8 +18,8 @@ export interface TaskSettings {
   /** The retry delay doubles up to this. In milliseconds. Default: 10 minutes, unless
    * retryDelayMs is set. */
   retryDelayMaxMs?: number;
-  /** Maximum run time of a task. In milliseconds. Default: 1 hour, or the project's quota if
-   * that is lower. */
+  /** Maximum run time of a task. In milliseconds. Default: the project's maximum, which is
+   * initially 24 hours. */
   timeoutMs?: number;
   /** Priority of tasks that specify none. Default: low. */
   priority?: "low" | "medium" | "high";
@@ -67,8 +67,8 @@ export interface TaskSettings {
   /** A task that is lost after its start fails, and does not run again. Default: it runs again. */
   atMostOnce?: boolean;
   /** How long a task keeps running while its worker cannot reach the cluster. In milliseconds.
-   * It extends the lease, so a dead worker's task also reruns that much later. Default: the
-   * worker's, or 0. */
+   * A dead worker's task reruns that much later. Default: the time that the task has run, from
+   * 1 to 10 minutes. */
   disconnectGraceMs?: number;
   /** With latest, a task runs the revision that is the newest when it starts. Default: pinned,
    * the newest when it is submitted. */

@@ -87,7 +87,7 @@ pub const TASK_MESSAGE_BYTES_MAX: usize = 1 << 10;
 ///
 /// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_MIN: Millis = Millis::from_secs(1);
-/// Default task timeout.
+/// Default task timeout of a code package that was uploaded through `/2`.
 ///
 /// Source: ironworker-v2.md 4.2.
 pub const TASK_TIMEOUT_DEFAULT: Millis = Millis::from_secs(3_600);

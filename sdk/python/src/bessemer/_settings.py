@@ -31,8 +31,8 @@ class Settings(TypedDict, total=False):
     """The retry delay doubles up to this. Seconds, a timedelta, or text such as "30s". Default:
     10 minutes, unless retry_delay is set."""
     timeout: Duration
-    """Maximum run time of a task. Seconds, a timedelta, or text such as "30s". Default: 1 hour,
-    or the project's quota if that is lower."""
+    """Maximum run time of a task. Seconds, a timedelta, or text such as "30s". Default: the
+    project's maximum, which is initially 24 hours."""
     priority: Literal["low", "medium", "high"]
     """Priority of tasks that specify none. Default: low."""
     pool: str
@@ -82,8 +82,8 @@ class Settings(TypedDict, total=False):
     """A task that is lost after its start fails, and does not run again. Default: it runs again."""
     disconnect_grace: Duration
     """How long a task keeps running while its worker cannot reach the cluster. Seconds, a
-    timedelta, or text such as "30s". It extends the lease, so a dead worker's task also
-    reruns that much later. Default: the worker's, or 0."""
+    timedelta, or text such as "30s". A dead worker's task reruns that much later. Default:
+    the time that the task has run, from 1 to 10 minutes."""
     revision: Literal["pinned", "latest"]
     """With latest, a task runs the revision that is the newest when it starts. Default: pinned,
     the newest when it is submitted."""

@@ -60,6 +60,9 @@ impl Client {
                 let mut task =
                     new_task(self.rng.pick::<&str>(&FUNCTIONS), &json!({"id": id, "key": key}));
                 task.options.once = id.into();
+                if *self.rng.pick(&[true, false, false, false]) {
+                    task.options.inherited_key = std::mem::take(&mut task.options.key);
+                }
                 task
             }));
             let outcome = self.work_there(WorkCommand::SubmitTasks { tasks: tasks.clone() }).await;
@@ -157,8 +160,9 @@ impl<'a> Replay<'a> {
         let Some(key) = self.keys.get(&id) else { return };
         self.running.insert(id, runner);
         let of_key = self.running.keys().filter(|other| self.keys[other] == *key).count();
+        // A task that has inherited its key has none here, and no limit per key.
         let holds = self.running.len() <= CONCURRENCY
-            && KEYS.iter().any(|(name, max)| name == key && of_key <= *max);
+            && (key.is_empty() || KEYS.iter().any(|(name, max)| name == key && of_key <= *max));
         findings.require(holds, || format!("{id} exceeds its shared limit: {:?}", self.running));
         findings.count("shared limits reached", self.running.len() == CONCURRENCY);
     }

@@ -71,10 +71,10 @@ export const SETTING_INPUTS = {
   reuse: { label: "Reuse a container for consecutive tasks", type: "checkbox" },
   on_abort: { label: "On abort", type: "text", placeholder: "No code package" },
   at_most_once: { label: "Fail a lost task instead of running it again", type: "checkbox" },
-  disconnect_grace_ms: { label: "Disconnect grace", type: "duration", placeholder: "The worker's" },
+  disconnect_grace_ms: { label: "Disconnect grace", type: "duration", placeholder: "1 to 10 minutes" },
   revision_policy: { label: "Revision of waiting tasks", type: "select", options: ["pinned", "latest"] },
   pool: { label: "Default pool", type: "text", placeholder: "default" },
-  timeout_ms: { label: "Default timeout", type: "duration", min: 1000, placeholder: "1h" },
+  timeout_ms: { label: "Default timeout", type: "duration", min: 1000, placeholder: "Project maximum" },
 };
 
 /** The limits of a code package, by API field. @type {Record<string, Input>} */
