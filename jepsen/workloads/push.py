@@ -90,7 +90,9 @@ class Push(Workload):
             destinations = ["--on-success", then, "--on-failure", "queue:failures"]
             self.command("code", "upload", name, *step, *destinations)
         url = "http://{}:{}".format(*server.server_address)
-        subscribers = [{"name": name, "url": f"{url}/{name}"} for name in RECEIVERS]
+        subscribers = [
+            {"name": name, "url": f"{url}/{name}", "delivered_on_202": False} for name in RECEIVERS
+        ]
         events = {
             "subscribers": [*subscribers, {"name": "copy", "url": "ironmq:///copies"}],
             "retries": RETRIES,

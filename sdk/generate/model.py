@@ -44,6 +44,7 @@ OPERATIONS = (
     "CancelSchedule",
     "PutQueue",
     "GetQueue",
+    "Redrive",
     "PostMessages",
     "ReserveMessages",
     "AckMessages",
@@ -151,7 +152,9 @@ def read_operation(path: str, method: str, source: Schema) -> Operation:
 
 
 def load() -> Api:
-    document = json.loads(DOCUMENT.read_text(encoding="utf-8"))
+    # The name of a nested message, such as `RedriveResponse.Entry`, must become an identifier.
+    text = re.sub(r'(["/][A-Z]\w+)\.([A-Z]\w+")', r"\1\2", DOCUMENT.read_text(encoding="utf-8"))
+    document = json.loads(text)
     sources = {
         source["operationId"]: (path, method, source)
         for path, methods in document["paths"].items()

@@ -26,8 +26,8 @@ from ._request import Request, segment
 '''
 SCALARS = {"string": "str", "integer": "int", "boolean": "bool"}
 POSTED_READS = {"ReadReferences"}
-# Writes that need no idempotency key, because a repeated request changes nothing.
-REPEATABLE = {"ReportOutbox", "SendOutboxRows"}
+# Writes that need no idempotency key, because repeating one is harmless.
+REPEATABLE = {"Redrive", "ReportOutbox", "SendOutboxRows"}
 
 
 def annotation(schema: Schema, prefix: str = "") -> str:

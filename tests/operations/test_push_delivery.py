@@ -37,6 +37,10 @@ class Pushing:
         push = {"subscribers": named, "retries_delay_ms": 100, **settings}
         self.ok(self.call("PUT", self.queue_path(queue), {"type": kind, "push": push}))
 
+    def acknowledges_later(self):
+        """A subscriber that responds with 202. Needs `receiver`."""
+        return {"url": self.receiver.script("/", 202), "delivered_on_202": False}
+
     def queue_path(self, queue):
         return f"{self.v1}/queues/{urllib.parse.quote(queue, safe='')}"
 
@@ -155,7 +159,7 @@ class Delivery(Pushing, ProjectTest):
         self.assertTrue(a and b and bad, (a, b, bad))
 
     def test_a_202_waits_for_the_delete(self):
-        self.subscribe(self.receiver.script("/", 202), retries_delay_ms=600_000)
+        self.subscribe(self.acknowledges_later(), retries_delay_ms=600_000)
         (message,) = self.post("slow work")
         (sent,) = self.receiver.wait("/")
         wait_until("the 202", 30, lambda: self.statuses(message)["s0"]["status_code"] == 202)
@@ -170,7 +174,7 @@ class Delivery(Pushing, ProjectTest):
         self.assertEqual(len(self.receiver.requests()), 1)
 
     def test_a_202_without_a_delete_is_retried_and_then_fails(self):
-        self.subscribe(self.receiver.script("/", 202), retries=1, error_queue="errors")
+        self.subscribe(self.acknowledges_later(), retries=1, error_queue="errors")
         (message,) = self.post("forgotten")
         self.assertEqual(self.finished(message)["s0"]["status"], "error")
         first, second = (one.headers for one in self.receiver.requests())

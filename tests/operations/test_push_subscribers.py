@@ -20,7 +20,7 @@ class Subscribers(Pushing, ProjectTest):
 
     def test_delivered_on_202_takes_one_request_and_survives_an_iron_client(self) -> None:
         urls = {name: self.receiver.script(f"/{name}", 202) for name in ("s0", "s1", "cli", "iron")}
-        self.subscribe(urls["s0"], {"url": urls["s1"], "delivered_on_202": True}, retries=1)
+        self.subscribe({"url": urls["s0"], "delivered_on_202": False}, urls["s1"], retries=1)
         self.warnings("subscriber", "add", "q", "cli", urls["cli"], "--delivered-on-202")
         listed = [{"name": name, "url": url} for name, url in urls.items()]
         listed[3]["delivered_on_202"] = True
@@ -32,7 +32,7 @@ class Subscribers(Pushing, ProjectTest):
         )
 
     def test_the_ruby_client_acknowledges_by_name_and_reads_a_finished_message(self) -> None:
-        self.subscribe(*[self.receiver.script("/", 202)] * 3, retries_delay_ms=600_000)
+        self.subscribe(*[self.acknowledges_later()] * 3, retries_delay_ms=600_000)
         (message,) = self.post("m")
         self.receiver.wait("/", 3)
         batch = f"{self.v3}/queues/q/messages"

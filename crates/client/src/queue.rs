@@ -162,6 +162,25 @@ impl Queue {
         self.0.call(body).await.map(|_| ())
     }
 
+    /// Gives failed messages another try, and returns how many were moved.
+    ///
+    /// A push queue sends its failed messages again. A dead-letter queue or an error queue returns
+    /// its messages to their sources. With `to`, they go to that queue instead. A message that
+    /// cannot be moved stays where it is. After an error, some may have moved; call it again.
+    pub async fn redrive(&self, to: Option<&str>) -> Result<u64, Error> {
+        let (project, queue) = self.0.names();
+        let to = to.map(str::to_owned);
+        let mut body = latest::RedriveRequest { project, queue, to, ..Default::default() };
+        let mut moved = 0;
+        loop {
+            let page = self.0.call(body.clone()).await?;
+            let results = page.messages.iter().map(|message| message.result());
+            moved += results.filter(|it| *it == latest::RedriveResult::Moved).count() as u64;
+            let Some(next) = page.next else { return Ok(moved) };
+            body.cursor = next;
+        }
+    }
+
     /// Stops deliveries for `duration`, or with `None` until [`resume`](Queue::resume). Posts and
     /// acks continue.
     pub async fn pause(&self, duration: Option<Duration>) -> Result<(), Error> {

@@ -282,6 +282,7 @@ fn queue_patch(queue: v1::Queue) -> v1::QueuePatch {
             honor_retry_after: Some(push.honor_retry_after),
             timeout_ms: Some(push.timeout_ms),
             error_queue: Some(push.error_queue.unwrap_or_default()),
+            keep_failed: push.keep_failed,
         }),
         ..Default::default()
     }

@@ -147,8 +147,12 @@ impl Live {
         let request = v1::GetQueueRequest { queue: id.name.clone(), ..Default::default() };
         let mut queue = session.call(request).await?;
         if let Some(push) = &mut queue.push {
-            // A put keeps the form of a subscriber's ids if it names none.
-            push.subscribers.iter_mut().for_each(|subscriber| subscriber.webhook_id = 0);
+            for subscriber in &mut push.subscribers {
+                // A put keeps the form of a subscriber's ids if it names none.
+                subscriber.webhook_id = 0;
+                // Nodes of release 0.5 omit false.
+                subscriber.delivered_on_202.get_or_insert(false);
+            }
             let request =
                 v1::ListSubscribersRequest { queue: id.name.clone(), ..Default::default() };
             for state in session.call(request).await?.subscribers {
@@ -156,7 +160,7 @@ impl Live {
                 self.backlog.insert(Kind::Subscriber.named(name), state.waiting);
             }
         }
-        self.backlog.insert(id.clone(), queue.size());
+        self.backlog.insert(id.clone(), queue.size() + queue.failed);
         Ok(Spec::Queue(Box::new(v1::Queue {
             name: queue.name,
             r#type: queue.r#type,

@@ -258,8 +258,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Checks what cannot change, and keeps the subscribers that the manifest lacks.
-    fn align_queue(&mut self, resource: &Resource, old: &v1::Queue, new: &mut v1::Queue) {
+    /// Checks what cannot change, and keeps the subscribers and defaults that the manifest lacks.
+    fn align_queue(&mut self, resource: &Resource, old: &mut v1::Queue, new: &mut v1::Queue) {
         let fixed = [
             ("type", old.r#type != new.r#type, format!("{:?}", old.r#type().word())),
             ("fifo", old.fifo != new.fifo, old.fifo.to_string()),
@@ -272,6 +272,7 @@ impl Planner<'_> {
             );
             self.problems.add(resource.node.place(key), why);
         }
+        super::triggers::keep_unset(&resource.node, old, new);
         let (Some(old), Some(new)) = (&old.push, &mut new.push) else { return };
         for subscriber in &old.subscribers {
             if new.subscribers.iter().all(|declared| declared.name != subscriber.name) {

@@ -207,3 +207,17 @@ fn differences_use_the_keys_of_the_manifest() {
         assert_eq!(super::diff::manifest_key(field), setting.key.0);
     }
 }
+
+#[test]
+fn a_queue_keeps_the_defaults_that_it_was_created_with() {
+    let bare = "queues.q.subscribers.a.queue = 'x'\n";
+    let old = "queues.q.never_expire = false
+        queues.q.push.retries = 3
+        queues.q.subscribers.a.delivered_on_202 = false";
+    let live = deployed(&format!("{bare}{old}"));
+    assert_eq!(plan(&live, bare), "");
+    assert!(plan(&live, &format!("{bare}queues.q.never_expire = true")).contains("never_expire"));
+    assert!(plan(&live, &format!("{bare}queues.q.push.keep_failed = true")).contains("3 -> 77"));
+    let chosen = deployed(&format!("{bare}queues.q.message_expiration = '1d'"));
+    assert!(plan(&chosen, bare).contains("never_expire"));
+}

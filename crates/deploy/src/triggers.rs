@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use bessemer_model::push::check_header;
+use bessemer_model::push::{check_header, default_retries};
 use bessemer_model::route::FixedReply;
 use bessemer_model::work::Timetable;
 use bessemer_model::{Millis, limits};
@@ -66,7 +66,7 @@ fn queue(name: &str, node: &Node, problems: &mut Problems) -> v1::Queue {
         r#type: choice(node, "type", default),
         message_timeout_ms: ms("message_timeout", limits::MESSAGE_TIMEOUT_DEFAULT),
         message_expiration_ms: ms("message_expiration", limits::MESSAGE_EXPIRATION_DEFAULT),
-        never_expire: node.flag("never_expire"),
+        never_expire: given_flag(node, "never_expire").unwrap_or(!node.has("message_expiration")),
         delay_ms: ms("delay", Millis::ZERO),
         message_bytes_max: bytes_max.filter(|max| *max as usize != limits::BODY_BYTES_MAX),
         fifo: node.flag("fifo"),
@@ -117,16 +117,48 @@ fn push(queue: &Node, problems: &mut Problems) -> v1::PushSettings {
         problems.add(queue.place("subscribers"), why);
     }
     let node = queue.get("push");
-    let (retries_delay_ms, retries_delay_max_ms) =
+    let (retries_delay_ms, longest_ms) =
         backoff(node, limits::PUSH_RETRIES_DELAY_DEFAULT, problems);
+    let (retries, Millis(retries_delay_max_ms)) = match node.count("retries") {
+        Some(retries) => (retries, Millis(longest_ms)),
+        None => default_retries(Millis(retries_delay_ms), node.ms("retry_delay_max").map(Millis)),
+    };
     v1::PushSettings {
         subscribers,
-        retries: node.count("retries").unwrap_or(limits::PUSH_RETRIES_DEFAULT),
+        retries,
         retries_delay_ms,
         retries_delay_max_ms,
         honor_retry_after: node.flag("honor_retry_after"),
         timeout_ms: node.ms("timeout").unwrap_or(limits::PUSH_TIMEOUT_DEFAULT.0),
         error_queue: node.optional("error_queue"),
+        keep_failed: given_flag(node, "keep_failed"),
+    }
+}
+
+fn given_flag(node: &Node, key: &str) -> Option<bool> {
+    node.has(key).then(|| node.flag(key))
+}
+
+/// Gives `new` the values that the existing queue `old` keeps while its table `node` does not set
+/// them: IronMQ's defaults, which all queues got before release 0.6, and the treatment of 202.
+pub fn keep_unset(node: &Node, old: &mut v1::Queue, new: &mut v1::Queue) {
+    if !node.has("never_expire") && !node.has("message_expiration") {
+        new.never_expire =
+            old.never_expire || old.message_expiration_ms != limits::MESSAGE_EXPIRATION_DEFAULT.0;
+    }
+    let (Some(old), Some(new), node) = (&mut old.push, &mut new.push, node.get("push")) else {
+        return;
+    };
+    let keeps_failed = new.keep_failed.or(old.keep_failed) == Some(true);
+    if !node.has("retries") && !keeps_failed && old.retries == limits::PUSH_RETRIES_DEFAULT {
+        new.retries = old.retries;
+        new.retries_delay_max_ms = node.ms("retry_delay_max").unwrap_or(0);
+    }
+    old.keep_failed = new.keep_failed.map(|_| old.keep_failed == Some(true));
+    for known in &old.subscribers {
+        if let Some(declared) = new.subscribers.iter_mut().find(|it| it.name == known.name) {
+            declared.delivered_on_202 = declared.delivered_on_202.or(known.delivered_on_202);
+        }
     }
 }
 
@@ -154,7 +186,7 @@ fn subscriber(name: &str, node: &Node, problems: &mut Problems) -> v1::Subscribe
         concurrency: node.count("concurrency").or(Some(limits::PUSH_CONCURRENCY_DEFAULT)),
         rate_per_s: node.count("rate_per_s").unwrap_or(0),
         signing_secret: node.optional("signing_secret"),
-        delivered_on_202: node.flag("delivered_on_202"),
+        delivered_on_202: given_flag(node, "delivered_on_202"),
         ..Default::default()
     }
 }

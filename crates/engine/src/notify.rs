@@ -173,7 +173,7 @@ fn create_queues(state: &mut State, project: &ProjectId, name: &str) -> Result<(
         // The sending node takes the URL from the subscription.
         let subscriber = Subscriber {
             concurrency: 1,
-            delivered_on_202: true,
+            delivered_on_202: Some(true),
             ..Subscriber::new(name, "encrypted:")
         };
         let push = PushPatch {

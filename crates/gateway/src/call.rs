@@ -176,7 +176,7 @@ impl Door {
         let in_header = (self.bearer)(headers, query);
         let in_url = self.token_in_url(query).filter(|token| Some(*token) != in_header.as_deref());
         let tokens = [in_header, in_url.map(str::to_owned)].into_iter().flatten();
-        Ok(self.pipeline.authenticate(spec, tokens, address).await?.over(self.kind.name()))
+        Ok(self.pipeline.authenticate(spec, tokens, address).await?.through(self.kind))
     }
 
     fn token_in_url<'a>(&self, query: &'a Query) -> Option<&'a str> {

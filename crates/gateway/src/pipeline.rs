@@ -24,7 +24,7 @@ use crate::client_address::ClientAddress;
 use crate::drain::Drain;
 use crate::limits::{BodyReader, HeldBody};
 use crate::metrics::DoorMetrics;
-use crate::respond::Refusal;
+use crate::respond::{DoorKind, Refusal};
 use crate::trace_context;
 
 /// What all protocols of a listener share.
@@ -63,6 +63,12 @@ impl Identity {
     pub fn over(mut self, protocol: &'static str) -> Identity {
         self.caller.protocol = protocol;
         self
+    }
+
+    /// `over` for one of the HTTP APIs.
+    pub fn through(mut self, kind: DoorKind) -> Identity {
+        self.caller.is_ironmq = kind == DoorKind::Iron;
+        self.over(kind.name())
     }
 
     /// With the trace context in the headers of its request.

@@ -12,10 +12,16 @@ pub struct Origin {
     pub attempt: Option<AttemptId>,
     /// Appended to the audit log, atomically with the command, unless that is rejected or repeated.
     pub audit: Vec<AuditEvent>,
+    /// It came through the IronMQ API, so the queue and the subscribers that it creates get that
+    /// protocol's defaults. Needs cluster version 6; below it, every request has those defaults.
+    pub is_ironmq: bool,
 }
 
 impl Origin {
     pub fn min_version(&self) -> ClusterVersion {
+        if self.is_ironmq {
+            return ClusterVersion::V6;
+        }
         let is_new = |it: &AuditEvent| matches!(it.class, AuditClass::Bulk | AuditClass::SignIns);
         if self.audit.iter().any(is_new) { ClusterVersion::V3 } else { ClusterVersion::V2 }
     }

@@ -154,6 +154,11 @@ impl Command {
         match self {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::PutQueue { queue: _, patch }
+                if patch.push.as_ref().is_some_and(|push| push.needs_version_6()) =>
+            {
+                V::V6
+            }
             Command::CreateProject { quota: Quota { capacity, .. }, .. }
             | Command::UpdateQuota { patch: QuotaPatch { capacity, .. } }
                 if !capacity.is_default() =>

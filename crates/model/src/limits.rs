@@ -117,7 +117,7 @@ pub const MESSAGE_TIMEOUT_MIN: Millis = Millis::from_secs(1);
 ///
 /// Source: API.
 pub const MESSAGE_TIMEOUT_MAX: Millis = Millis::from_secs(86_400);
-/// Default time until a message expires.
+/// Default time until a message expires in a queue that is created through the IronMQ API.
 ///
 /// Source: API.
 pub const MESSAGE_EXPIRATION_DEFAULT: Millis = Millis::from_secs(604_800);
@@ -200,6 +200,8 @@ pub const VISIBILITY_MAX: Millis = Millis::from_secs(43_200);
 pub const SQS_TIMEOUT_DEFAULT: Millis = Millis::from_secs(30);
 /// Default time until a message expires in a queue that is created through SQS.
 pub const SQS_EXPIRATION_DEFAULT: Millis = Millis::from_secs(345_600);
+/// Longest time until a message expires that SQS can set.
+pub const SQS_EXPIRATION_MAX: Millis = Millis::from_secs(1_209_600);
 /// Maximum tags per queue.
 ///
 /// The same as in SQS.
@@ -244,7 +246,11 @@ pub const PUSH_HEADERS_MAX: usize = 5;
 pub const PUSH_HEADER_NAME_BYTES_MAX: usize = 64;
 /// Maximum length of the value of a message's push header.
 pub const PUSH_HEADER_VALUE_BYTES_MAX: usize = 1 << 10;
-/// Default retries of a failed delivery.
+/// Time for which a failed delivery is retried, unless the queue sets `retries`.
+pub const PUSH_RETRY_PERIOD: Millis = Millis::from_secs(259_200);
+/// Longest wait between those retries, unless the queue sets its own.
+pub const PUSH_BACKOFF_MAX_DEFAULT: Millis = Millis::from_secs(3_600);
+/// Default retries of a failed delivery in a queue that is created through the IronMQ API.
 pub const PUSH_RETRIES_DEFAULT: u32 = 3;
 /// Maximum retries of a failed delivery.
 pub const PUSH_RETRIES_MAX: u32 = 100;

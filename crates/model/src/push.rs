@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::ids::{CodeName, MessageId, PoolName, QueueName, ReservationId, SubscriberId};
 use crate::limits::{
-    PUSH_CONCURRENCY_DEFAULT, PUSH_RETRIES_DEFAULT, PUSH_RETRIES_DELAY_DEFAULT,
-    PUSH_TIMEOUT_DEFAULT,
+    PUSH_BACKOFF_MAX_DEFAULT, PUSH_CONCURRENCY_DEFAULT, PUSH_RETRIES_DEFAULT,
+    PUSH_RETRIES_DELAY_DEFAULT, PUSH_RETRIES_MAX, PUSH_RETRY_PERIOD, PUSH_TIMEOUT_DEFAULT,
 };
 use crate::message::{Metadata, shortened};
 use crate::units::Millis;
@@ -48,10 +48,29 @@ pub struct PushSettings {
     /// Limits one attempt, from resolving the name to the end of the response.
     pub timeout: Millis,
     pub error_queue: Option<QueueName>,
+    /// A message that failed and is in no error queue stays for a redrive, instead of being deleted.
+    pub keep_failed: bool,
+}
+
+/// The wait before retry `round + 1`. It doubles from `first`, if `longest` is longer.
+pub fn backoff(first: Millis, longest: Millis, round: u32) -> Millis {
+    Millis(first.0 << round.min(30)).min(longest).max(first)
+}
+
+/// The `retries` and `retries_delay_max` of a queue that does not set `retries`: enough retries to
+/// span `PUSH_RETRY_PERIOD`, but at most `PUSH_RETRIES_MAX`.
+pub fn default_retries(first: Millis, longest: Option<Millis>) -> (u32, Millis) {
+    let longest = longest.unwrap_or(PUSH_BACKOFF_MAX_DEFAULT.max(first));
+    let (mut retries, mut waited) = (0, Millis::ZERO);
+    while waited < PUSH_RETRY_PERIOD && retries < PUSH_RETRIES_MAX {
+        waited = waited.after(backoff(first, longest, retries));
+        retries += 1;
+    }
+    (retries, longest)
 }
 
 impl PushSettings {
-    /// With the defaults, and no subscriber yet.
+    /// With IronMQ's defaults, and no subscriber yet.
     pub fn new(kind: PushKind) -> PushSettings {
         PushSettings {
             kind,
@@ -62,6 +81,7 @@ impl PushSettings {
             honor_retry_after: false,
             timeout: PUSH_TIMEOUT_DEFAULT,
             error_queue: None,
+            keep_failed: false,
         }
     }
 
@@ -86,8 +106,10 @@ pub struct Subscriber {
     pub rate_per_s: u32,
     /// The name of the project's secret that signs requests (Standard Webhooks).
     pub signing_secret: Option<Box<str>>,
-    /// A 202 response completes the delivery. Needs cluster version 3.
-    pub delivered_on_202: bool,
+    /// Whether a 202 response completes the delivery. True needs cluster version 3, and false needs
+    /// version 6. In a patch, `None` keeps the choice of a known subscriber from version 6 on, and
+    /// gives a new one the default. Stored settings have `None` for false.
+    pub delivered_on_202: Option<bool>,
     /// Needs cluster version 3. In a patch, `None` keeps the form of a known subscriber and gives a
     /// new one the cluster's default. In stored settings it means `MessageId`.
     pub webhook_id: Option<WebhookId>,
@@ -113,9 +135,13 @@ impl Subscriber {
             concurrency: PUSH_CONCURRENCY_DEFAULT,
             rate_per_s: 0,
             signing_secret: None,
-            delivered_on_202: false,
+            delivered_on_202: None,
             webhook_id: None,
         }
+    }
+
+    pub fn is_delivered_on_202(&self) -> bool {
+        self.delivered_on_202 == Some(true)
     }
 
     pub fn has_unique_ids(&self) -> bool {
@@ -192,6 +218,8 @@ pub struct PushPatch {
     pub timeout: Option<Millis>,
     /// The empty name turns the error queue off.
     pub error_queue: Option<QueueName>,
+    /// Needs cluster version 6.
+    pub keep_failed: Option<bool>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -205,7 +233,12 @@ pub enum SubscribersPatch {
 
 impl PushPatch {
     pub fn needs_version_3(&self) -> bool {
-        self.given().iter().any(|one| one.delivered_on_202 || one.webhook_id.is_some())
+        self.given().iter().any(|one| one.is_delivered_on_202() || one.webhook_id.is_some())
+    }
+
+    pub fn needs_version_6(&self) -> bool {
+        self.keep_failed.is_some()
+            || self.given().iter().any(|one| one.delivered_on_202 == Some(false))
     }
 
     /// The subscribers that it adds or replaces.
@@ -289,6 +322,24 @@ pub enum PushState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_doubles_only_up_to_a_maximum_that_is_set() {
+        let waits =
+            |longest| [0, 1, 2, 3, 100].map(|round| backoff(Millis(100), Millis(longest), round).0);
+        assert_eq!(waits(0), [100; 5]);
+        assert_eq!(waits(500), [100, 200, 400, 500, 500]);
+    }
+
+    #[test]
+    fn default_retries_span_three_days_for_any_first_delay() {
+        for first in [100, 1_000, 60_000, 7_200_000, 86_400_000].map(Millis) {
+            let (retries, longest) = default_retries(first, None);
+            let waited = |count| (0..count).map(|it| backoff(first, longest, it).0).sum::<u64>();
+            assert!((waited(retries - 1) + 1..=waited(retries)).contains(&PUSH_RETRY_PERIOD.0));
+        }
+        assert_eq!(default_retries(Millis(100), Some(Millis::ZERO)).0, PUSH_RETRIES_MAX);
+    }
 
     #[test]
     fn credentials_are_removed_from_urls() {

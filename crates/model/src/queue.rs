@@ -47,6 +47,7 @@ impl QueueSettings {
     }
 }
 
+/// IronMQ's defaults, which every queue had below cluster version 6.
 impl Default for QueueSettings {
     fn default() -> Self {
         QueueSettings {

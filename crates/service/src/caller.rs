@@ -22,6 +22,8 @@ pub struct Caller {
     pub address: Arc<str>,
     /// The API that it uses, as metrics name it; empty if unknown.
     pub protocol: &'static str,
+    /// It uses the IronMQ API, whose queues and subscribers have defaults of their own.
+    pub is_ironmq: bool,
     pub credential: Credential,
     /// The trace context in the request's headers.
     pub trace: Option<TraceContext>,
@@ -59,7 +61,15 @@ pub enum Principal {
 impl Caller {
     pub fn new(principal: Principal) -> Caller {
         let (address, credential) = Default::default();
-        Caller { principal, is_unconfirmed: false, address, protocol: "", credential, trace: None }
+        Caller {
+            principal,
+            is_unconfirmed: false,
+            address,
+            protocol: "",
+            is_ironmq: false,
+            credential,
+            trace: None,
+        }
     }
 
     /// The bearer of the admin token, at an unknown address.

@@ -21,6 +21,7 @@ mod command_access;
 mod dead_letters;
 mod delivery;
 mod egress;
+mod expiring_queues;
 mod failure;
 mod fleet;
 #[cfg(any(test, feature = "fuzz"))]
@@ -89,6 +90,7 @@ pub use egress::{
     EgressProblem, EgressProjectSummary, EgressSetView, EgressStatus, MoveEgress, ProjectEgress,
     ReleaseEgress,
 };
+pub use expiring_queues::{ExpiringQueue, ExpiringQueues};
 pub use failure::ServiceError;
 pub use fleet::{Pause, RunnerSummary};
 pub use groups::group_of;

@@ -68,7 +68,8 @@ pub struct RedriveEntry {
 
 impl Service {
     /// Redrives one page. Needs consume on `queue` and post on `to`, also for a dry run.
-    /// Rejects: `QueueMissing`, `CountOutOfRange`, and `SettingInvalid` for a push queue or a bad `to`.
+    /// Rejects: `QueueMissing`, `CountOutOfRange`, and `SettingInvalid` for a bad `to` or a push queue
+    /// whose failed messages go elsewhere.
     pub async fn redrive(
         &self,
         caller: &Caller,

@@ -9,7 +9,8 @@ use std::time::Duration;
 use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::{encode_request, read};
 use bessemer_model::{
-    AttemptId, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection, Request, RetryKey,
+    AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
+    Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -198,9 +199,16 @@ impl Service {
             self.authorize_command(caller, &project, &request.command).await?;
             self.allow_shortening(caller, &project, &mut request.command)?;
             let consensus = &self.groups.of_project(&project).consensus;
-            if !changes.is_empty() || caller.fence().is_some() {
+            let is_ironmq = caller.is_ironmq
+                && matches!(
+                    request.command,
+                    Command::PutQueue { .. } | Command::PostMessages { .. }
+                )
+                && consensus.cluster().version >= ClusterVersion::V6;
+            if !changes.is_empty() || caller.fence().is_some() || is_ironmq {
                 let audit = audit::events(caller, &changes, "ok");
-                request.origin = Some(Box::new(Origin { attempt: caller.fence(), audit }));
+                request.origin =
+                    Some(Box::new(Origin { attempt: caller.fence(), audit, is_ironmq }));
             }
             Ok(consensus.propose(request, self.options.patience).await?)
         };
@@ -394,5 +402,5 @@ pub(crate) fn project_missing(project: &ProjectId) -> ServiceError {
 
 /// The origin of a request that is not audited.
 pub(crate) fn fenced(attempt: Option<AttemptId>) -> Option<Box<Origin>> {
-    attempt.map(|attempt| Box::new(Origin { attempt: Some(attempt), audit: Vec::new() }))
+    attempt.map(|attempt| Box::new(Origin { attempt: Some(attempt), ..Origin::default() }))
 }

@@ -322,7 +322,7 @@ impl Service {
         change: Change,
     ) -> Result<(), ServiceError> {
         let audit = events(&caller, &[change], "ok");
-        let origin = Some(Box::new(Origin { attempt: None, audit }));
+        let origin = Some(Box::new(Origin { audit, ..Origin::default() }));
         let command = Command::Security(command);
         let request = Request { project: cluster(), retry: None, origin, command };
         let group = self.groups.of_project(&cluster());

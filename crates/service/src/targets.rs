@@ -11,7 +11,8 @@ use bessemer_model::limits::{DOWNSTREAM_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::message::shortened;
 use bessemer_model::push::{Destination, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    AuditClass, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection, ScopedAction,
+    AuditClass, ClusterVersion, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection,
+    ScopedAction,
 };
 
 use crate::audit::Change;
@@ -70,7 +71,10 @@ impl Service {
                 let why = format!("A queue has at most {SUBSCRIBERS_MAX} subscribers");
                 return Err(Rejection::setting(why).into());
             }
+            let version = self.groups.of_project(project).consensus.cluster().version;
             for subscriber in given {
+                // Below version 6, a subscriber acknowledges later unless it says otherwise.
+                subscriber.delivered_on_202.take_if(|on| !*on && version < ClusterVersion::V6);
                 subscriber.local = self.resolve(project, subscriber).await?;
             }
         }

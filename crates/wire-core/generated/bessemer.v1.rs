@@ -1694,7 +1694,7 @@ pub struct ChangeResponse {}
 /// All members must be reachable. Older programs cannot be started afterwards. Idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpgradeRequest {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpgradeResponse {
     /// The cluster version after the request.
     #[prost(uint32, tag = "1")]
@@ -1702,6 +1702,27 @@ pub struct UpgradeResponse {
     /// The cluster version before the request. Equal to `cluster_version` if nothing changed.
     #[prost(uint32, tag = "2")]
     pub previous_cluster_version: u32,
+    /// Up to 1,000 queues that delete unconsumed messages. An upgrade does not change their settings.
+    #[prost(message, repeated, tag = "3")]
+    pub expiring_queues: ::prost::alloc::vec::Vec<ExpiringQueue>,
+    /// Whether there may be more such queues.
+    #[prost(bool, tag = "4")]
+    pub expiring_queues_partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiringQueue {
+    /// Project id.
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Queue name.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// Time after which its messages expire. Absent if they do not.
+    #[prost(uint64, optional, tag = "3")]
+    pub message_expiration_ms: ::core::option::Option<u64>,
+    /// It is a push queue that deletes a message after the last retry.
+    #[prost(bool, tag = "4")]
+    pub deletes_failed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSettingsRequest {}
@@ -3215,9 +3236,11 @@ pub struct Subscriber {
     /// Name of the project's secret that signs each request (Standard Webhooks). Default: none.
     #[prost(string, optional, tag = "6")]
     pub signing_secret: ::core::option::Option<::prost::alloc::string::String>,
-    /// A 202 response completes the delivery, without an acknowledgement.
-    #[prost(bool, tag = "7")]
-    pub delivered_on_202: bool,
+    /// Whether a 202 response completes the delivery. If false, the subscriber must acknowledge the
+    /// message later. If it is omitted, a subscriber with a known name keeps its value, and a new one
+    /// gets true.
+    #[prost(bool, optional, tag = "7")]
+    pub delivered_on_202: ::core::option::Option<bool>,
     /// The form of the `webhook-id` header. If it is omitted, a subscriber with a known name keeps its
     /// form, and a new one gets `unique`. A response omits `unique`.
     #[prost(enumeration = "WebhookId", tag = "8")]
@@ -3235,15 +3258,16 @@ pub struct PushPatch {
     /// Replaces all subscribers. Required for a new queue.
     #[prost(message, optional, tag = "1")]
     pub replace: ::core::option::Option<Subscribers>,
-    /// Attempts after the first, 0 to 100. 3 for a new queue.
+    /// Attempts after the first, 0 to 100. A new queue gets as many as span three days, which is 77
+    /// with the default waits.
     #[prost(uint32, optional, tag = "2")]
     pub retries: ::core::option::Option<u32>,
     /// Wait before a retry, and time to acknowledge after a 202: 100 to 86,400,000 (1 day). 60,000 for
     /// a new queue.
     #[prost(uint64, optional, tag = "3")]
     pub retries_delay_ms: ::core::option::Option<u64>,
-    /// Exponential backoff: the wait doubles with each retry, up to this. 0, as for a new queue, keeps
-    /// the wait constant.
+    /// Exponential backoff: the wait doubles with each retry, up to this. 0 keeps the wait
+    /// constant. A new queue gets 3,600,000 (1 hour), or 0 if `retries` is given.
     #[prost(uint64, optional, tag = "4")]
     pub retries_delay_max_ms: ::core::option::Option<u64>,
     /// Lets a `Retry-After` response header lengthen the wait, up to 1 hour. False for a new queue.
@@ -3256,6 +3280,10 @@ pub struct PushPatch {
     /// setting.
     #[prost(string, optional, tag = "7")]
     pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+    /// Without an error queue, a message whose last retry failed stays in the state `failed` for a
+    /// redrive. If false, it is deleted. True for a new queue.
+    #[prost(bool, optional, tag = "8")]
+    pub keep_failed: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushSettings {
@@ -3279,6 +3307,9 @@ pub struct PushSettings {
     /// Absent if the queue has no error queue.
     #[prost(string, optional, tag = "7")]
     pub error_queue: ::core::option::Option<::prost::alloc::string::String>,
+    /// True if failed messages stay for a redrive when there is no error queue. Otherwise absent.
+    #[prost(bool, optional, tag = "8")]
+    pub keep_failed: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSubscribersRequest {
@@ -3566,6 +3597,9 @@ pub mod list_queues_response {
         /// As in `Queue`. Only with `counts`.
         #[prost(bool, tag = "15")]
         pub blocked_partial: bool,
+        /// As in `Queue`. Only with `counts`.
+        #[prost(uint64, tag = "16")]
+        pub failed: u64,
     }
 }
 /// Queue settings to change. Omitted settings are unchanged.
@@ -3574,8 +3608,8 @@ pub struct QueuePatch {
     /// Default reservation (visibility) timeout, 1,000 to 86,400,000 (1 day). 60,000 for a new queue.
     #[prost(uint64, optional, tag = "1")]
     pub message_timeout_ms: ::core::option::Option<u64>,
-    /// Default message retention, 1,000 to 2,592,000,000 (30 days). 604,800,000 (7 days) for a new
-    /// queue.
+    /// Default message retention, 1,000 to 2,592,000,000 (30 days). The messages of a new queue do not
+    /// expire unless this is set.
     #[prost(uint64, optional, tag = "2")]
     pub message_expiration_ms: ::core::option::Option<u64>,
     /// Cannot be changed later. A new queue is `multicast` if `push` is given, and otherwise `pull`.
@@ -3600,7 +3634,7 @@ pub struct QueuePatch {
     #[prost(uint64, optional, tag = "13")]
     pub delay_ms: ::core::option::Option<u64>,
     /// New messages without an `expiration_ms` never expire. Setting `message_expiration_ms` alone
-    /// turns it off.
+    /// turns it off. True for a new queue.
     #[prost(bool, optional, tag = "14")]
     pub never_expire: ::core::option::Option<bool>,
     /// Maximum size of a message with its attributes, 1 to 1,048,576, which is that of a new queue.
@@ -3779,6 +3813,10 @@ pub struct Queue {
     /// Number of buried messages. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "26")]
     pub buried: ::core::option::Option<u64>,
+    /// Number of messages whose push failed and that wait for a redrive of this queue. They are not
+    /// part of `size`. Absent if 0. Returned only by GetQueue.
+    #[prost(uint64, tag = "30")]
+    pub failed: u64,
     /// Number of messages ever posted. Returned only by GetQueue.
     #[prost(uint64, optional, tag = "9")]
     pub total: ::core::option::Option<u64>,
@@ -4289,7 +4327,7 @@ pub struct ClearQueueResponse {}
 pub struct RedriveRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// The dead letter or error queue.
+    /// The dead letter queue, error queue or push queue.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
     /// The messages to move. Default: all, oldest first.
@@ -4323,7 +4361,7 @@ pub struct RedriveResponse {
     /// request are left out.
     #[prost(string, optional, tag = "2")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
-    /// Number of messages in the queue before this request.
+    /// Number of messages in the queue before this request. Of a push queue, the failed ones.
     #[prost(uint64, tag = "3")]
     pub size: u64,
     /// Messages that this request examined and left out because of `source`.
@@ -4499,7 +4537,7 @@ pub enum MessageState {
     /// A consumer holds it, or it is being pushed.
     Reserved = 3,
     Buried = 4,
-    /// Its push failed, and the error queue has a report of it.
+    /// Its push failed. It waits for a redrive of its queue, or of the error queue with its report.
     Failed = 5,
     /// It waits for an older message with its ordering key. Only SearchMessages tells this apart from
     /// `ready`.
@@ -4581,7 +4619,7 @@ pub enum RedriveResult {
     Unspecified = 0,
     /// It was moved; in a dry run, it would be.
     Moved = 1,
-    /// It is not in the queue.
+    /// It is not in the queue, or it is not among the failed messages of a push queue.
     Missing = 2,
     /// A consumer holds it, or in a FIFO queue an older message with its ordering key is still there.
     Reserved = 3,
@@ -5197,7 +5235,8 @@ pub mod queue_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Moves up to 100 messages of a dead letter or error queue back to their source queues, or to
-        /// another queue. Each message is moved atomically, so the request is safe to repeat.
+        /// another queue. For a push queue, it sends the failed messages again. Each message is moved
+        /// atomically, so the request is safe to repeat.
         pub async fn redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::RedriveRequest>,

@@ -2528,6 +2528,12 @@ object!(crate::v1::Excerpt, self:
     2 Field::new("text"), &self.text, &mut self.text;
     3 Field::new("after"), &self.after, &mut self.after;
 );
+object!(crate::v1::ExpiringQueue, self:
+    0 Field::new("project"), &self.project, &mut self.project;
+    1 Field::new("queue"), &self.queue, &mut self.queue;
+    2 Field::new("message_expiration_ms"), &self.message_expiration_ms, &mut self.message_expiration_ms;
+    3 Field::new("deletes_failed"), &self.deletes_failed, &mut self.deletes_failed;
+);
 object!(crate::v1::ExplainQueueRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -3093,6 +3099,7 @@ object!(list_queues_response::Entry, self:
     12 Field { omit_empty: true, ..Field::new("fifo") }, &self.fifo, &mut self.fifo;
     13 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
     14 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
+    15 Field { omit_empty: true, ..Field::new("failed") }, &self.failed, &mut self.failed;
 );
 object!(crate::v1::ListReferencePartsRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3645,6 +3652,7 @@ object!(crate::v1::PushPatch, self:
     4 Field::new("honor_retry_after"), &self.honor_retry_after, &mut self.honor_retry_after;
     5 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
     6 Field::new("error_queue"), &self.error_queue, &mut self.error_queue;
+    7 Field::new("keep_failed"), &self.keep_failed, &mut self.keep_failed;
 );
 object!(crate::v1::PushSettings, self:
     0 Field::new("subscribers"), &self.subscribers, &mut self.subscribers;
@@ -3654,6 +3662,7 @@ object!(crate::v1::PushSettings, self:
     4 Field::new("honor_retry_after"), &self.honor_retry_after, &mut self.honor_retry_after;
     5 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
     6 Field::new("error_queue"), &self.error_queue, &mut self.error_queue;
+    7 Field::new("keep_failed"), &self.keep_failed, &mut self.keep_failed;
 );
 object!(crate::v1::PushStatus, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -3828,12 +3837,13 @@ object!(crate::v1::Queue, self:
     20 Field::new("reserved"), &self.reserved, &mut self.reserved;
     21 Field::new("delayed"), &self.delayed, &mut self.delayed;
     22 Field::new("buried"), &self.buried, &mut self.buried;
-    23 Field::new("total"), &self.total, &mut self.total;
-    24 Field::new("ready"), &self.ready, &mut self.ready;
-    25 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
-    26 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
-    27 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
-    28 Field::new("activity"), &self.activity, &mut self.activity;
+    23 Field { omit_empty: true, ..Field::new("failed") }, &self.failed, &mut self.failed;
+    24 Field::new("total"), &self.total, &mut self.total;
+    25 Field::new("ready"), &self.ready, &mut self.ready;
+    26 Field { omit_empty: true, ..Field::new("blocked") }, &self.blocked, &mut self.blocked;
+    27 Field { omit_empty: true, ..Field::new("blocked_partial") }, &self.blocked_partial, &mut self.blocked_partial;
+    28 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
+    29 Field::new("activity"), &self.activity, &mut self.activity;
 );
 object!(crate::v1::QueueActivity, self:
     0 Field::new("posted"), &self.posted, &mut self.posted;
@@ -4498,7 +4508,7 @@ object!(crate::v1::Subscriber, self:
     3 Field::new("concurrency"), &self.concurrency, &mut self.concurrency;
     4 Field::new("rate_per_s"), &self.rate_per_s, &mut self.rate_per_s;
     5 Field::new("signing_secret"), &self.signing_secret, &mut self.signing_secret;
-    6 Field { omit_empty: true, ..Field::new("delivered_on_202") }, &self.delivered_on_202, &mut self.delivered_on_202;
+    6 Field::new("delivered_on_202"), &self.delivered_on_202, &mut self.delivered_on_202;
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, &self.webhook_id, &mut self.webhook_id;
 );
 object!(crate::v1::SubscriberState, self:
@@ -4508,7 +4518,7 @@ object!(crate::v1::SubscriberState, self:
     3 Field::new("concurrency"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.subscriber.get_or_insert_default().get_mut(3);
     4 Field::new("rate_per_s"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(4)), self.subscriber.get_or_insert_default().get_mut(4);
     5 Field::new("signing_secret"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.subscriber.get_or_insert_default().get_mut(5);
-    6 Field { omit_empty: true, ..Field::new("delivered_on_202") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.subscriber.get_or_insert_default().get_mut(6);
+    6 Field::new("delivered_on_202"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.subscriber.get_or_insert_default().get_mut(6);
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.subscriber.get_or_insert_default().get_mut(7);
     8 Field::new("waiting"), &self.waiting, &mut self.waiting;
     9 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
@@ -4801,6 +4811,8 @@ object!(crate::v1::UpgradeRequest);
 object!(crate::v1::UpgradeResponse, self:
     0 Field::new("cluster_version"), &self.cluster_version, &mut self.cluster_version;
     1 Field::new("previous_cluster_version"), &self.previous_cluster_version, &mut self.previous_cluster_version;
+    2 Field { omit_empty: true, ..Field::new("expiring_queues") }, &self.expiring_queues, &mut self.expiring_queues;
+    3 Field { omit_empty: true, ..Field::new("expiring_queues_partial") }, &self.expiring_queues_partial, &mut self.expiring_queues_partial;
 );
 object!(crate::v1::Usage, self:
     0 Field::new("bytes"), &self.bytes, &mut self.bytes;

@@ -479,6 +479,12 @@ export class Queue<T = unknown> {
     options?: ConsumeOptions,
   ): Promise<void>;
   info(): Promise<schemas.Queue>;
+  /**
+   * Gives failed messages another try, and resolves to how many were moved. A push queue sends its
+   * failed messages again, and a dead-letter queue or an error queue returns its messages to their
+   * sources. With `to`, they go to that queue instead. A message that cannot be moved stays.
+   */
+  redrive(options?: { to?: string }): Promise<number>;
 }
 
 /** The text of a `Retry-After` header, a time, or a delay. Null and undefined mean 5 seconds. */

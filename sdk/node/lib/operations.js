@@ -357,6 +357,17 @@ exports.getQueue = (queue, query = {}) => ({
 
 /**
  * @param {string} queue
+ * @param {schemas.RedriveRequest} body
+ * @returns {Request<schemas.RedriveResponse>}
+ */
+exports.redrive = (queue, body) => ({
+  method: "POST",
+  path: `/queues/${encodeURIComponent(queue)}/redrive`,
+  body,
+});
+
+/**
+ * @param {string} queue
  * @param {schemas.PostMessagesRequest} body
  * @returns {Request<schemas.PostMessagesResponse>}
  */

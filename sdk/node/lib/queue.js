@@ -67,6 +67,20 @@ class Queue {
     return send(this.#client, operations.getQueue(this.name));
   }
 
+  /** @param {{ to?: string }} options */
+  async redrive(options = {}) {
+    const { to } = check("redrive", options, { to: NAME });
+    let moved = 0;
+    /** @type {string | undefined} */
+    let cursor;
+    do {
+      const page = await send(this.#client, operations.redrive(this.name, { to, cursor }));
+      moved += page.messages.filter(({ result }) => result === "moved").length;
+      cursor = page.next;
+    } while (cursor);
+    return moved;
+  }
+
   /** @param {unknown[]} bodies @param {PostOptions} options */
   async #post(bodies, options) {
     /** @type {api.schemas.NewMessage} */

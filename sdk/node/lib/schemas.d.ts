@@ -426,6 +426,7 @@ export interface PushSettings {
   honor_retry_after: boolean;
   timeout_ms: number;
   error_queue?: string;
+  keep_failed?: boolean;
 }
 
 export interface Alert {
@@ -475,6 +476,7 @@ export interface Queue {
   reserved?: number;
   delayed?: number;
   buried?: number;
+  failed?: number;
   total?: number;
   ready?: number;
   blocked?: number;
@@ -514,6 +516,7 @@ export interface PushPatch {
   honor_retry_after?: boolean | null;
   timeout_ms?: number | null;
   error_queue?: string | null;
+  keep_failed?: boolean | null;
 }
 
 export interface AlertRule {
@@ -522,6 +525,19 @@ export interface AlertRule {
   trigger: number;
   queue: string;
   snooze_ms?: number | null;
+}
+
+export interface RedriveResponseEntry {
+  id: string;
+  result?: "moved" | "missing" | "reserved" | "no_source" | "target_missing" | "subscribers_missing" | "forbidden";
+  to?: string;
+}
+
+export interface RedriveResponse {
+  messages: Array<RedriveResponseEntry>;
+  next?: string;
+  size: number;
+  other_sources?: number;
 }
 
 export interface PostMessagesResponse {
@@ -833,6 +849,14 @@ export interface PutQueueRequest {
 
 export interface GetQueueQuery {
   stale?: boolean;
+}
+
+export interface RedriveRequest {
+  ids?: Array<string> | null;
+  to?: string | null;
+  dry_run?: boolean | null;
+  cursor?: string | null;
+  source?: string | null;
 }
 
 export interface PostMessagesRequest {

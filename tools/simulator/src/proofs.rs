@@ -71,11 +71,12 @@ pub const OF_SECURITY: [&str; 8] = [
 ];
 
 /// What five hundred runs show of push queues, alerts, redrive and chains.
-pub const OF_PUSH: [&str; 18] = [
+pub const OF_PUSH: [&str; 19] = [
     "alerts fired",
     "chains completed",
     "chains failed",
     "dead letters redriven",
+    "failed pushes kept in their queue",
     "failed pushes redriven",
     "jobs checked",
     "multicast messages checked",

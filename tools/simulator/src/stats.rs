@@ -157,6 +157,7 @@ mod tests {
             reserved: 1,
             delayed: 0,
             buried: 0,
+            failed: 0,
             total: 5,
             oldest_age: None,
             activity: Activity { posted, acked, redelivered, ..Activity::default() },

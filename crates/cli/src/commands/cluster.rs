@@ -14,10 +14,11 @@ use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     ChangeResponse, ClusterStatus, GetSettingsRequest, GetStatusRequest, Health, JoinRequest,
     LeaveRequest, Member, ReplaceRequest, RewindClockRequest, SetAddressRequest, TransferRequest,
-    UpdateSettingsRequest, UpgradeRequest,
+    UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
 };
 
 use super::output::{dash_if_empty, or_dash, row, show, table};
+use super::stats::duration;
 use crate::cli::examples;
 
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
@@ -145,7 +146,7 @@ pub async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Resu
                 (from, to) if from == to => format!("the cluster is already at version {to}"),
                 (from, to) => format!("raised the cluster version from {from} to {to}"),
             };
-            show(json, &done, text);
+            show(json, &done, text + &expiring_queues(&done));
         }
         RemoteCommand::Settings { lease_ms, image_fallback } => {
             let now = match (lease_ms, image_fallback) {
@@ -341,4 +342,22 @@ fn disk_text(member: &Member) -> String {
         let percent = 100.0 * free as f64 / total.max(1) as f64;
         format!("{gib:.1}GiB({percent:.0}%{})", if member.disk_low() { ",low" } else { "" })
     }))
+}
+
+/// The queues that delete unconsumed messages, and how to change that. Empty if there are none.
+fn expiring_queues(done: &UpgradeResponse) -> String {
+    if done.expiring_queues.is_empty() && !done.expiring_queues_partial {
+        return String::new();
+    }
+    let rows = done.expiring_queues.iter().map(|it| {
+        let expiration = or_dash(it.message_expiration_ms.map(duration));
+        row![it.project, it.queue, expiration, if it.deletes_failed { "deleted" } else { "-" }]
+    });
+    format!(
+        "\n\nThese queues keep their settings, so they delete messages that nobody has consumed:\n\
+         {}\n{}\nTo keep a queue's new messages, run `bessemer queue create QUEUE --never-expire`. \
+         To keep its failed pushes, add --keep-failed.",
+        table(["project", "queue", "expiration", "failed_pushes"], rows),
+        if done.expiring_queues_partial { "There may be more.\n" } else { "" },
+    )
 }

@@ -214,6 +214,7 @@ pub enum QueueCommand {
     #[command(after_help = examples(&[
         "queue redrive failed --dry-run",
         "queue redrive failed",
+        "queue redrive events",
         "queue redrive failed --source orders --background --rate 50",
         "queue redrive failed --id 1000000000000000000 --to inspect",
     ]))]
@@ -315,7 +316,7 @@ pub struct CreateArgs {
     /// Default duration of a reservation in seconds. Default for a new queue: 60.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     message_timeout_secs: Option<u64>,
-    /// Default lifetime of a message in seconds. Default for a new queue: 604800 (7 days).
+    /// Default lifetime of a message in seconds. Default for a new queue: messages do not expire.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     message_expiration_secs: Option<u64>,
     /// Queue that receives messages after --max-reservations deliveries.
@@ -574,9 +575,16 @@ async fn list(
                 or_dash(queue.oldest_age_ms.map(duration)),
                 buried,
                 if queue.paused { "yes" } else { "no" },
+                queue.failed,
             ]
         });
-        table(["name", "size", "reserved", "delayed", "ready", "oldest", "buried", "paused"], rows)
+        table(
+            [
+                "name", "size", "reserved", "delayed", "ready", "oldest", "buried", "paused",
+                "failed",
+            ],
+            rows,
+        )
     } else {
         // Scripts read this form, including its header.
         table(["name"], queues.iter().map(|queue| row![queue.name]))

@@ -37,8 +37,8 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     request.check_version(state.core.cluster.version)?;
     let Request { project, retry, origin, command } = request;
     notify::guard(state, &project, &command)?;
-    let Origin { attempt, audit } = origin.map(|origin| *origin).unwrap_or_default();
-    state.attempt = attempt;
+    let Origin { attempt, audit, is_ironmq } = origin.map(|origin| *origin).unwrap_or_default();
+    (state.attempt, state.is_ironmq) = (attempt, is_ironmq);
     if let Some(attempt) = attempt {
         security::fence::check(state, &project, attempt)?;
     }

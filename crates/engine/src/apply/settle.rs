@@ -252,6 +252,7 @@ fn expire_message(
             push::finish::expiring(state, place, position, row)?;
             depart::expire(state, place, position, row)
         }
+        MessageState::Failed if row.is_kept() => depart::expire(state, place, position, row),
         // Nothing is lost with it: the error queue has its copy.
         MessageState::Failed => depart::remove(state, place, position, row),
         // It lives while it is held or buried.

@@ -12,11 +12,13 @@ use crate::fault::DecodeError;
 pub(crate) const RULES: [Rules; 2] = [Rules::Native, Rules::Sqs];
 
 /// One byte, whose lowest bit is the first flag.
-fn put_flags<const N: usize>(writer: &mut Writer, flags: [bool; N]) {
+pub(crate) fn put_flags<const N: usize>(writer: &mut Writer, flags: [bool; N]) {
     writer.u8(flags.iter().rev().fold(0, |bits, flag| bits << 1 | u8::from(*flag)));
 }
 
-fn take_flags<const N: usize>(reader: &mut Reader<'_>) -> Result<[bool; N], DecodeError> {
+pub(crate) fn take_flags<const N: usize>(
+    reader: &mut Reader<'_>,
+) -> Result<[bool; N], DecodeError> {
     let bits = reader.u8()?;
     if u32::from(bits) >> N != 0 {
         return Err(reader.unknown(bits));

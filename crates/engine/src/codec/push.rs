@@ -9,7 +9,7 @@ use bessemer_model::{
 };
 
 use crate::codec::bytes::{Reader, Writer};
-use crate::codec::options::{put_options_patch, take_options_patch};
+use crate::codec::options::{put_flags, put_options_patch, take_flags, take_options_patch};
 use crate::codec::security::{index_of, take_listed};
 use crate::codec::work_fields::{put_headers, take_headers};
 use crate::fault::DecodeError;
@@ -20,15 +20,18 @@ const ALERTS: u8 = 2;
 const MUST_EXIST: u8 = 3;
 const OPTIONS: u8 = 4;
 const WORKER_BATCH: u8 = 5;
+const KEEP_FAILED: u8 = 6;
 
 /// Each is encoded as its index. Only append.
 const KINDS: [PushKind; 2] = [PushKind::Unicast, PushKind::Multicast];
 const ALERT_KINDS: [AlertKind; 2] = [AlertKind::Fixed, AlertKind::Progressive];
 const DIRECTIONS: [AlertDirection; 2] = [AlertDirection::Ascending, AlertDirection::Descending];
 
-/// Bits of a subscriber's flags. Format 2 has only the first. The rest is an index of `WEBHOOK_IDS`.
+/// Bits of a subscriber's flags. Format 2 has only the first, and format 6 added
+/// `ACKNOWLEDGES_LATER`. The rest is an index of `WEBHOOK_IDS`.
 const HAS_SECRET: u8 = 1;
 const DELIVERED_ON_202: u8 = 2;
+const ACKNOWLEDGES_LATER: u8 = 128;
 const WEBHOOK_ID_SHIFT: u8 = 2;
 const WEBHOOK_IDS: [Option<WebhookId>; 3] =
     [None, Some(WebhookId::Unique), Some(WebhookId::MessageId)];
@@ -71,7 +74,11 @@ fn put_subscriber(writer: &mut Writer, subscriber: &Subscriber) {
     writer.var(subscriber.concurrency.into());
     writer.var(subscriber.rate_per_s.into());
     let has_secret = u8::from(subscriber.signing_secret.is_some()) * HAS_SECRET;
-    let on_202 = u8::from(subscriber.delivered_on_202) * DELIVERED_ON_202;
+    let on_202 = match subscriber.delivered_on_202 {
+        None => 0,
+        Some(true) => DELIVERED_ON_202,
+        Some(false) => ACKNOWLEDGES_LATER,
+    };
     let webhook_id = index_of(&WEBHOOK_IDS, &subscriber.webhook_id) << WEBHOOK_ID_SHIFT;
     writer.u8(has_secret | on_202 | webhook_id);
     subscriber.signing_secret.iter().for_each(|secret| writer.text(secret));
@@ -81,7 +88,8 @@ fn take_subscriber(reader: &mut Reader<'_>) -> Result<Subscriber, DecodeError> {
     let (name, url) = (reader.text()?.into(), reader.text()?.into());
     let (local, headers) = (reader.option(take_destination)?, take_headers(reader)?);
     let (concurrency, rate_per_s, flags) = (reader.var32()?, reader.var32()?, reader.u8()?);
-    let webhook_id = WEBHOOK_IDS.get(usize::from(flags >> WEBHOOK_ID_SHIFT));
+    let webhook_id =
+        WEBHOOK_IDS.get(usize::from((flags & !ACKNOWLEDGES_LATER) >> WEBHOOK_ID_SHIFT));
     Ok(Subscriber {
         name,
         url,
@@ -90,7 +98,12 @@ fn take_subscriber(reader: &mut Reader<'_>) -> Result<Subscriber, DecodeError> {
         concurrency,
         rate_per_s,
         webhook_id: *webhook_id.ok_or_else(|| reader.unknown(flags))?,
-        delivered_on_202: flags & DELIVERED_ON_202 != 0,
+        delivered_on_202: match flags & (DELIVERED_ON_202 | ACKNOWLEDGES_LATER) {
+            0 => None,
+            DELIVERED_ON_202 => Some(true),
+            ACKNOWLEDGES_LATER => Some(false),
+            _ => return Err(reader.unknown(flags)),
+        },
         signing_secret: if flags & HAS_SECRET == 0 { None } else { Some(reader.text()?.into()) },
     })
 }
@@ -104,20 +117,25 @@ pub(crate) fn put_push(writer: &mut Writer, push: &PushSettings) {
     writer.var(push.retries.into());
     writer.var(push.retries_delay.0);
     writer.var(push.retries_delay_max.0);
-    writer.u8(push.honor_retry_after.into());
+    put_flags(writer, [push.honor_retry_after, push.keep_failed]);
     writer.var(push.timeout.0);
     writer.option_text(push.error_queue.as_ref().map(QueueName::as_str));
 }
 
 pub(crate) fn take_push(reader: &mut Reader<'_>) -> Result<PushSettings, DecodeError> {
+    let kind = take_listed(reader, &KINDS)?;
+    let subscribers =
+        reader.list(|reader| Ok((SubscriberId(reader.var()?), take_subscriber(reader)?)))?;
+    let (retries, delay, delay_max) = (reader.var32()?, reader.var()?, reader.var()?);
+    let [honor_retry_after, keep_failed] = take_flags(reader)?;
     Ok(PushSettings {
-        kind: take_listed(reader, &KINDS)?,
-        subscribers: reader
-            .list(|reader| Ok((SubscriberId(reader.var()?), take_subscriber(reader)?)))?,
-        retries: reader.var32()?,
-        retries_delay: Millis(reader.var()?),
-        retries_delay_max: Millis(reader.var()?),
-        honor_retry_after: reader.flag()?,
+        kind,
+        subscribers,
+        retries,
+        retries_delay: Millis(delay),
+        retries_delay_max: Millis(delay_max),
+        honor_retry_after,
+        keep_failed,
         timeout: Millis(reader.var()?),
         error_queue: reader.option_text()?.map(QueueName::new),
     })
@@ -167,6 +185,8 @@ pub(crate) fn put_queue_fields(writer: &mut Writer, patch: &QueuePatch) {
     writer.flag_field(MUST_EXIST, patch.must_exist);
     writer.field(OPTIONS, patch.options.as_deref(), put_options_patch);
     writer.field(WORKER_BATCH, patch.worker_batch().map(u64::from), Writer::var);
+    let keep_failed = patch.push.as_ref().and_then(|push| push.keep_failed);
+    writer.field(KEEP_FAILED, keep_failed.map(u8::from), Writer::u8);
 }
 
 pub(crate) fn take_queue_fields(
@@ -184,6 +204,9 @@ pub(crate) fn take_queue_fields(
     patch.options = reader.field(OPTIONS, take_options_patch)?.map(Box::new);
     if let Some(WorkerPatch::Set(worker)) = &mut patch.worker {
         worker.batch = reader.field(WORKER_BATCH, Reader::var32)?;
+    }
+    if let Some(push) = &mut patch.push {
+        push.keep_failed = reader.field(KEEP_FAILED, Reader::flag)?;
     }
     Ok(())
 }
@@ -225,5 +248,6 @@ fn take_push_patch(reader: &mut Reader<'_>) -> Result<PushPatch, DecodeError> {
         timeout: reader.option_var()?.map(Millis),
         honor_retry_after: reader.option(Reader::flag)?,
         error_queue: reader.option_text()?.map(QueueName::new),
+        keep_failed: None,
     })
 }

@@ -10,6 +10,7 @@ use bessemer_model::{
 
 use crate::codec::activity::{put_sighting, take_sighting};
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::options::{put_flags, take_flags};
 use crate::codec::request::{put_token, take_token};
 use crate::fault::DecodeError;
 
@@ -235,8 +236,8 @@ pub(crate) fn take_sign_in(reader: &mut Reader<'_>) -> Result<SignInRecord, Deco
     })
 }
 
-pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit }: &Origin) {
-    writer.u8(u8::from(attempt.is_some()));
+pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit, is_ironmq }: &Origin) {
+    put_flags(writer, [attempt.is_some(), *is_ironmq]);
     if let Some(AttemptId { task, number }) = attempt {
         writer.fixed(task.0);
         writer.var(u64::from(*number));
@@ -245,11 +246,12 @@ pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit }: &Origin
 }
 
 pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Origin, DecodeError> {
-    let attempt = match reader.flag()? {
+    let [has_attempt, is_ironmq] = take_flags(reader)?;
+    let attempt = match has_attempt {
         true => Some(AttemptId { task: TaskId(reader.fixed()?), number: reader.var32()? }),
         false => None,
     };
-    Ok(Origin { attempt, audit: reader.list(take_event)? })
+    Ok(Origin { attempt, audit: reader.list(take_event)?, is_ironmq })
 }
 
 pub(crate) fn put_event(writer: &mut Writer, event: &AuditEvent) {

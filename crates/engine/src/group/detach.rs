@@ -139,7 +139,7 @@ pub fn expiring_by(view: &dyn KvRead, time: Millis) -> Result<u64, Fault> {
         }
         let row = MessageRow::decode(value)?;
         let is_exempt = matches!(row.state, MessageState::Failed | MessageState::Buried { .. });
-        count += u64::from(is_live && row.expires_at <= time && !is_exempt);
+        count += u64::from(is_live && row.expires_at <= time && (!is_exempt || row.is_kept()));
         Ok(())
     };
     let mut result = Ok(());

@@ -81,7 +81,7 @@ fn check_queue(
     let store = Store::check(checker, row.store, is_live);
     checker.stored(key, &[("size", row.size), ("bytes", row.bytes), ("urgent", row.flow.urgent)]);
     checker.stored(key, &[("reserved", row.reserved), ("delayed", row.delayed)]);
-    checker.stored(key, &[("failed", row.push.failed)]);
+    checker.stored(key, &[("failed", row.push.failed), ("kept", row.push.kept)]);
     checker.count(key, &store.counters);
     let is_bound = store.first_ready.is_none_or(|first| row.ready_from <= first);
     checker.ensure(is_bound, Rule::MessageIndexes, key, "ready_from skips a ready message");
@@ -171,7 +171,9 @@ impl Store {
                 self.require_sorted(checker, Sorted::Burial, Entry { order: number, position });
             }
             MessageState::Pushing { .. } => self.counters.push(("reserved", 1)),
-            MessageState::Failed => self.counters.push(("failed", 1)),
+            MessageState::Failed => {
+                self.counters.extend([("failed", 1), ("kept", row.is_kept().into())])
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 
 use bessemer_model::limits::{PUSH_DETAIL_BYTES_MAX, RETRY_AFTER_MAX};
 use bessemer_model::notify::{is_outbox, is_refusal};
-use bessemer_model::push::{AttemptResult, PushKind, PushSettings};
+use bessemer_model::push::{self, AttemptResult, PushKind, PushSettings, Subscriber};
 use bessemer_model::{
     ClusterVersion, MessageId, Millis, Position, ReservationId, StoreId, SubscriberId,
 };
@@ -55,7 +55,7 @@ pub(crate) fn report(
     let settings = settings_of(&place.queue);
     let is_leased = matches!(delivery.row.state, DeliveryState::Leased { .. });
     let subscriber = settings.subscriber(delivery.row.channel);
-    let delivered_on_202 = subscriber.is_some_and(|it| it.delivered_on_202);
+    let delivered_on_202 = subscriber.is_some_and(Subscriber::is_delivered_on_202);
     match result {
         AttemptResult::Response { status: ACCEPTED, .. } if delivered_on_202 => {
             succeed(state, place, delivery, ACCEPTED)
@@ -100,8 +100,7 @@ pub(crate) fn report(
 
 /// The wait before retry `round + 1`.
 fn backoff(settings: &PushSettings, round: u32) -> Millis {
-    let doubled = Millis(settings.retries_delay.0 << round.min(30));
-    doubled.min(settings.retries_delay_max).max(settings.retries_delay)
+    push::backoff(settings.retries_delay, settings.retries_delay_max, round)
 }
 
 /// The subscriber has `time` from now to acknowledge a held delivery.
@@ -238,28 +237,14 @@ pub(crate) fn come_due(
     if matches!(delivery.row.state, DeliveryState::Accepted { .. }) {
         let weight = finish::weight(&state.message(store, position)?);
         let detail = "The subscriber answered 202 and did not delete the message in time";
-        fail(state, &mut place, delivery, (ACCEPTED, detail), Millis::ZERO)?;
+        // The time to acknowledge was the first part of the wait. Queues that do not keep failed
+        // messages retry at once, as IronMQ does.
+        let settings = settings_of(&place.queue);
+        let rest = backoff(&settings, delivery.row.round).0 - settings.retries_delay.0;
+        let delay = if settings.keep_failed { Millis(rest) } else { Millis::ZERO };
+        fail(state, &mut place, delivery, (ACCEPTED, detail), delay)?;
         state.save(&mut place);
         return Ok(weight);
     }
     requeue(state, &place, delivery).map(|()| 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_wait_doubles_only_up_to_a_maximum_that_is_set() {
-        let waits = |longest| {
-            let settings = PushSettings {
-                retries_delay: Millis(100),
-                retries_delay_max: Millis(longest),
-                ..PushSettings::new(PushKind::Multicast)
-            };
-            [0, 1, 2, 3, 100].map(|round| backoff(&settings, round).0)
-        };
-        assert_eq!(waits(0), [100; 5]);
-        assert_eq!(waits(500), [100, 200, 400, 500, 500]);
-    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a message that failed for a subscriber is reported in the error queue in the entry in
 //! which its last delivery ends or it expires, whatever the quota unless it is itself a report.
+//! With `keep_failed`, one that is not reported stays until it is redriven, is deleted or expires.
 //! Callers save the place.
 
 use bessemer_model::limits::QUOTED_BODY_BYTES_MAX;
@@ -70,12 +71,20 @@ pub(super) fn whole(
         .flat_map(|(_, delivery)| &delivery.tries)
         .filter_map(|tried| Some((settings.subscriber(tried.subscriber)?, &tried.last)))
         .collect();
-    if let Some(error_queue) = settings.error_queue.as_ref().filter(|_| !failures.is_empty()) {
-        count(state, place, Event::DeadLettered);
-        report(state, place, error_queue, &row, &failures)?;
+    if !failures.is_empty() && (settings.error_queue.is_some() || settings.keep_failed) {
+        match &settings.error_queue {
+            Some(to) if !settings.keep_failed || may_report(state, place, to, &row)? => {
+                count(state, place, Event::DeadLettered);
+                report(state, place, to, &row, &failures)?;
+                // The report has a copy of it, so it need not use the quota forever.
+                expiry::limit(state, &place.queue, position, &mut row);
+            }
+            Some(_) | None => {
+                row.details.only = failures.iter().map(|(one, _)| one.name.clone()).collect();
+                place.queue.row.push.kept += 1;
+            }
+        }
         row.state = MessageState::Failed;
-        // Users do not see it in the queue, so it must not use their quota forever.
-        expiry::limit(state, &place.queue, position, &mut row);
         place.queue.row.reserved -= 1;
         place.queue.row.push.failed += 1;
         let results: usize = deliveries.iter().map(|(_, it)| it.tries.len().max(1)).sum();
@@ -134,6 +143,23 @@ pub(crate) fn weight(row: &MessageRow) -> usize {
     1 + row.details.lanes.len() / 4 + (row.body_bytes >> 15) as usize
 }
 
+/// Reports of reports, through error queues that push, could otherwise grow far past the quota.
+fn may_report(
+    state: &State,
+    place: &Place,
+    error_queue: &QueueName,
+    row: &MessageRow,
+) -> Result<bool, Fault> {
+    if row.details.original_bytes.is_none() {
+        return Ok(true);
+    }
+    match check_overdraft(state, &place.project, error_queue, 2 * row.body_bytes) {
+        Ok(()) => Ok(true),
+        Err(Refusal::Rejected(_)) => Ok(false),
+        Err(Refusal::Fault(fault)) => Err(fault),
+    }
+}
+
 /// Posts the report, with all that a redrive needs once the source is gone.
 fn report(
     state: &mut State,
@@ -142,13 +168,8 @@ fn report(
     row: &MessageRow,
     failures: &[(&Subscriber, &LastAttempt)],
 ) -> Result<(), Fault> {
-    // Reports of reports, through error queues that push, could otherwise grow far past the quota.
-    if row.details.original_bytes.is_some() {
-        match check_overdraft(state, &place.project, error_queue, 2 * row.body_bytes) {
-            Ok(()) => {}
-            Err(Refusal::Rejected(_)) => return Ok(()),
-            Err(Refusal::Fault(fault)) => return Err(fault),
-        }
+    if !may_report(state, place, error_queue, row)? {
+        return Ok(());
     }
     let (original, extras) = (body(&state.rows, row.id)?, content::extras(&state.rows, row)?);
     let subscribers = failures.iter().map(|(subscriber, _)| subscriber.name.clone()).collect();

@@ -12,7 +12,7 @@ use bessemer_model::limits::{
 use bessemer_model::message::shortened;
 use bessemer_model::push::{
     Destination, PushKind, PushPatch, PushSettings, Subscriber, SubscribersPatch, WebhookId,
-    check_header,
+    check_header, default_retries,
 };
 use bessemer_model::rejection::{Named, Timed};
 use bessemer_model::units::ByteSize;
@@ -26,6 +26,7 @@ use crate::code::defaults::check_trigger_pool;
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::settings_of;
+use crate::queue::defaults::Defaults;
 use crate::queue::{check_length, check_time};
 use crate::security::secrets;
 use crate::state::{OpenProject, OpenQueue, State};
@@ -44,7 +45,9 @@ pub(crate) fn check(
     name: &QueueName,
     existing: Option<Option<Arc<PushSettings>>>,
     patch: &QueuePatch,
+    defaults: Defaults,
 ) -> Result<Option<Arc<PushSettings>>, Refusal> {
+    let is_new = existing.is_none();
     let fixed = |kind| Err(Rejection::QueueTypeFixed { queue: name.clone(), kind }.into());
     let mut settings = match (existing, patch.push.as_deref().map(|push| push.kind)) {
         (None | Some(None), None) => return Ok(None),
@@ -66,8 +69,10 @@ pub(crate) fn check(
     if let Some(patch) = &patch.push {
         let settings = Arc::make_mut(&mut settings);
         patch_options(settings, patch)?;
-        let default_id = state.is_at_least(ClusterVersion::V3).then_some(WebhookId::Unique);
-        patch_subscribers(settings, patch, default_id)?;
+        if is_new && defaults == Defaults::Native {
+            set_native_defaults(settings, patch);
+        }
+        patch_subscribers(state, settings, patch, defaults)?;
         for secret in patch.given().iter().filter_map(|one| one.signing_secret.as_deref()) {
             secrets::check_exists(state, project.row.number, secret)?;
         }
@@ -88,12 +93,22 @@ fn check_pull_settings(patch: &QueuePatch) -> Result<(), Rejection> {
     }))
 }
 
+/// A patch with `retries` describes the whole schedule, so its delay doubles only on request.
+fn set_native_defaults(settings: &mut PushSettings, patch: &PushPatch) {
+    settings.keep_failed = patch.keep_failed.unwrap_or(true);
+    if patch.retries.is_none() {
+        (settings.retries, settings.retries_delay_max) =
+            default_retries(settings.retries_delay, patch.retries_delay_max);
+    }
+}
+
 fn patch_options(settings: &mut PushSettings, patch: &PushPatch) -> Result<(), Rejection> {
     settings.retries = patch.retries.unwrap_or(settings.retries);
     settings.retries_delay = patch.retries_delay.unwrap_or(settings.retries_delay);
     settings.retries_delay_max = patch.retries_delay_max.unwrap_or(settings.retries_delay_max);
     settings.honor_retry_after = patch.honor_retry_after.unwrap_or(settings.honor_retry_after);
     settings.timeout = patch.timeout.unwrap_or(settings.timeout);
+    settings.keep_failed = patch.keep_failed.unwrap_or(settings.keep_failed);
     if let Some(queue) = &patch.error_queue {
         settings.error_queue = Some(queue.clone()).filter(|queue| !queue.as_str().is_empty());
     }
@@ -114,10 +129,12 @@ fn patch_options(settings: &mut PushSettings, patch: &PushPatch) -> Result<(), R
 }
 
 fn patch_subscribers(
+    state: &State,
     settings: &mut PushSettings,
     patch: &PushPatch,
-    default_id: Option<WebhookId>,
+    defaults: Defaults,
 ) -> Result<(), Rejection> {
+    let default_id = state.is_at_least(ClusterVersion::V3).then_some(WebhookId::Unique);
     let (given, subscribers) = (patch.given(), &mut settings.subscribers);
     let too_many =
         || Rejection::setting(format!("A queue can have at most {SUBSCRIBERS_MAX} subscribers"));
@@ -140,7 +157,14 @@ fn patch_subscribers(
         let is_it = |known: &Subscriber| known.name == new.name;
         let known = subscribers.iter().chain(&before).find(|(_, known)| is_it(known));
         let (id, form) = known.map_or((NEW, default_id), |(id, known)| (*id, known.webhook_id));
-        let changed = Subscriber { webhook_id: new.webhook_id.or(form), ..new.clone() };
+        let on_202 = new.delivered_on_202.unwrap_or(match known {
+            Some((_, known)) => {
+                known.is_delivered_on_202() && state.is_at_least(ClusterVersion::V6)
+            }
+            None => defaults == Defaults::Native,
+        });
+        let (webhook_id, delivered_on_202) = (new.webhook_id.or(form), on_202.then_some(true));
+        let changed = Subscriber { webhook_id, delivered_on_202, ..new.clone() };
         match subscribers.iter_mut().find(|(_, known)| is_it(known)) {
             Some((_, known)) => *known = changed,
             None => subscribers.push((id, changed)),

@@ -44,7 +44,7 @@ pub enum Stage {
         until: Option<Millis>,
     },
     Buried,
-    /// Its push failed, and an error queue has the report.
+    /// Its push failed. It waits for a redrive, of its queue or of the error queue with its report.
     Failed,
 }
 

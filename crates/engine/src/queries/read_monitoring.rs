@@ -44,6 +44,11 @@ pub struct QueueBacklog {
     pub reserved: u64,
     pub delayed: u64,
     pub buried: u64,
+    /// Failed pushes that wait for a redrive of this queue. `size` leaves them out.
+    pub failed: u64,
+    /// What it uses of the quotas `messages` and `bytes`.
+    pub stored_messages: u64,
+    pub stored_bytes: u64,
     pub is_paused: bool,
     /// Messages that ever came in.
     pub total: u64,
@@ -61,6 +66,9 @@ impl QueueBacklog {
             reserved: row.reserved,
             delayed: row.delayed,
             buried: row.flow.buried.count,
+            failed: row.push.kept,
+            stored_messages: row.size,
+            stored_bytes: row.bytes,
             is_paused: row.is_paused(),
             total: row.total,
             is_push: row.settings.push.is_some(),

@@ -19,7 +19,7 @@ use crate::queries::read::queue_or_rejection;
 use crate::queue::lookup::{find_queue, indexed};
 pub use crate::queue::moves::COPIED_BYTES_MAX;
 use crate::queue::ordering;
-use crate::queue::redrive::{check_source, obstacle};
+use crate::queue::redrive::{check_origin, check_source, failed_in, is_candidate, obstacle};
 use crate::state::find_message;
 use crate::tables::message::{self, MessageRow, MessageState};
 use crate::tables::queue::QueueRow;
@@ -77,14 +77,15 @@ pub struct Candidates {
     pub next: Option<Position>,
     /// Above the position of every message that is in the queue now.
     pub end: Position,
-    /// Messages in the queue now.
+    /// Messages in the queue now; of a push queue, the failed ones that it keeps.
     pub size: u64,
     /// Examined messages that are not of the selected origin.
     pub others: u64,
 }
 
 /// Needs a frozen view, not `Consensus::look`.
-/// Rejects: `ProjectMissing`, `QueueMissing`, and `SettingInvalid` for a push queue.
+/// Rejects: `ProjectMissing`, `QueueMissing`, and `SettingInvalid` for a push queue whose failed
+/// messages go elsewhere.
 pub fn redrive_candidates(
     view: &dyn KvRead,
     project: &ProjectId,
@@ -98,15 +99,21 @@ pub fn redrive_candidates(
         Err(rejection) => return Ok(Err(rejection)),
     };
     let (mut rows, mut next, mut others, mut wanted) = (Vec::new(), None, 0, None);
+    let is_push = source.settings.push.is_some();
+    let size = if is_push { source.push.kept } else { source.size };
     match selection {
         Selection::Ids(ids) => {
             for id in ids {
-                rows.push((*id, find_message(view, source.store, *id)?.map(|(_, row)| row)));
+                let row = find_message(view, source.store, *id)?.map(|(_, row)| row);
+                rows.push((*id, row.filter(|row| is_candidate(&source, row))));
             }
         }
         Selection::Range { from, until, count, origin } => {
+            if let Err(rejection) = check_origin(queue, &source, origin) {
+                return Ok(Err(rejection));
+            }
             wanted = origin;
-            let rows_max = if origin.is_some() { REDRIVE_EXAMINED_MAX } else { count };
+            let rows_max = if origin.is_some() || is_push { REDRIVE_EXAMINED_MAX } else { count };
             let mut found = Vec::new();
             let (from, until) = (from.min(until), message::key(source.store, until));
             view.scan(Table::Row, &message::key(source.store, from), &until, &mut |key, value| {
@@ -120,9 +127,15 @@ pub fn redrive_candidates(
             let mut copied = 0;
             for (index, (position, row)) in found.into_iter().enumerate() {
                 let (position, row) = (Position(position?), row?);
+                if rows.len() as u64 == size {
+                    break;
+                }
                 if index == rows_max || rows.len() == count || copied > COPIED_BYTES_MAX {
                     next = Some(position);
                     break;
+                }
+                if !is_candidate(&source, &row) {
+                    continue;
                 }
                 if origin.is_some() && row.origin() != origin {
                     others += 1;
@@ -136,21 +149,21 @@ pub fn redrive_candidates(
     let mut messages = Vec::new();
     for (id, row) in rows {
         let origin = row.as_ref().and_then(|row| row.details.dead_letter.clone());
-        let target = to.or(origin.as_ref().map(|origin| &origin.queue)).cloned();
+        let target = to.or(row.as_ref().and_then(|row| failed_in(queue, row))).cloned();
         let found = target.as_ref().map(|name| find_queue(view, project, name)).transpose()?;
         let target_row = found.flatten();
         let copied_bytes = row.as_ref().and_then(|row| row.details.original_bytes).unwrap_or(0);
         let is_held_up =
             row.as_ref().map_or(Ok(false), |row| is_held_up(view, &source, row, wanted))?;
         let expected = row.map_or(Some(Redriven::Missing), |row| {
-            obstacle(&row, target.as_ref().zip(target_row.as_ref()))
+            obstacle(queue, &row, target.as_ref().zip(target_row.as_ref()))
         });
         let expected =
             expected.unwrap_or(if is_held_up { Redriven::Reserved } else { Redriven::Moved });
         messages.push(Candidate { id, origin, target, expected, copied_bytes });
     }
     let end = crate::read::next_position(view)?;
-    Ok(Ok(Candidates { messages, next, end, size: source.size, others }))
+    Ok(Ok(Candidates { messages, next, end, size, others }))
 }
 
 /// Whether the oldest message of this one's key in a FIFO queue stays: a consumer holds it, or it
@@ -161,7 +174,7 @@ fn is_held_up(
     row: &MessageRow,
     origin: Option<&QueueName>,
 ) -> Result<bool, Fault> {
-    let key = row.ordering_key.as_ref().filter(|_| queue.settings.options.fifo);
+    let key = row.ordering_key.as_ref().filter(|_| queue.settings.options.fifo && !row.is_kept());
     let head = key.map(|key| ordering::head(view, queue.store, key)).transpose()?.flatten();
     let Some(head) = head else { return Ok(false) };
     let head = indexed(view, queue, head)?;

@@ -45,6 +45,8 @@ pub struct QueueStats {
     pub reserved: u64,
     pub delayed: u64,
     pub buried: u64,
+    /// Failed pushes that wait for a redrive of this queue. `size` leaves them out.
+    pub failed: u64,
     /// Messages that ever came in, by a post or a move.
     pub total: u64,
     /// How long the oldest message that waits for a consumer or subscriber has been in this queue.
@@ -107,6 +109,7 @@ fn queue_stats(
         reserved: row.reserved,
         delayed: row.delayed,
         buried: row.flow.buried.count,
+        failed: row.push.kept,
         total: row.total,
         oldest_age: waits_since(view, &row)?.map(|since| Millis(now.0.saturating_sub(since.0))),
         activity: row.counters.totals,

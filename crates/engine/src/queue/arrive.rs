@@ -75,6 +75,7 @@ pub(crate) fn arrive(
             last_generation: None,
             received_at: None,
             turn: None,
+            failing_since: None,
             ..arrival.details
         },
     };

@@ -44,7 +44,7 @@ fn change(state: &mut State, mut place: Place) {
     row.tail = None;
     row.has_deduplication_ids = false;
     row.old_parked = Default::default();
-    (row.push.failed, row.push.finished) = (0, 0);
+    (row.push.failed, row.push.kept, row.push.finished) = (0, 0, 0);
     let Flow { burials, pauses, deduplicated, .. } = row.flow;
     row.flow = Flow { burials, pauses, deduplicated, ..Flow::default() };
     // Its timer has ended with the old store.

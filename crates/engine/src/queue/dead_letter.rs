@@ -14,6 +14,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::fault::Fault;
 use crate::push::unique_id;
 use crate::queue::arrive::{Arrival, arrive};
+use crate::queue::defaults::Defaults;
 use crate::queue::depart::depart;
 use crate::queue::{kick, store};
 use crate::state::{OpenProject, OpenQueue, Place, State};
@@ -40,7 +41,10 @@ pub(crate) fn open_target(
             state.budget.charge_queue(&queue.row.settings);
             Ok(queue)
         }
-        None => Ok(store::make_queue(state, project, name.clone(), QueueSettings::default())),
+        None => {
+            let settings = Defaults::of_engine(state).settings();
+            Ok(store::make_queue(state, project, name.clone(), settings))
+        }
     }
 }
 

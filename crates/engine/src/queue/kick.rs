@@ -79,7 +79,7 @@ pub(super) fn bury(
     let details = &mut row.details;
     details.counts.buries = details.counts.buries.saturating_add(1);
     (details.attempt, details.last_generation) = (None, Some(generation));
-    details.is_returned = true;
+    (details.is_returned, details.failing_since) = (true, None);
     state.save_message(queue.store, position, &row);
     Ok(())
 }

@@ -14,6 +14,7 @@ pub(crate) mod clear;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
 pub(crate) mod deduplication;
+pub(crate) mod defaults;
 pub(crate) mod delete;
 pub(crate) mod depart;
 pub(crate) mod expiry;

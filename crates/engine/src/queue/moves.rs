@@ -17,7 +17,7 @@ use bessemer_seam::kv::Table;
 
 use crate::fault::{Fault, Refusal};
 use crate::queue::check_length;
-use crate::queue::redrive::{check_source, move_one};
+use crate::queue::redrive::{check_origin, check_source, failed_in, is_candidate, move_one};
 use crate::state::{Place, State};
 use crate::stats::age;
 use crate::tables::message::{self, MessageRow, MessageState};
@@ -46,6 +46,7 @@ pub(crate) fn start(
     }
     let only_target = target.as_ref().or(mode.origin());
     check_source(&source, &place.queue.row, only_target)?;
+    check_origin(&source, &place.queue.row, mode.origin())?;
     if let Some(target) = only_target {
         state.queue(place.project.clone(), target)?;
     }
@@ -62,6 +63,7 @@ pub(crate) fn start(
     let listed = project.as_str().as_bytes().to_vec();
     state.rows.insert(Table::Index, moves::running_key(number, &source), listed);
     state.effects.add(Effect::MoveStarted);
+    let is_push = place.queue.row.settings.push.is_some();
     let task = MoveTask {
         id: MoveId(state.next_number()?),
         source,
@@ -69,7 +71,7 @@ pub(crate) fn start(
         per_second,
         status: MoveStatus::Running,
         started_at: state.now(),
-        total: place.queue.row.size,
+        total: if is_push { place.queue.row.push.kept } else { place.queue.row.size },
         moved: 0,
         next_step_at: state.now(),
         mode,
@@ -143,16 +145,24 @@ fn advance(
     let (from, to) = (message::key(store, row.cursor), message::key(store, row.end));
     let (task, mut moved, mut copied_bytes) = (&mut row.tasks[0], 0, 0);
     let (is_strict, mut turns) = (task.mode == MoveMode::Strict, 0);
-    let rows_max = if task.mode.origin().is_some() { REDRIVE_EXAMINED_MAX } else { count };
+    let is_push = place.queue.row.settings.push.is_some();
+    let rows_max =
+        if task.mode.origin().is_some() || is_push { REDRIVE_EXAMINED_MAX } else { count };
     // One more row shows whether this step is the last.
     let messages = state.rows.list(Table::Row, &from, &to, rows_max + 1)?;
     for (index, (key, value)) in messages.iter().enumerate() {
         row.cursor = Position(number_at(key, 9)?);
+        if is_push && place.queue.row.push.kept == 0 {
+            break;
+        }
         if index == rows_max || copied_bytes > COPIED_BYTES_MAX {
             return Ok(moved);
         }
         let message = MessageRow::decode(value)?;
-        let origin = message.origin();
+        if !is_candidate(&place.queue.row, &message) {
+            continue;
+        }
+        let origin = failed_in(&task.source, &message);
         if task.mode.origin().is_some_and(|wanted| origin != Some(wanted)) {
             task.left.other_origin += 1;
             continue;
@@ -167,7 +177,8 @@ fn advance(
             continue;
         }
         copied_bytes += message.details.original_bytes.unwrap_or(0);
-        let failure = match task.target.as_ref().or(origin).filter(|to| **to != task.source) {
+        let target = task.target.as_ref().or(origin);
+        let failure = match target.filter(|to| is_push || **to != task.source) {
             None => MoveFailure::OriginUnknown,
             Some(target) => match move_one(state, place, message.id, target)? {
                 Redriven::Moved => {

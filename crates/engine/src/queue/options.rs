@@ -2,37 +2,22 @@
 //!
 //! Not here: tags and stored attributes (`annotations.rs`), and the pause, which a put keeps.
 
-use bessemer_model::limits::{
-    BODY_BYTES_MAX, DELAY_MAX, SQS_EXPIRATION_DEFAULT, SQS_TIMEOUT_DEFAULT, WAIT_MAX,
-};
+use bessemer_model::limits::{BODY_BYTES_MAX, DELAY_MAX, WAIT_MAX};
 use bessemer_model::rejection::{Counted, Timed};
-use bessemer_model::{
-    Millis, OptionsPatch, QueueName, QueueOptions, QueuePatch, QueueSettings, Rejection, Rules,
-};
+use bessemer_model::{Millis, OptionsPatch, QueueName, QueueOptions, QueueSettings, Rejection};
 
 use crate::fault::Refusal;
 use crate::queue::check_time;
 use crate::state::{OpenProject, State};
 
-/// The settings that a patch for a new queue starts from.
-pub(crate) fn defaults(patch: &OptionsPatch) -> QueueSettings {
-    let mut settings = QueueSettings::default();
-    settings.options.fifo = patch.fifo.unwrap_or(false);
-    if patch.rules == Rules::Sqs {
-        settings.message_timeout = SQS_TIMEOUT_DEFAULT;
-        settings.message_expiration = SQS_EXPIRATION_DEFAULT;
-    }
-    settings
-}
-
-/// The options after the patch. `given` is `patch.options`, or the default.
+/// The options after a patch with the options `given` and this `expiration`.
 pub(crate) fn check(
     name: &QueueName,
     before: QueueOptions,
-    patch: &QueuePatch,
+    expiration: Option<Millis>,
     given: &OptionsPatch,
 ) -> Result<QueueOptions, Rejection> {
-    let keeps_never = before.never_expire && patch.message_expiration.is_none();
+    let keeps_never = before.never_expire && expiration.is_none();
     let options = QueueOptions {
         content_deduplication: given.content_deduplication.unwrap_or(before.content_deduplication),
         deduplicate_per_key: given.deduplicate_per_key.unwrap_or(before.deduplicate_per_key),

@@ -6,11 +6,10 @@
 
 use bessemer_model::limits::{LONG_TIME_MAX, QUEUE_NAME_BYTES_MAX};
 use bessemer_model::rejection::{Named, Quotum, Timed};
-use bessemer_model::{
-    Millis, Outcome, Pause, ProjectId, QueueName, QueueSettings, Rejection, StoreId,
-};
+use bessemer_model::{Millis, Outcome, Pause, ProjectId, QueueName, Rejection, StoreId};
 
 use crate::fault::{Fault, Refusal};
+use crate::queue::defaults::Defaults;
 use crate::queue::{check_length, check_time, store};
 use crate::state::{Place, State};
 use crate::tables::queue::QueueRow;
@@ -37,7 +36,7 @@ pub(crate) fn apply(
             if project.row.usage.queues >= limit {
                 return Err(Rejection::OverQuota { what: Quotum::Queues, limit }.into());
             }
-            store::make_queue(state, &mut project, name, QueueSettings::default())
+            store::make_queue(state, &mut project, name, Defaults::of_engine(state).settings())
         }
     };
     let (mut place, now) = (Place { project, queue }, state.now());

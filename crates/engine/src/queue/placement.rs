@@ -168,7 +168,10 @@ pub(crate) fn detach(
             state.remove_sorted(queue, Sorted::Burial, Entry { order: number, position })?;
         }
         MessageState::Pushing { .. } => queue.reserved -= 1,
-        MessageState::Failed => queue.push.failed -= 1,
+        MessageState::Failed => {
+            queue.push.failed -= 1;
+            queue.push.kept -= u64::from(row.is_kept());
+        }
     }
     Ok(())
 }

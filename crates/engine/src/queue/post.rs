@@ -11,7 +11,7 @@ use bessemer_model::limits::{
 use bessemer_model::rejection::{Counted, Named, Quotum};
 use bessemer_model::{
     ClusterVersion, MessageId, MessageOptions, Millis, NewMessage, Outcome, Position, Posted,
-    ProjectId, QueueName, QueueSettings, Rejection, Rules, StoreId,
+    ProjectId, QueueName, Rejection, Rules, StoreId,
 };
 use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
@@ -20,6 +20,7 @@ use crate::codec::message::encode_extras;
 use crate::fault::{Fault, Refusal};
 use crate::push::unique_id;
 use crate::queue::arrive::{Arrival, arrive};
+use crate::queue::defaults::Defaults;
 use crate::queue::screen::{Screened, Target, screen};
 use crate::queue::{check_length, deduplication, store};
 use crate::state::{OpenProject, OpenQueue, State};
@@ -121,7 +122,10 @@ fn change(state: &mut State, post: Post) -> Result<Vec<Posted>, Fault> {
     mutants::shuffle(Mutant::HashMapOrderInApply, &mut messages);
     let mut queue = match queue {
         Some(queue) => queue,
-        None => store::make_queue(state, &mut project, name, QueueSettings::default()),
+        None => {
+            let settings = Defaults::of_request(state, &project.id, Rules::Native).settings();
+            store::make_queue(state, &mut project, name, settings)
+        }
     };
     if let Some(node) = state.proposer.filter(|_| project.row.quota.posts_per_s_max != 0) {
         state.effects.count_rate_limit_used(&project.id, node, screened.results.len() as u64);

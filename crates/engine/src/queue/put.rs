@@ -18,6 +18,7 @@ use crate::fault::{Fault, Refusal};
 use crate::loops;
 use crate::loops::graph::{Outputs, Step};
 use crate::push;
+use crate::queue::defaults::Defaults;
 use crate::queue::{alerts, annotations, check_length, check_time, options, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::tables;
@@ -68,13 +69,19 @@ fn check(
     if queue.is_none() && patch.must_exist {
         return Err(Rejection::QueueMissing { queue: name }.into());
     }
-    let before =
-        queue.as_ref().map_or_else(|| options::defaults(given), |queue| queue.row.settings.clone());
-    let options = options::check(&name, before.options, patch, given)?;
+    let defaults = Defaults::of_request(state, &project.id, given.rules);
+    let before = queue.as_ref().map(|queue| queue.row.settings.clone()).unwrap_or_else(|| {
+        let mut settings = defaults.settings();
+        settings.options.fifo = given.fifo.unwrap_or(false);
+        settings
+    });
+    let shown = defaults.shown_as_never(state).filter(|_| before.options.never_expire);
+    let expiration = patch.message_expiration.filter(|given| Some(*given) != shown);
+    let options = options::check(&name, before.options, expiration, given)?;
     let dead_letter = check_dead_letter(&name, before.dead_letter, patch.dead_letter.as_ref())?;
     let worker = worker::check(state, &project, before.worker, patch.worker.as_ref())?;
     let existing = queue.as_ref().map(|_| before.push);
-    let push = push::settings::check(state, &project, &name, existing, patch)?;
+    let push = push::settings::check(state, &project, &name, existing, patch, defaults)?;
     if let (Some(queue), Some(_)) = (&queue, &patch.push) {
         push::settings::check_removed(state, &queue.row, patch)?;
     }
@@ -92,7 +99,7 @@ fn check(
     }
     let settings = QueueSettings {
         message_timeout: patch.message_timeout.unwrap_or(before.message_timeout),
-        message_expiration: patch.message_expiration.unwrap_or(before.message_expiration),
+        message_expiration: expiration.unwrap_or(before.message_expiration),
         dead_letter,
         worker,
         push,

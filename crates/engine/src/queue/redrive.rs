@@ -3,6 +3,7 @@
 //! Invariants: a message leaves its queue and arrives in the target in one entry, or does neither.
 //! A failed push arrives as the original message, and under its id while the source is still kept.
 //! A message of a FIFO queue never moves ahead of an older one of its ordering key.
+//! Of a push queue, only the failed messages that it keeps are moved, by default to its own tail.
 
 use bessemer_model::limits::REDRIVE_COUNT_MAX;
 use bessemer_model::push::PushKind;
@@ -56,18 +57,42 @@ pub(crate) fn check_source(
     row: &QueueRow,
     target: Option<&QueueName>,
 ) -> Result<(), Rejection> {
-    if row.settings.push.is_some() {
-        let why = format!("Queue {name} is a push queue. Redrive its error queue instead");
+    let why = match &row.settings.push {
+        Some(push) if row.push.kept == 0 && (push.error_queue.is_some() || !push.keep_failed) => {
+            format!("Queue {name} is a push queue. Redrive its error queue instead")
+        }
+        None if target == Some(name) => format!("Queue {name} cannot be redriven to itself"),
+        Some(_) | None => return Ok(()),
+    };
+    Err(Rejection::setting(why))
+}
+
+/// Refuses to select the messages of a push queue by their source.
+pub(crate) fn check_origin(
+    name: &QueueName,
+    row: &QueueRow,
+    origin: Option<&QueueName>,
+) -> Result<(), Rejection> {
+    if row.settings.push.is_some() && origin.is_some() {
+        let why = format!("Queue {name} is a push queue, so a redrive cannot select a source");
         return Err(Rejection::setting(why));
-    }
-    if target == Some(name) {
-        return Err(Rejection::setting(format!("Queue {name} cannot be redriven to itself")));
     }
     Ok(())
 }
 
-/// Why a message cannot move to `target`.
+/// Whether a redrive of `queue` considers the message.
+pub(crate) fn is_candidate(queue: &QueueRow, row: &MessageRow) -> bool {
+    queue.settings.push.is_none() || row.is_kept()
+}
+
+/// Where a message of the queue `source` has failed, and so returns to by default.
+pub(crate) fn failed_in<'a>(source: &'a QueueName, row: &'a MessageRow) -> Option<&'a QueueName> {
+    if row.is_kept() { Some(source) } else { row.origin() }
+}
+
+/// Why a message of the queue `source` cannot move to `target`.
 pub(crate) fn obstacle(
+    source: &QueueName,
     row: &MessageRow,
     target: Option<(&QueueName, &QueueRow)>,
 ) -> Option<Redriven> {
@@ -75,22 +100,25 @@ pub(crate) fn obstacle(
         return Some(Redriven::Reserved);
     }
     let Some((name, target)) = target else { return Some(Redriven::TargetMissing) };
-    let only = recipients(row, name, target);
+    let only = recipients(source, row, name, target);
     let mut subscribers = target.settings.push.iter().flat_map(|push| &push.subscribers);
     let has_recipient = only.is_empty() || subscribers.any(|(_, one)| only.contains(&one.name));
     (!has_recipient).then_some(Redriven::SubscribersMissing)
 }
 
 /// The subscribers of `target` that have not had the message; empty for all.
-fn recipients<'a>(row: &'a MessageRow, name: &QueueName, target: &QueueRow) -> &'a [Box<str>] {
+fn recipients<'a>(
+    source: &QueueName,
+    row: &'a MessageRow,
+    name: &QueueName,
+    target: &QueueRow,
+) -> &'a [Box<str>] {
     let is_multicast =
         target.settings.push.as_ref().is_some_and(|push| push.kind == PushKind::Multicast);
-    match row.details.dead_letter.as_deref() {
-        Some(DeadLetterOrigin {
-            queue,
-            reason: DeadLetterReason::PushFailed { subscribers, .. },
-            ..
-        }) if is_multicast && queue == name => subscribers,
+    match row.details.dead_letter.as_deref().map(|origin| &origin.reason) {
+        _ if !is_multicast || failed_in(source, row) != Some(name) => &[],
+        _ if row.is_kept() => &row.details.only,
+        Some(DeadLetterReason::PushFailed { subscribers, .. }) => subscribers,
         _ => &[],
     }
 }
@@ -102,27 +130,31 @@ pub(crate) fn move_one(
     id: MessageId,
     name: &QueueName,
 ) -> Result<Redriven, Fault> {
-    let Some((position, row)) = state.find_message(place.queue.row.store, id)? else {
+    let found = state.find_message(place.queue.row.store, id)?;
+    let Some((position, row)) = found.filter(|(_, row)| is_candidate(&place.queue.row, row)) else {
         return Ok(Redriven::Missing);
     };
     let target = state.find_queue(&place.project, name)?;
-    if let Some(obstacle) = obstacle(&row, target.as_ref().map(|target| (name, &*target.row))) {
+    let (source, is_kept) = (&place.queue.name, row.is_kept());
+    if let Some(obstacle) = obstacle(source, &row, target.as_ref().map(|it| (name, &*it.row))) {
         return Ok(obstacle);
     }
     if place.queue.row.settings.options.fifo
+        && !is_kept
         && ordering::is_blocked(&state.rows, place.queue.row.store, position, &row)?
     {
         return Ok(Redriven::Reserved);
     }
-    let only =
-        target.map(|target| recipients(&row, name, &target.row).to_vec()).unwrap_or_default();
-    let failed_in = row.origin().cloned();
+    let only = target
+        .map(|target| recipients(source, &row, name, &target.row).to_vec())
+        .unwrap_or_default();
+    let failed_in = failed_in(source, &row).cloned();
     let (position, row) = match row.details.dead_letter.as_deref() {
         Some(DeadLetterOrigin {
             queue,
             reason: DeadLetterReason::PushFailed { source, .. },
             ..
-        }) => {
+        }) if !is_kept => {
             let kept = take_source(state, &place.project, queue, *source)?;
             let copy = kept.is_none().then(|| original(state, &row)).transpose()?;
             remove(state, place, position, &row)?;
@@ -159,11 +191,17 @@ pub(crate) fn move_one(
         push_nonce: row.details.push_nonce,
         provenance: redriven(state, place, &row, failed_in),
         only,
+        // A kept message may itself be a dead letter or a report, and is pushed again as one.
+        dead_letter: row.details.dead_letter.clone().filter(|_| is_kept),
         ..Details::default()
     };
+    let row = MessageRow { reserved_count: 0, details, ..row };
+    if *name == place.queue.name {
+        rejoin(state, &place.project.id, &mut place.queue, position, row)?;
+        return Ok(Redriven::Moved);
+    }
     // Read again: taking the source may have changed it.
     let mut target = open_target(state, &mut place.project, name)?;
-    let row = MessageRow { reserved_count: 0, details, ..row };
     rejoin(state, &place.project.id, &mut target, position, row)?;
     state.save_queue(&place.project, &mut target);
     Ok(Redriven::Moved)

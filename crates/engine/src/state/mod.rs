@@ -64,6 +64,8 @@ pub(crate) struct State {
     pub proposer: Option<NodeId>,
     /// The attempt whose token sent the current request.
     pub attempt: Option<AttemptId>,
+    /// The current request came through the IronMQ API.
+    pub is_ironmq: bool,
     /// The log time that the current entry's stamp asks for. Ahead of `now` while timers are behind.
     pub target: Millis,
     /// Begins anew with each request.
@@ -156,6 +158,7 @@ impl State {
             bodies: Bodies::Unwanted,
             proposer: None,
             attempt: None,
+            is_ironmq: false,
             target: core.log_time,
             allowance: Allowance::FULL,
             budget: Budget::default(),

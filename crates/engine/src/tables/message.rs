@@ -51,6 +51,8 @@ const PUSH_NONCE: u8 = 40;
 /// Added by format 4.
 const STARTED_BY: u8 = 105;
 const REDRIVE: u8 = 106;
+/// Added by format 6.
+const FAILING_SINCE: u8 = 107;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MessageRow {
@@ -79,7 +81,8 @@ pub(crate) struct Details {
     /// It reports a failed push, whose body of this size is under `original_key` for a redrive.
     pub original_bytes: Option<u64>,
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
-    /// If there are any, only subscribers with these names get it.
+    /// If there are any, only subscribers with these names get it. While it is `Failed`: those that
+    /// it failed for, unless an error queue has its report.
     pub only: Vec<Box<str>>,
     /// Those of its deliveries, once it is fanned out.
     pub lanes: Vec<SubscriberId>,
@@ -107,6 +110,8 @@ pub(crate) struct Details {
     /// An input of its `webhook-id`; see `push/unique_id.rs`.
     pub push_nonce: u32,
     pub provenance: Provenance,
+    /// When its queue's trigger first failed for it, since it arrived or was last buried.
+    pub failing_since: Option<Millis>,
 }
 
 /// Locates the index entries of a rotated message.
@@ -140,7 +145,8 @@ pub(crate) enum MessageState {
     Buried { number: u64 },
     /// Fanned out, with `open` unfinished deliveries. Its queue counts it as reserved.
     Pushing { open: u32 },
-    /// Reported in an error queue, and kept only to be read by its id.
+    /// Its deliveries have ended, and one has failed. It is kept for a redrive or, if an error queue
+    /// has its report, only to be read by its id.
     Failed,
 }
 
@@ -207,6 +213,11 @@ fn place_key(tag: u8, store: StoreId, number: u64) -> Vec<u8> {
 impl MessageRow {
     pub fn is_fanned_out(&self) -> bool {
         matches!(self.state, MessageState::Pushing { .. } | MessageState::Failed)
+    }
+
+    /// Whether its push failed and no error queue has a copy, so that it waits for a redrive.
+    pub fn is_kept(&self) -> bool {
+        self.state == MessageState::Failed && !self.details.only.is_empty()
     }
 
     /// The queue whose dead letter it is.
@@ -283,6 +294,7 @@ impl MessageRow {
         writer.number_field(PUSH_NONCE, details.push_nonce.into(), 0);
         writer.field(STARTED_BY, details.provenance.started_by.map(|task| task.0), Writer::var);
         writer.field(REDRIVE, details.provenance.redrive.as_deref(), Redrive::put);
+        writer.field(FAILING_SINCE, details.failing_since.map(|at| at.0), Writer::var);
         writer.finish()
     }
 
@@ -345,6 +357,7 @@ fn take_details(reader: &mut Reader<'_>) -> Result<Details, DecodeError> {
             started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
             redrive: reader.field(REDRIVE, Redrive::take)?,
         },
+        failing_since: reader.field(FAILING_SINCE, Reader::var)?.map(Millis),
     })
 }
 

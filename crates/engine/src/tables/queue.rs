@@ -33,6 +33,8 @@ const FLOW: u8 = 7;
 const ROTATION: u8 = 8;
 const RINGS: u8 = 19;
 const HAS_DEDUPLICATION_IDS: u8 = 20;
+/// Added by format 6.
+const KEPT: u8 = 21;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueueRow {
@@ -68,6 +70,8 @@ pub(crate) struct PushCounts {
     pub turn: u64,
     /// Messages in the state `Failed`. They are part of `size`, which users see without them.
     pub failed: u64,
+    /// Those of `failed` that wait for a redrive of this queue: see `MessageRow::is_kept`.
+    pub kept: u64,
     /// Messages of the store that left it after their deliveries.
     pub finished: u64,
 }
@@ -171,13 +175,14 @@ impl QueueRow {
         self.flow.rotation.put_field(&mut writer, ROTATION);
         self.rings.put_field(&mut writer, RINGS);
         writer.flag_field(HAS_DEDUPLICATION_IDS, self.has_deduplication_ids);
+        writer.number_field(KEPT, self.push.kept, 0);
         writer.finish()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<QueueRow, DecodeError> {
         let mut reader = Reader::new("queue row", bytes);
         reader.version(VERSION)?;
-        let row = QueueRow {
+        let mut row = QueueRow {
             store: StoreId(reader.fixed()?),
             settings: take_settings(&mut reader)?,
             total: reader.var()?,
@@ -196,6 +201,7 @@ impl QueueRow {
                 turn: reader.number_field(TURN, 0)?,
                 failed: reader.number_field(FAILED, 0)?,
                 finished: reader.number_field(FINISHED, 0)?,
+                kept: 0,
             },
             counters: QueueCounters::take_field(&mut reader, COUNTERS)?,
             old_parked: OldParked::take_field(&mut reader, OLD_PARKED)?,
@@ -206,6 +212,7 @@ impl QueueRow {
             rings: QueueRings::take_field(&mut reader, RINGS)?,
             has_deduplication_ids: reader.flag_field(HAS_DEDUPLICATION_IDS)?,
         };
+        row.push.kept = reader.number_field(KEPT, 0)?;
         reader.end()?;
         Ok(row)
     }

@@ -1,18 +1,20 @@
-//! The end of a task that was made of messages: each is acknowledged, or comes back.
+//! The end of a task that was made of messages: each is acknowledged, comes back, or is set aside.
 //!
 //! Not here: how it became a task (`runner/assign_messages.rs`).
 //! Invariants: task and reservation end in one entry; only the reservation under which the task was made
 //! counts, so what its worker has acknowledged or given back by itself, and what was cleared, stays so.
 
-use bessemer_model::limits::{MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN};
+use bessemer_model::limits::{
+    MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, TRIGGER_RETRY_PERIOD,
+};
 use bessemer_model::work::{End, Ran, RetryHint, TaskResult};
-use bessemer_model::{MessageId, Millis, OrderingKey};
+use bessemer_model::{ClusterVersion, MessageId, Millis, OrderingKey};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::fault::Fault;
 use crate::queue::dead_letter::{is_dead, set_aside};
 use crate::queue::depart::{acknowledge, give_back};
-use crate::state::State;
+use crate::state::{Place, State};
 use crate::tables::message::{MessageRow, MessageState};
 use crate::tables::source::Source;
 use crate::tables::task::TaskRow;
@@ -65,18 +67,26 @@ pub(crate) fn settle(
     let Some(mut place) = state.place_of(store)? else { return Ok(()) };
     let mut has_changed = false;
     for source in task.sources() {
-        let Some((position, row)) = state.find_message(store, source.message)? else { continue };
+        let Some((position, mut row)) = state.find_message(store, source.message)? else {
+            continue;
+        };
         let (is_held, is_done) = (holds(source, &row), !failed.contains(source.message));
         let hint = hint(task, result, source.message);
         if is_done && (is_held || mutants::on(Mutant::AnothersMessageAcked)) {
             acknowledge(state, &mut place, position, &row)?;
             has_changed = true;
-        } else if is_held && hint == Some(RetryHint::Never) && row.expires_at > state.now() {
+        } else if is_held
+            && is_final(state, &place, task, hint, &row)
+            && row.expires_at > state.now()
+        {
             set_aside(state, &mut place, position, row, source.generation)?;
             has_changed = true;
         } else if is_held {
             let delay = backoff::of_message(state, task, hint, row.id, row.reserved_count)?
                 .unwrap_or_else(|| delay(task.retry_delay, row.reserved_count));
+            if state.is_at_least(ClusterVersion::V6) && is_failure(task) {
+                row.details.failing_since.get_or_insert(state.now());
+            }
             give_back(state, &mut place, position, row, delay)?;
             has_changed = true;
         }
@@ -107,11 +117,32 @@ pub(crate) fn fate(
     let Some(place) = state.place_of(source.store)? else { return Ok(None) };
     Ok(state.find_message(source.store, source.message)?.map(|(_, row)| Fate {
         is_given_up: !holds(source, &row),
-        comes_back: hint(task, result, source.message) != Some(RetryHint::Never)
+        comes_back: !is_final(state, &place, task, hint(task, result, source.message), &row)
             && !is_dead(&place.queue.row.settings, &row)
             && row.expires_at > state.now(),
         ordering_key: row.ordering_key,
     }))
+}
+
+/// Whether a message is set aside if this task does not process it: its failure is permanent, or has
+/// lasted for `TRIGGER_RETRY_PERIOD` in a queue whose deliveries nothing else limits.
+fn is_final(
+    state: &State,
+    place: &Place,
+    task: &TaskRow,
+    hint: Option<RetryHint>,
+    row: &MessageRow,
+) -> bool {
+    let is_overdue = |since: Millis| since.after(TRIGGER_RETRY_PERIOD) <= state.now();
+    hint == Some(RetryHint::Never)
+        || place.queue.row.settings.dead_letter.is_none()
+            && is_failure(task)
+            && row.details.failing_since.is_some_and(is_overdue)
+}
+
+/// Whether it counts against a message that this task did not process it.
+fn is_failure(task: &TaskRow) -> bool {
+    !task.cancelled
 }
 
 /// The message's own hint, or else that of its task.

@@ -11,7 +11,7 @@ type Row = (Table, Vec<u8>, Vec<u8>);
 
 const CREATE: &str = "code job | join a 4 | put w worker=job | post w a b | work w@a/1
     submit job a@x b&u c+1h d | cancel t5 | group g >>job with=x job:a job:b
-    put q | post q a b c@k d@k e+1h f!pri=2000 g!id=1 h^color=red | reserve q 1
+    put q life=7d | post q a b c@k d@k e+1h f!pri=2000 g!id=1 h^color=red | reserve q 1
     put f fifo | post f a@a b@b | receive f 1 for 0
     put s subs=a | post s x y@k z@k | dispatch s a
     call job a ref=r once=o | ref-cancel r | ref-put r a | ref-part s p x | signal t2 go a";

@@ -20,7 +20,7 @@ const CREATE: &str = "token t | operator o | secret DB key1:a | login r.io me ke
     submit hello a b c d+1h | place t1@a/1 t2@a/1 | report t1.1@a/1 running
     report t1.1@a/1 logged 0 text | report t1.1@a/1 complete result=x
     schedule hello a from 1h every 1h | schedule hello a from 1h cron minutely
-    put w worker=hello | put q dead=d/1 tags=a:1 alerts=fixed/asc/99/d
+    put w worker=hello | put q life=7d dead=d/1 tags=a:1 alerts=fixed/asc/99/d
     key K post q a b | reserve q 2 | release q m1 r1 | change q bury:m2:r2 | reserve q 1 | move d
     post q c@k d@k e+1h f!pri=5 g!id=1 h^color=red | pause-queue q 1h
     put f fifo | post f a@g | receive f 1 attempt x

@@ -165,7 +165,7 @@ fn rows_of_an_unknown_version_are_a_fault() {
 #[test]
 fn rows_that_contradict_each_other_are_a_fault() {
     let mut world = World::new();
-    world.say("post q a");
+    world.say("post q a~1h");
     let pairs = world.engine.kv().dump();
     let without = |tag: u8| {
         let left = pairs.iter().filter(|(_, key, _)| key[0] != tag).cloned();

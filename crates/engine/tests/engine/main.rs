@@ -14,6 +14,7 @@ mod demand;
 mod deployments;
 mod egress;
 mod egress_words;
+mod failed_pushes;
 mod formats;
 mod grace_words;
 mod group_words;

@@ -222,8 +222,8 @@ fn each_message_reaches_each_subscriber_once_with_redrive_and_in_order_without()
     for seed in 0..crate::rounds(12, 400) {
         let (is_unicast, gives_up) = (seed % 2 == 0, seed % 4 < 2);
         let subscribers = match is_unicast {
-            true => "unicast subs=a:conc2,b:rate20",
-            false => "subs=a:conc2,b:rate20,l>copies",
+            true => "unicast subs=a:conc2,b:rate20:acks",
+            false => "subs=a:conc2,b:rate20:acks,l>copies",
         };
         let retries = if gives_up { seed % 3 } else { 100 };
         let settings =
@@ -255,7 +255,7 @@ fn deleting_clearing_and_expiry_keep_the_counts_right_and_leave_no_row() {
     for seed in 0..crate::rounds(12, 400) {
         let kind = ["unicast", "multicast"][seed as usize % 2];
         let settings = format!(
-            "{kind} subs=a:conc2,b:rate20,l>copies retries=1 delay=400ms wait=1s errors=e retry-after life=20s"
+            "{kind} subs=a:conc2,b:rate20:acks,l>copies retries=1 delay=400ms wait=1s errors=e retry-after life=20s"
         );
         let mut run = Run::new(seed, &settings);
         for _ in 0..400 {
@@ -353,7 +353,7 @@ fn only_the_newest_statuses_are_kept() {
         run.world.say("dispatch q");
     }
     assert_eq!(run.world.say("status q m1"), "rejected MessageMissing");
-    assert_eq!(run.world.say("status q m2"), "a Delivered x1 200 left 3");
+    assert_eq!(run.world.say("status q m2"), "a Delivered x1 200 left 77");
     run.end();
 }
 

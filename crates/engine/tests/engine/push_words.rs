@@ -6,6 +6,7 @@
 //! put q multicast|unicast subs=a,b:conc2:rate5:signS add=c>queue,d>>code remove=a
 //!       retries=1 delay=5s backoff=1h retry-after wait=2s errors=e existing
 //! put q subs=a:done202,b:uniq,c:msid   webhook-ids q     delivered_on_202; forms of webhook-id
+//! put q subs=a:acks keep=off   pushing q   ironmq put q     acknowledge later; keep_failed; via /3
 //! put q alerts=fixed/asc/2/to/10s add-alerts=progressive/desc/5/to drop-alerts=a1
 //! dispatch q [a=2] [b] [bytes=9] [m1:r1=200] [m2:r2=429/5s] [m3:r3=down] [m4:r4=unsent]
 //! redrive e m1>q m2>other   route POST /a >queue|>>code [secret=S] [dedupe=x-id]   drop-route POST /a
@@ -14,7 +15,7 @@
 //! ```
 
 use bessemer_engine::read_routing::{self, Selection};
-use bessemer_engine::{read, read_push, read_work};
+use bessemer_engine::{read, read_push, read_stats, read_work};
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatch, Dispatched, PushKind, Subscriber,
@@ -78,7 +79,8 @@ fn subscriber(word: &str) -> Subscriber {
             "conc" => subscriber.concurrency = number(value) as u32,
             "rate" => subscriber.rate_per_s = number(value) as u32,
             "sign" => subscriber.signing_secret = Some(value.into()),
-            "done" => subscriber.delivered_on_202 = true,
+            "done" => subscriber.delivered_on_202 = Some(true),
+            "acks" => subscriber.delivered_on_202 = Some(false),
             "uniq" => subscriber.webhook_id = Some(WebhookId::Unique),
             "msid" => subscriber.webhook_id = Some(WebhookId::MessageId),
             "head" => subscriber.headers.push((value.into(), "1".into())),
@@ -122,6 +124,7 @@ pub fn setting(world: &World, patch: &mut QueuePatch, word: &str) -> bool {
         "delay" => push.retries_delay = Some(millis(value)),
         "backoff" => push.retries_delay_max = Some(millis(value)),
         "retry-after" => push.honor_retry_after = Some(true),
+        "keep" => push.keep_failed = Some(value != "off"),
         "wait" => push.timeout = Some(millis(value)),
         "errors" => push.error_queue = Some(QueueName::new(value)),
         _ => {
@@ -304,6 +307,21 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
                 .map(|it| format!("{} {:?}", it.subscriber.name, form(&it.subscriber)))
                 .collect()
         }),
+        ["pushing", _] => {
+            let found = read_stats::queue(&view, &project, &queue, world.now()).unwrap().unwrap();
+            let push = found.settings.push.unwrap();
+            let (retries, first, longest) =
+                (push.retries, push.retries_delay, push.retries_delay_max);
+            let kept = if push.keep_failed { "keeps" } else { "does not keep" };
+            let own = format!(
+                "{retries} retries from {first} to {longest}, {kept}, {} failed",
+                found.failed
+            );
+            let on_202 = push.subscribers.iter().map(|(_, one)| {
+                format!("{} {}", one.name, if one.is_delivered_on_202() { "done" } else { "acks" })
+            });
+            Ok([own].into_iter().chain(on_202).collect())
+        }
         ["pending", _] => {
             let work = read_push::push_work(&view, &project, &queue).unwrap().unwrap();
             let name = |id| &work.settings.subscriber(id).unwrap().name;

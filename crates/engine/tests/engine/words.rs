@@ -144,6 +144,11 @@ fn request(world: &World, words: &[&str]) -> Request {
             request.origin.get_or_insert_default().attempt = Some(attempt);
             request
         }
+        ["ironmq", rest @ ..] => {
+            let mut request = request(world, rest);
+            request.origin.get_or_insert_default().is_ironmq = true;
+            request
+        }
         ["audit", events, rest @ ..] => {
             let mut request = request(world, rest);
             request.origin.get_or_insert_default().audit = security_words::events(events);

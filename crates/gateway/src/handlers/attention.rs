@@ -61,6 +61,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::OldMessages => v1::AttentionKind::OldMessages,
         AttentionKind::TasksWaiting => v1::AttentionKind::TasksWaiting,
         AttentionKind::CodePaused => v1::AttentionKind::CodePaused,
+        AttentionKind::PushesFailed => v1::AttentionKind::PushesFailed,
         AttentionKind::BuriedMessages => v1::AttentionKind::BuriedMessages,
         AttentionKind::QueuePaused => v1::AttentionKind::QueuePaused,
         AttentionKind::MultiplyingLoop => v1::AttentionKind::MultiplyingLoop,

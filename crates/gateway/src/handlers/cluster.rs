@@ -3,9 +3,9 @@
 use bessemer_model::{Millis, NodeId};
 use bessemer_seam::consensus::MembershipChange;
 use bessemer_wire_core::v1::{
-    ChangeResponse, ClusterSettings, GetSettingsRequest, GetStatusRequest, JoinRequest,
-    LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse, SetAddressRequest,
-    TransferRequest, UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
+    ChangeResponse, ClusterSettings, ExpiringQueue, GetSettingsRequest, GetStatusRequest,
+    JoinRequest, LeaveRequest, ReplaceRequest, RewindClockRequest, RewindClockResponse,
+    SetAddressRequest, TransferRequest, UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
 };
 
 use super::cluster_status;
@@ -22,7 +22,16 @@ impl Handler for GetStatusRequest {
 impl Handler for UpgradeRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let upgraded = cx.service.upgrade_cluster(&cx.caller).await?;
+        let expiring = cx.service.expiring_queues(&cx.caller).await?;
+        let queues = expiring.queues.into_iter().map(|found| ExpiringQueue {
+            project: found.project.to_string(),
+            queue: found.queue.to_string(),
+            message_expiration_ms: found.expiration.map(|time| time.0),
+            deletes_failed: found.deletes_failed,
+        });
         Ok(UpgradeResponse {
+            expiring_queues: queues.collect(),
+            expiring_queues_partial: expiring.is_partial,
             cluster_version: upgraded.to.0,
             previous_cluster_version: upgraded.from.0,
         })

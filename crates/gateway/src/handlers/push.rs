@@ -128,6 +128,7 @@ pub(super) async fn push_patch(
         honor_retry_after: given.honor_retry_after,
         timeout: given.timeout_ms.map(Millis),
         error_queue: given.error_queue.map(QueueName::new),
+        keep_failed: given.keep_failed,
     })))
 }
 
@@ -167,6 +168,7 @@ pub(super) fn shown_push(push: &PushSettings) -> v1::PushSettings {
         honor_retry_after: push.honor_retry_after,
         timeout_ms: push.timeout.0,
         error_queue: push.error_queue.as_ref().map(ToString::to_string),
+        keep_failed: push.keep_failed.then_some(true),
     }
 }
 
@@ -183,7 +185,7 @@ fn shown_subscriber(subscriber: &Subscriber) -> v1::Subscriber {
         concurrency: Some(subscriber.concurrency),
         rate_per_s: subscriber.rate_per_s,
         signing_secret: subscriber.signing_secret.as_deref().map(str::to_owned),
-        delivered_on_202: subscriber.delivered_on_202,
+        delivered_on_202: Some(subscriber.is_delivered_on_202()),
         webhook_id: match subscriber.has_unique_ids() {
             true => v1::WebhookId::Unspecified.into(),
             false => v1::WebhookId::MessageId.into(),

@@ -68,14 +68,11 @@ struct GivenSubscriber {
     delivered_on_202: Option<bool>,
 }
 
-/// With `delivered_on_202` as it was given.
-type ParsedSubscriber = (Subscriber, Option<bool>);
-
 /// What the body of a PUT or PATCH of a queue says about its type, push settings and alerts.
 #[derive(Default)]
 pub(super) struct Asked {
     kind: Option<String>,
-    subscribers: Option<Vec<ParsedSubscriber>>,
+    subscribers: Option<Vec<Subscriber>>,
     retrying: Retrying,
     /// Given outside `push`. Older clients send these with pull queues too, where they are ignored.
     outside: Vec<Retrying>,
@@ -198,7 +195,7 @@ fn merge_list<T: PartialEq>(
     merge(name, known, new.filter(|list| !list.is_empty()))
 }
 
-fn subscribers(list: GivenSubscribers) -> Result<Vec<ParsedSubscriber>, Refusal> {
+fn subscribers(list: GivenSubscribers) -> Result<Vec<Subscriber>, Refusal> {
     let one = |(number, mut one): (usize, GivenSubscriber)| {
         let required = |key| Refusal::Bad(format!("subscribers[{number}]: {key} is required"));
         let name = given(one.name).ok_or_else(|| required("name"))?;
@@ -209,7 +206,8 @@ fn subscribers(list: GivenSubscribers) -> Result<Vec<ParsedSubscriber>, Refusal>
         }
         one.header.0.append(&mut one.headers.0);
         let headers = headers(one.header.0);
-        Ok((Subscriber { headers, ..Subscriber::new(&name, &url) }, one.delivered_on_202))
+        let delivered_on_202 = one.delivered_on_202;
+        Ok(Subscriber { headers, delivered_on_202, ..Subscriber::new(&name, &url) })
     };
     list.0.into_iter().enumerate().map(one).collect()
 }
@@ -220,15 +218,14 @@ async fn current(call: &Call) -> Result<Option<Arc<PushSettings>>, Refusal> {
 }
 
 /// Gives subscribers with known names the options that IronMQ's clients do not send.
-fn keep_options(given: Vec<ParsedSubscriber>, current: Option<&PushSettings>) -> Vec<Subscriber> {
-    let one = |(mut new, delivered_on_202): ParsedSubscriber| {
+fn keep_options(given: Vec<Subscriber>, current: Option<&PushSettings>) -> Vec<Subscriber> {
+    let one = |mut new: Subscriber| {
         let mut known = current.iter().flat_map(|push| &push.subscribers);
         if let Some((_, known)) = known.find(|(_, known)| known.name == new.name) {
             (new.concurrency, new.rate_per_s) = (known.concurrency, known.rate_per_s);
             new.signing_secret.clone_from(&known.signing_secret);
-            new.delivered_on_202 = known.delivered_on_202;
+            new.delivered_on_202 = new.delivered_on_202.or(known.delivered_on_202);
         }
-        new.delivered_on_202 = delivered_on_202.unwrap_or(new.delivered_on_202);
         new
     };
     given.into_iter().map(one).collect()
@@ -304,7 +301,7 @@ pub(super) fn show(push: &PushSettings) -> ShownPush<'_> {
         name: &one.name,
         url: &one.url,
         headers: shown_headers(&one.headers),
-        delivered_on_202: one.delivered_on_202,
+        delivered_on_202: one.is_delivered_on_202(),
     });
     ShownPush {
         subscribers: subscribers.collect(),

@@ -1,6 +1,7 @@
 //! Queues of `/3`. Source: ironmq-v3.md sections 3, 7 and 8.
 
 use bessemer_model::alert::{AlertRule, AlertsPatch};
+use bessemer_model::limits::MESSAGE_EXPIRATION_MAX;
 use bessemer_model::queue::DeadLetterPatch;
 use bessemer_model::{ProjectId, QueueName, QueuePatch, QueueSettings};
 use bessemer_service::{Freshness, ListQueues};
@@ -76,7 +77,8 @@ fn show<'a>(
         name: queue.as_str(),
         r#type: settings.push.as_ref().map_or("pull", |push| push.kind.name()),
         message_timeout: seconds(settings.reservation_timeout()),
-        message_expiration: seconds(settings.message_expiration),
+        // The API has no value for "never", so it shows its longest expiration.
+        message_expiration: seconds(settings.message_life().min(MESSAGE_EXPIRATION_MAX)),
         dead_letter: settings.dead_letter.as_ref().map(|dead| ShownDeadLetter {
             queue_name: dead.queue.as_str(),
             max_reservations: dead.max_reservations,

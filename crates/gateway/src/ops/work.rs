@@ -60,7 +60,7 @@ type OfActivity = fn(&Activity) -> u64;
 fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
     let messages = Family::gauge(
         "bessemer_queue_messages",
-        "Messages in the queue, by state: ready, reserved, delayed or buried",
+        "Messages in the queue, by state: ready, reserved, delayed, buried or failed",
         &["project", "queue", "state"],
     );
     out.split(messages, |QueueSample { stats, .. }| {
@@ -69,6 +69,7 @@ fn write_queues(out: &mut Writer<'_, '_, QueueSample>) -> fmt::Result {
             ("reserved", stats.reserved),
             ("delayed", stats.delayed),
             ("buried", stats.buried),
+            ("failed", stats.failed),
         ])
     })?;
     let paused = Family::gauge(

@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use bessemer_model::limits::{
-    BODY_BYTES_MAX, MAX_RESERVATIONS_MAX, STORED_ATTRIBUTES_BYTES_MAX, VISIBILITY_MAX,
+    BODY_BYTES_MAX, MAX_RESERVATIONS_MAX, SQS_EXPIRATION_MAX, STORED_ATTRIBUTES_BYTES_MAX,
+    VISIBILITY_MAX,
 };
 use bessemer_model::message::shortened;
 use bessemer_model::{
@@ -66,7 +67,11 @@ static GETTERS: [Getter; 21] = [
     ("LastModifiedTimestamp", |q| seconds(q.annotations.modified_at.unwrap_or_default())),
     ("VisibilityTimeout", |q| seconds(q.queue.settings.message_timeout)),
     ("MaximumMessageSize", |q| Some(q.queue.settings.options.message_bytes_max.to_string())),
-    ("MessageRetentionPeriod", |q| seconds(q.queue.settings.message_expiration)),
+    ("MessageRetentionPeriod", |q| match q.queue.settings.message_life() {
+        // SQS has no value for "never", so it shows its longest period.
+        Millis::NEVER => seconds(SQS_EXPIRATION_MAX),
+        life => seconds(life),
+    }),
     ("DelaySeconds", |q| seconds(q.queue.settings.options.delay)),
     ("ReceiveMessageWaitTimeSeconds", |q| seconds(q.queue.settings.options.wait)),
     (REDRIVE_POLICY, |q| {

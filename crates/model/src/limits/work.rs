@@ -137,6 +137,8 @@ pub const TASK_PLANNED_STOPS_MAX: u32 = 100;
 pub const MESSAGE_RETRY_DELAY_MIN: Millis = Millis::from_secs(1);
 /// Maximum of that redelivery delay.
 pub const MESSAGE_RETRY_DELAY_MAX: Millis = Millis::from_secs(60);
+/// Without a dead-letter queue, a message is buried once its trigger has failed for this long.
+pub const TRIGGER_RETRY_PERIOD: Millis = Millis::from_secs(259_200);
 
 // # Task logs and history
 

@@ -392,6 +392,7 @@ fn push(change: Change, patch: &PushPatch) -> Change {
     }
     .with("retries", patch.retries)
     .with("error_queue", patch.error_queue.as_ref())
+    .with("keep_failed", patch.keep_failed)
 }
 
 fn alerts(change: Change, patch: &AlertsPatch) -> Change {

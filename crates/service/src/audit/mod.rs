@@ -175,7 +175,7 @@ impl Service {
         let request = Request {
             project: ProjectId::new(bounded(project.as_str())),
             retry: None,
-            origin: Some(Box::new(Origin { attempt: None, audit })),
+            origin: Some(Box::new(Origin { audit, ..Origin::default() })),
             command: Command::Security(SecurityCommand::Record),
         };
         Box::pin(async move {

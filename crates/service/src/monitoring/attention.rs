@@ -85,6 +85,7 @@ pub enum AttentionKind {
     OutboxRefused,
     OutboxWaiting,
     RetentionCut,
+    PushesFailed,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -367,6 +368,9 @@ impl Search<'_> {
                 }
             }
         }
+        for item in self.found.items.iter_mut().filter(|it| it.kind == AttentionKind::Quota) {
+            item.detail.extend(super::storage::largest_queue(&item.subject, &queues));
+        }
         self.loops(&failure_queues)
     }
 
@@ -393,6 +397,11 @@ impl Search<'_> {
             let detail =
                 format!("{} buried. Fix the cause, then kick.", counted(buried, "message"));
             self.add((AttentionKind::BuriedMessages, name), buried, None, detail);
+        }
+        if queue.failed > 0 {
+            let messages = counted(queue.failed, "message");
+            let detail = format!("{messages} could not be pushed. Fix the cause, then redrive.");
+            self.add((AttentionKind::PushesFailed, name), queue.failed, None, detail);
         }
         let count = if is_failure_queue { queue.size() } else { waiting };
         if count == 0 && !queue.is_paused {

@@ -10,6 +10,7 @@ mod queue_routes;
 mod ranking;
 mod scrape;
 mod selection;
+mod storage;
 
 pub use attention::{Attention, AttentionItem, AttentionKind, Examination};
 pub use explain::{Blocker, QueueExplanation, WaitCause, WaitKind};

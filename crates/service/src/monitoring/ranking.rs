@@ -88,7 +88,7 @@ impl CandidateSearch {
 
     fn offer(&mut self, queue: &QueueBacklog) {
         if queue.is_push {
-            self.push_queues.offer((Reverse(queue.size()), queue.name.clone()));
+            self.push_queues.offer((Reverse(queue.size() + queue.failed), queue.name.clone()));
         } else if queue.ready + queue.buried > 0 || queue.is_paused {
             self.backlogs.offer((Reverse(queue.ready + queue.buried), queue.name.clone()));
         }

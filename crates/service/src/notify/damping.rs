@@ -19,7 +19,7 @@ const NAMED_MAX: usize = OPEN_ITEMS_MAX - 100;
 
 /// Items of these kinds stay open for long, so one old failure would hide a new incident. They are
 /// announced again when their count reaches `SURGE_FACTOR` times their baseline.
-const SURGING_KINDS: [&str; 2] = ["tasks_failed", "dead_letters"];
+const SURGING_KINDS: [&str; 3] = ["tasks_failed", "dead_letters", "pushes_failed"];
 const SURGE_FACTOR: u64 = 10;
 /// Growth within this time of an announcement belongs to the same incident.
 const BASELINE_AGE_MIN: Millis = Millis::from_secs(300);

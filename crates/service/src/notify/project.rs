@@ -28,6 +28,7 @@ kinds! {
     Quota => "quota",
     DeadLetters => "dead_letters",
     SubscriberFailing => "subscriber_failing",
+    PushesFailed => "pushes_failed",
     TasksFailed => "tasks_failed",
     TasksFailing => "tasks_failing",
     ScheduleMissed => "schedule_missed",

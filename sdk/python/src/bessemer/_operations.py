@@ -475,6 +475,17 @@ def get_queue(
     )
 
 
+def redrive(
+    queue: str,
+    body: schemas.RedriveRequest,
+) -> Request[schemas.RedriveResponse]:
+    return Request(
+        "POST",
+        f"/queues/{segment(queue)}/redrive",
+        body=body,
+    )
+
+
 def post_messages(
     queue: str,
     body: schemas.PostMessagesRequest,

@@ -71,6 +71,19 @@ class Queue:
         """Its settings, and counts such as `size`, `ready` and `reserved`."""
         return await self._client._call(ASYNCIO, operations.get_queue(self.name))
 
+    def redrive(self, *, to: str | None = None) -> int:
+        """Gives failed messages another try, and returns how many were moved.
+
+        A push queue sends its failed messages again. A dead-letter queue or an error queue returns
+        its messages to their sources. With `to`, they go to that queue instead. A message that
+        cannot be moved stays where it is.
+        """
+        return run(self._redrive(BLOCKING, to))
+
+    async def aredrive(self, *, to: str | None = None) -> int:
+        """As `redrive`."""
+        return await self._redrive(ASYNCIO, to)
+
     def consume(
         self,
         handler: Callable[[Message], object],
@@ -96,6 +109,15 @@ class Queue:
     ) -> None:
         """As `consume`, with cancellation in place of signals."""
         await Consumer(self._client, self.name, handler, concurrency, reservation, stop).run_tasks()
+
+    async def _redrive(self, io: Io, to: str | None) -> int:
+        moved, cursor = 0, None
+        while True:
+            request = operations.redrive(self.name, {"to": to, "cursor": cursor})
+            page = await self._client._call(io, request)
+            moved += sum(message.get("result") == "moved" for message in page["messages"])
+            if not (cursor := page.get("next")):
+                return moved
 
     async def _post(self, io: Io, bodies: Iterable[object], options: MessageOptions) -> list[str]:
         if isinstance(bodies, (str, bytes, dict)):

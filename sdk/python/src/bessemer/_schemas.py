@@ -449,6 +449,7 @@ class PushSettings(TypedDict):
     honor_retry_after: bool
     timeout_ms: int
     error_queue: NotRequired[str]
+    keep_failed: NotRequired[bool]
 
 
 class Alert(TypedDict):
@@ -498,6 +499,7 @@ class Queue(TypedDict):
     reserved: NotRequired[int]
     delayed: NotRequired[int]
     buried: NotRequired[int]
+    failed: NotRequired[int]
     total: NotRequired[int]
     ready: NotRequired[int]
     blocked: NotRequired[int]
@@ -537,6 +539,7 @@ class PushPatch(TypedDict):
     honor_retry_after: NotRequired[bool | None]
     timeout_ms: NotRequired[int | None]
     error_queue: NotRequired[str | None]
+    keep_failed: NotRequired[bool | None]
 
 
 class AlertRule(TypedDict):
@@ -545,6 +548,21 @@ class AlertRule(TypedDict):
     trigger: int
     queue: str
     snooze_ms: NotRequired[int | None]
+
+
+class RedriveResponseEntry(TypedDict):
+    id: str
+    result: NotRequired[Literal[
+        "moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing", "forbidden"
+    ]]
+    to: NotRequired[str]
+
+
+class RedriveResponse(TypedDict):
+    messages: list[RedriveResponseEntry]
+    next: NotRequired[str]
+    size: int
+    other_sources: NotRequired[int]
 
 
 class PostMessagesResponse(TypedDict):
@@ -803,6 +821,14 @@ class PutQueueRequest(TypedDict):
     tags: NotRequired[dict[str, str] | None]
     remove_tags: NotRequired[list[str] | None]
     rotate_returned: NotRequired[bool | None]
+
+
+class RedriveRequest(TypedDict):
+    ids: NotRequired[list[str] | None]
+    to: NotRequired[str | None]
+    dry_run: NotRequired[bool | None]
+    cursor: NotRequired[str | None]
+    source: NotRequired[str | None]
 
 
 class PostMessagesRequest(TypedDict):

@@ -1,7 +1,6 @@
 //! The oracle's `QueueCommand`: dispatch, and the actions on single messages, kicks and pauses.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use bessemer_model::limits::VISIBILITY_MAX;
 use bessemer_model::rejection::Quotum;
@@ -192,6 +191,7 @@ impl Counters {
         queue.change(position, |message| {
             message.delayed = None;
             if message.buried.take().is_some() {
+                message.failing_since = None;
                 message.expires_at = message.expires_at.max(self.end_of_life(message, life));
             }
         });
@@ -217,7 +217,7 @@ impl Counters {
             within(Quotum::Queues, of.queues.len() as u64, 1, of.quota.queues_max)?;
         }
         let pause = Pause { since: self.now, until: self.now.after(length) };
-        let queue = Rc::make_mut(of.queues.entry(name.clone()).or_default());
+        let queue = self.open(of, name.clone());
         queue.settings.options.pause = (length > Millis::ZERO).then_some(pause);
         Ok(Outcome::Done)
     }

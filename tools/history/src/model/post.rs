@@ -1,7 +1,6 @@
 //! The oracle's posts: the queue's rules, deduplication, and quotas.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use bessemer_model::limits::DEDUPLICATION_WINDOW;
 use bessemer_model::rejection::{Named, Quotum};
@@ -27,7 +26,7 @@ impl Counters {
         if known.is_none() && is_sqs {
             return Err(Rejection::QueueMissing { queue: name.clone() });
         }
-        let settings = known.map(|queue| queue.settings.clone()).unwrap_or_default();
+        let settings = known.map_or_else(|| self.defaults(Rules::Native), |it| it.settings.clone());
         let options = settings.options;
         let (mut reasons, mut results, mut stored) = (Vec::new(), Vec::new(), Vec::new());
         let mut new_ids = BTreeMap::new();
@@ -69,7 +68,7 @@ impl Counters {
         self.refuse(reasons)?;
 
         of.deduplication_ends.extend(new_ids.values().map(|(id, until)| (*until, *id)));
-        let queue = Rc::make_mut(of.queues.entry(name.clone()).or_default());
+        let queue = self.open(of, name.clone());
         queue.deduplicated.extend(new_ids);
         for (id, new) in stored {
             let is_own = new.delay > Millis::ZERO || new.options.overrides_delay && !options.fifo;

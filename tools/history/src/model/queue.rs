@@ -60,6 +60,8 @@ pub struct Message {
     pub is_returned: bool,
     /// While it is ready after a rotation: the position that it went behind, and its turn there.
     pub turn: Option<(u64, u64)>,
+    /// When a task first failed for it, since it arrived or was last buried.
+    pub failing_since: Option<Millis>,
 }
 
 impl Message {
@@ -84,6 +86,7 @@ impl Message {
             origin: None,
             is_returned: false,
             turn: None,
+            failing_since: None,
         }
     }
 

@@ -1,7 +1,6 @@
 //! The oracle's reserves: by priority, in runs of a FIFO group, over several queues, and by id.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use bessemer_model::limits::{DEDUPLICATION_WINDOW, RESERVE_BYTES_MAX};
 use bessemer_model::{
@@ -47,14 +46,15 @@ impl Counters {
         let queue = of.queue_mut(name).ok()?;
         let target = queue.settings.dead_letter.clone()?.queue;
         let message = Message { origin: Some(name.clone()), held: None, ..queue.remove(position)? };
-        self.arrive(Rc::make_mut(of.queues.entry(target).or_default()), message);
+        let target = self.open(of, target);
+        self.arrive(target, message);
         Some(())
     }
 
     /// Adds a message from another queue at the tail, with a new life.
     pub(super) fn arrive(&mut self, target: &mut Queue, mut message: Message) {
         (message.delayed, message.buried, message.latest) = (None, None, None);
-        (message.is_returned, message.turn) = (false, None);
+        (message.is_returned, message.turn, message.failing_since) = (false, None, None);
         message.expires_at = self.end_of_life(&message, target.settings.message_life());
         self.sequence += 1;
         target.add(self.sequence, message);

@@ -6,7 +6,8 @@
 use std::rc::Rc;
 
 use bessemer_model::limits::{
-    MAX_RESERVATIONS_DEFAULT, SQS_EXPIRATION_DEFAULT, SQS_TIMEOUT_DEFAULT,
+    MAX_RESERVATIONS_DEFAULT, MESSAGE_EXPIRATION_MAX, SQS_EXPIRATION_DEFAULT, SQS_EXPIRATION_MAX,
+    SQS_TIMEOUT_DEFAULT,
 };
 use bessemer_model::rejection::Quotum;
 use bessemer_model::{
@@ -14,7 +15,7 @@ use bessemer_model::{
     QueueSettings, QueueWorker, Rejection, Rules, WorkerPatch,
 };
 
-use super::{Counters, Project, Told, within};
+use super::{Counters, Project, Queue, Told, within};
 
 impl Counters {
     pub(super) fn put(&self, of: &mut Project, name: &QueueName, patch: &QueuePatch) -> Told {
@@ -24,19 +25,26 @@ impl Counters {
         if created && patch.must_exist {
             return Err(Rejection::QueueMissing { queue: name.clone() });
         }
-        let old = existing.unwrap_or_else(|| defaults(given.rules));
+        let old = existing.unwrap_or_else(|| self.defaults(given.rules));
+        // These protocols show a queue without expiry with their longest expiration.
+        let longest = match given.rules {
+            Rules::Sqs => Some(SQS_EXPIRATION_MAX),
+            Rules::Native => self.is_ironmq.then_some(MESSAGE_EXPIRATION_MAX),
+        };
+        let is_kept = self.keeps_messages && old.options.never_expire;
+        let expiration = patch.message_expiration.filter(|it| !is_kept || Some(*it) != longest);
         let dead_letter = dead_letter(name, old.dead_letter.clone(), patch.dead_letter.as_ref());
         let worker = worker(of, old.worker.clone(), patch.worker.as_ref());
         let mut reasons = Vec::from_iter(dead_letter.clone().err());
         reasons.extend(worker.clone().err());
         let settings = QueueSettings {
             message_timeout: patch.message_timeout.unwrap_or(old.message_timeout),
-            message_expiration: patch.message_expiration.unwrap_or(old.message_expiration),
+            message_expiration: expiration.unwrap_or(old.message_expiration),
             dead_letter: dead_letter.unwrap_or_default(),
             worker: worker.unwrap_or_default(),
             push: None,
             alerts: Vec::new(),
-            options: options(old.options, &given, patch.message_expiration.is_some()),
+            options: options(old.options, &given, expiration.is_some()),
         };
         let QueueOptions { fifo, content_deduplication, deduplicate_per_key, .. } =
             settings.options;
@@ -65,16 +73,26 @@ impl Counters {
         Rc::make_mut(of.queues.entry(name.clone()).or_default()).settings = settings.clone();
         Ok(Outcome::QueuePut { settings, created })
     }
-}
 
-fn defaults(rules: Rules) -> QueueSettings {
-    match rules {
-        Rules::Native => QueueSettings::default(),
-        Rules::Sqs => QueueSettings {
-            message_timeout: SQS_TIMEOUT_DEFAULT,
-            message_expiration: SQS_EXPIRATION_DEFAULT,
-            ..QueueSettings::default()
-        },
+    /// The settings of a queue that the current request creates.
+    pub(super) fn defaults(&self, rules: Rules) -> QueueSettings {
+        let mut settings = QueueSettings::default();
+        if rules == Rules::Sqs {
+            settings.message_timeout = SQS_TIMEOUT_DEFAULT;
+            settings.message_expiration = SQS_EXPIRATION_DEFAULT;
+        } else {
+            settings.options.never_expire = self.keeps_messages && !self.is_ironmq;
+        }
+        settings
+    }
+
+    /// The queue `name`, which is created with the defaults if it is missing.
+    pub(super) fn open<'a>(&self, of: &'a mut Project, name: QueueName) -> &'a mut Queue {
+        Rc::make_mut(of.queues.entry(name).or_insert_with(|| {
+            let mut queue = Queue::default();
+            queue.settings = self.defaults(Rules::Native);
+            Rc::new(queue)
+        }))
     }
 }
 

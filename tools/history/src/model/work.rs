@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use bessemer_model::limits::{
     MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, RUNNER_LEASE, TASK_ATTEMPTS_MAX,
-    TASK_HOLDERS_MAX, TASK_PLANNED_STOPS_MAX,
+    TASK_HOLDERS_MAX, TASK_PLANNED_STOPS_MAX, TRIGGER_RETRY_PERIOD,
 };
 use bessemer_model::work::{CodeRef, End, Event, MessageSlot, MessageTask};
 use bessemer_model::{
@@ -268,7 +268,19 @@ impl Model {
             drop(queue.remove(position));
             return;
         }
+        let is_failure = self.counters.keeps_messages && !task.cancelled;
+        let is_unlimited = queue.settings.dead_letter.is_none();
         queue.change(position, |message| {
+            if is_failure
+                && message.failing_since.get_or_insert(now).after(TRIGGER_RETRY_PERIOD) <= now
+                && is_unlimited
+                && now < message.expires_at
+            {
+                self.counters.burials += 1;
+                message.end_hold();
+                message.buried = Some(self.counters.burials);
+                return;
+            }
             let doubled = |delay: Millis, _| Millis(delay.0 * 2).min(MESSAGE_RETRY_DELAY_MAX);
             let own = (1..message.reserved_count).fold(MESSAGE_RETRY_DELAY_MIN, doubled);
             let delay = if task.retry_delay.0 > 0 { task.retry_delay } else { own };

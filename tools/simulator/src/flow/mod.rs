@@ -188,7 +188,7 @@ impl Client {
     async fn send(&mut self, command: Command, attempt: Option<AttemptId>) -> Option<Outcome> {
         let key = format!("flow-{}", self.workload.uid()).into();
         let retry = Some(RetryKey { key, request_hash: [0; 16] });
-        let origin = attempt.map(|_| Box::new(Origin { attempt, audit: Vec::new() }));
+        let origin = attempt.map(|_| Box::new(Origin { attempt, ..Origin::default() }));
         self.propose(Request { project: project(), retry, origin, command }).await
     }
 

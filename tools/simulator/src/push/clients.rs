@@ -219,10 +219,12 @@ async fn change_subscribers(workload: &Workload, rng: &mut Rng) {
 
 /// Returns failed pushes and dead letters to their sources. Two operators do so at once.
 pub(super) async fn redrive(workload: &Workload, rng: &mut Rng) {
-    for (at, proof) in [
-        (errors_address(), "failed pushes redriven"),
-        (Sink::Dead.address(), "dead letters redriven"),
-    ] {
+    let pushes = match workload.record.push.lock().keeps_failed {
+        true => vec![Source::Multicast.address(), Source::Unicast.address()],
+        false => vec![errors_address()],
+    };
+    let pushes = pushes.into_iter().map(|at| (at, "failed pushes redriven"));
+    for (at, proof) in pushes.chain([(Sink::Dead.address(), "dead letters redriven")]) {
         let (mut first, mut second) = (rng.fork(), rng.fork());
         let both =
             join(redrive_once(workload, &at, &mut first), redrive_once(workload, &at, &mut second));

@@ -53,7 +53,7 @@ pub struct History {
     pub subscriptions: Vec<Subscription>,
     /// In order of arrival.
     pub requests: Vec<Request>,
-    /// What was left in the error queue.
+    /// What was left in the error queue, or as failed in a push queue without one.
     pub errors: Vec<ErrorReport>,
     /// The content of each sink, in the order of delivery. `None` for a body or attributes that no
     /// post explains.

@@ -1,12 +1,15 @@
 //! After the faults: waits until every delivery and task has finished, and empties the sinks into
 //! the history. Nothing here has a deadline; the run has one.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::read::MessageView;
+use bessemer_model::push::PushState;
 use bessemer_model::work::CodeRef;
-use bessemer_model::{CodeName, DeadLetterReason, Handle};
-use bessemer_service::{Caller, Freshness};
+use bessemer_model::{CodeName, DeadLetterReason, Handle, MessageId};
+use bessemer_service::{Caller, Freshness, Redrive, RedriveMessages, Service};
 
 use super::clients::{ack, change, consume, peek, redrive};
 use super::history::{ErrorReport, Sink, Source};
@@ -20,6 +23,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(500);
 
 pub(super) async fn settle(workload: &Workload, rng: &mut Rng) {
     let ledger = &workload.record.push;
+    let mut kept = BTreeMap::new();
     redrive(workload, rng).await;
     // A redrive whose outcome is unknown may still move a message, until its queue is empty.
     loop {
@@ -27,8 +31,10 @@ pub(super) async fn settle(workload: &Workload, rng: &mut Rng) {
             consume(workload, rng).await;
             workload.sim.sleep(POLL_PERIOD).await;
         }
+        collect_failed(workload, &mut kept, rng).await;
         for message in take_all(workload, &errors_address(), rng).await {
-            match message.metadata.dead_letter.map(|origin| origin.reason) {
+            let reason = message.metadata.dead_letter.map(|origin| origin.reason);
+            match reason.or_else(|| kept.remove(&message.id)) {
                 Some(DeadLetterReason::PushFailed { source, subscribers }) => {
                     let subscribers = subscribers.into_iter().map(String::from).collect();
                     ledger.lock().history.errors.push(ErrorReport { source, subscribers });
@@ -37,7 +43,7 @@ pub(super) async fn settle(workload: &Workload, rng: &mut Rng) {
             }
         }
         store(workload, Sink::Dead, rng).await;
-        if is_idle(workload, rng).await {
+        if is_idle(workload, rng).await && !collect_failed(workload, &mut kept, rng).await {
             break;
         }
     }
@@ -58,6 +64,39 @@ pub(super) async fn settle(workload: &Workload, rng: &mut Rng) {
         deleted.await;
     }
     ledger.lock().is_settled = true;
+}
+
+/// Moves a page of the failed messages of each push queue to the error queue, and notes for which
+/// subscribers they failed. Returns whether there were any.
+async fn collect_failed(
+    workload: &Workload,
+    kept: &mut BTreeMap<MessageId, DeadLetterReason>,
+    rng: &mut Rng,
+) -> bool {
+    let keeps_failed = workload.record.push.lock().keeps_failed;
+    let mut has_found = false;
+    for source in [Source::Multicast, Source::Unicast].into_iter().filter(|_| keeps_failed) {
+        let send = |service: Arc<Service>, messages, dry_run| async move {
+            let (project, queue) = source.address();
+            let ask = Redrive { messages, source: None, to: Some(errors_address().1), dry_run };
+            service.redrive(Caller::admin(), &project, queue, ask).await
+        };
+        let page = change(workload, rng, |it, _| send(it, RedriveMessages::All(None), true)).await;
+        for id in page.into_iter().flat_map(|page| page.messages).map(|entry| entry.id) {
+            let statuses = change(workload, rng, |service, _| async move {
+                let (project, queue) = source.address();
+                service.push_status(Caller::admin(), &project, &queue, id, Freshness::Current).await
+            });
+            let statuses = statuses.await.into_iter().flatten();
+            let failed = statuses.filter(|status| status.state == PushState::Failed);
+            let subscribers = failed.map(|status| status.subscriber.name).collect();
+            kept.insert(id, DeadLetterReason::PushFailed { source: id, subscribers });
+            change(workload, rng, |it, _| send(it, RedriveMessages::Ids(vec![id]), false)).await;
+            workload.record.push.count("failed pushes kept in their queue");
+            has_found = true;
+        }
+    }
+    has_found
 }
 
 /// Whether the sources are empty and the codes have no tasks. Reads follow the flow of the work.

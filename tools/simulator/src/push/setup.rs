@@ -2,7 +2,7 @@
 
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushKind, PushPatch, Subscriber, SubscribersPatch};
-use bessemer_model::{DeadLetterPatch, Millis, QueuePatch, Quota};
+use bessemer_model::{ClusterVersion, DeadLetterPatch, Millis, QueuePatch, Quota};
 use bessemer_service::{Caller, PackageChange};
 
 use super::clients::change;
@@ -30,6 +30,9 @@ pub async fn set_up(workload: &Workload, has_chain: bool, rng: &mut Rng) {
         history.has_chain = has_chain;
         history.subscriptions.extend(STEADY.map(|(source, name)| subscription(source, name, 0)));
     }
+    let version = change(workload, rng, |service, _| async move { Ok(service.cluster_version()) });
+    let keeps_failed = version.await >= Some(ClusterVersion::V6) && rng.chance(500_000);
+    workload.record.push.lock().keeps_failed = keeps_failed;
     for project in [push_project(), jobs_project()] {
         let create = change(workload, rng, |service, key| {
             let (id, quota) = (Some(project.clone()), Quota::default());
@@ -56,8 +59,9 @@ pub async fn set_up(workload: &Workload, has_chain: bool, rng: &mut Rng) {
     for (address, patch) in [
         (Sink::Copies.address(), QueuePatch { alerts, ..QueuePatch::default() }),
         (Source::Jobs.address(), QueuePatch { dead_letter, ..QueuePatch::default() }),
-        (Source::Multicast.address(), push_queue(Source::Multicast, has_chain, rng)),
-        (Source::Unicast.address(), push_queue(Source::Unicast, has_chain, rng)),
+        (Source::Multicast.address(), push_queue(Source::Multicast, has_chain, keeps_failed, rng)),
+        (Source::Unicast.address(), push_queue(Source::Unicast, has_chain, keeps_failed, rng)),
+        (errors_address(), QueuePatch::default()),
     ] {
         put_queue(workload, address, patch, rng).await;
     }
@@ -69,7 +73,7 @@ pub(super) fn subscription(source: Source, name: &str, added_ns: u64) -> Subscri
 
 pub(super) fn http_subscriber(name: &str, rng: &mut Rng) -> Subscriber {
     Subscriber {
-        delivered_on_202: name == receiver::ANSWERS_202,
+        delivered_on_202: Some(name == receiver::ANSWERS_202),
         concurrency: *rng.pick(&[2, 32]),
         rate_per_s: *rng.pick(&[0, 0, 5]),
         ..Subscriber::new(name, &receiver::url(name))
@@ -84,9 +88,13 @@ pub(super) async fn put_queue(workload: &Workload, at: Address, patch: QueuePatc
     put.await;
 }
 
-fn push_queue(source: Source, has_chain: bool, rng: &mut Rng) -> QueuePatch {
+fn push_queue(source: Source, has_chain: bool, keeps_failed: bool, rng: &mut Rng) -> QueuePatch {
     let steady = STEADY.iter().filter(|(of, _)| *of == source);
     let mut subscribers: Vec<_> = steady.map(|(_, name)| http_subscriber(name, rng)).collect();
+    // The default must count a 202 as a success.
+    subscribers.iter_mut().for_each(|one| {
+        one.delivered_on_202.take_if(|is_delivered| *is_delivered && keeps_failed);
+    });
     let local = |sink: Sink| Subscriber::new("queue", &format!("ironmq:///{}", sink.address().1));
     let kind = if source == Source::Multicast {
         subscribers.push(local(Sink::Copies));
@@ -106,7 +114,8 @@ fn push_queue(source: Source, has_chain: bool, rng: &mut Rng) -> QueuePatch {
         retries_delay_max: Some(Millis(*rng.pick(&[0, 1_000]))),
         honor_retry_after: Some(rng.chance(700_000)),
         timeout: Some(Millis(*rng.pick(&[300, 1_000]))),
-        error_queue: Some(errors_address().1),
+        error_queue: (!keeps_failed).then(|| errors_address().1),
+        keep_failed: None,
     };
     QueuePatch { push: Some(Box::new(push)), ..QueuePatch::default() }
 }

@@ -26,8 +26,8 @@ pub struct OptionsArgs {
     /// Delay of messages without their own in seconds, at most 7 days. Default for a new queue: 0.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     delay_secs: Option<u64>,
-    /// Keep new messages until they are acknowledged or deleted. --message-expiration-secs ends
-    /// this.
+    /// Keep new messages until they are acknowledged or deleted, as a new queue does.
+    /// --message-expiration-secs ends this.
     #[arg(long, conflicts_with = "message_expiration_secs")]
     never_expire: bool,
     /// Maximum size of a message with its attributes. Default for a new queue: 1048576.

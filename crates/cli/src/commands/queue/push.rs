@@ -28,7 +28,7 @@ pub struct PushArgs {
     /// one, use `queue subscriber add`.
     #[arg(long, value_name = "NAME=URL")]
     subscriber: Vec<String>,
-    /// Push attempts after the first, 0 to 100. Default for a new queue: 3.
+    /// Push attempts after the first, 0 to 100. Default for a new queue: as many as span three days.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
     /// Milliseconds before a push is retried, and to acknowledge after a 202. Default for a new
@@ -36,6 +36,7 @@ pub struct PushArgs {
     #[arg(long, value_name = "MS", value_parser = whole_number)]
     retries_delay_ms: Option<u64>,
     /// Double the delay with each retry, up to this many milliseconds. 0 keeps it constant.
+    /// Default for a new queue: 3600000, or 0 with --retries.
     #[arg(long, value_name = "MS", value_parser = whole_number)]
     retries_delay_max_ms: Option<u64>,
     /// Let a subscriber's Retry-After header lengthen the delay. Default for a new queue: false.
@@ -50,6 +51,10 @@ pub struct PushArgs {
     /// Remove the error queue setting.
     #[arg(long, conflicts_with = "error_queue")]
     no_error_queue: bool,
+    /// Without an error queue, keep a message whose last retry failed, for `queue redrive`. Default
+    /// for a new queue: true.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    keep_failed: Option<bool>,
 }
 
 impl PushArgs {
@@ -65,6 +70,7 @@ impl PushArgs {
             honor_retry_after: self.honor_retry_after,
             timeout_ms: self.push_timeout_ms,
             error_queue: self.error_queue.or(self.no_error_queue.then(String::new)),
+            keep_failed: self.keep_failed,
         };
         Ok((patch != PushPatch::default()).then_some(patch))
     }
@@ -137,9 +143,13 @@ pub struct AddArgs {
     /// Name of the secret that signs each request (Standard Webhooks). See `bessemer secret set`.
     #[arg(long, value_name = "SECRET")]
     signing_secret: Option<String>,
-    /// Count a 202 response as delivered, without waiting for an acknowledgement.
+    /// Count a 202 response as delivered. This is the default for a new subscriber, and a known
+    /// one keeps its setting.
     #[arg(long)]
     delivered_on_202: bool,
+    /// After a 202 response, wait for the subscriber to acknowledge the message.
+    #[arg(long, conflicts_with = "delivered_on_202")]
+    acknowledge_later: bool,
     /// Form of the webhook-id header: unique or message_id. Default: unchanged, and unique for a
     /// new subscriber.
     #[arg(long, value_name = "FORM", value_parser = WebhookId::from_word)]
@@ -154,7 +164,8 @@ async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers
         concurrency: args.concurrency,
         rate_per_s: args.rate_per_s,
         signing_secret: args.signing_secret,
-        delivered_on_202: args.delivered_on_202,
+        delivered_on_202: (args.delivered_on_202 || args.acknowledge_later)
+            .then_some(args.delivered_on_202),
         webhook_id: args.webhook_id.unwrap_or_default().into(),
     };
     let before = current(session, &args.queue).await?;

@@ -30,7 +30,7 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub struct RedriveArgs {
-    /// Dead-letter queue or error queue.
+    /// Dead-letter queue, error queue, or push queue with failed messages.
     #[arg(value_name = "DEAD_QUEUE")]
     queue: String,
     /// Move the messages to this existing queue. Default: the source queue of each.
@@ -222,7 +222,8 @@ pub(super) fn messages(count: u64) -> String {
 pub(super) fn explanation(result: RedriveResult) -> &'static str {
     match result {
         RedriveResult::Missing => {
-            "not in the queue; give the id that `queue peek` shows there, not a source_msg_id"
+            "not in the queue, or not failed; give the id that `queue messages` shows there, not a \
+             source_msg_id"
         }
         RedriveResult::Reserved => {
             "reserved by a consumer, or behind an older FIFO message; retry later"

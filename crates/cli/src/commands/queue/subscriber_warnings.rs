@@ -34,7 +34,6 @@ pub(super) fn warn_of_dropped(old: &Subscriber, given: &[Subscriber]) {
         (old.rate_per_s > 0 && new.rate_per_s == 0)
             .then(|| format!("--rate-per-s {}", old.rate_per_s)),
         secret.map(|secret| format!("--signing-secret {secret}")),
-        (old.delivered_on_202 && !new.delivered_on_202).then(|| "--delivered-on-202".to_owned()),
     ];
     let headers = headers.map(|header| format!("--header {header}"));
     let dropped: Vec<String> = headers.chain(options.into_iter().flatten()).collect();

@@ -12,6 +12,7 @@ const KINDS = {
   quota: ["warn", "Quota nearly used", () => ["project", ["quotas"]]],
   dead_letters: ["bad", "Dead letters", (queue) => ["queues", [queue, "dead-letters"]]],
   subscriber_failing: ["bad", "Subscriber failing", (queue) => ["queues", [queue, "subscribers"]]],
+  pushes_failed: ["bad", "Pushes failed", (queue) => ["queues", [queue, "failed"]]],
   tasks_failed: ["bad", "Tasks failed", (code) => ["tasks", ["failures"], { code, ...UNRESOLVED }]],
   tasks_failing: ["bad", "High failure rate", (code) => ["tasks", ["failures"], { code }]],
   task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],

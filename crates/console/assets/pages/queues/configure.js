@@ -148,9 +148,9 @@ function Retention({ queue }) {
     type: "duration",
     min: 1000,
     max: 30 * DAY_MS,
-    required: true,
-    defaultValue: queue?.message_expiration_ms ?? 7 * DAY_MS,
-    hint: queue?.never_expire ? "Unlimited, until you change this." : "Then the message expires.",
+    placeholder: "Unlimited",
+    defaultValue: queue?.never_expire ? undefined : queue?.message_expiration_ms,
+    hint: "Then the message expires.",
   });
 }
 
@@ -177,7 +177,7 @@ function PushFields({ queue }) {
         label: "Error queue",
         placeholder: "None",
         defaultValue: push?.error_queue,
-        hint: "Without one, failed messages are deleted.",
+        hint: "It gets a report of each failed message.",
       }),
     ),
     section(
@@ -188,8 +188,9 @@ function PushFields({ queue }) {
         type: "number",
         min: 0,
         max: 100,
-        required: true,
-        defaultValue: push?.retries ?? 3,
+        required: Boolean(push),
+        placeholder: "For three days",
+        defaultValue: push?.retries,
       }),
       h(Field, {
         name: "retries_delay_ms",
@@ -204,7 +205,7 @@ function PushFields({ queue }) {
         name: "retries_delay_max_ms",
         label: "Backoff limit",
         type: "duration",
-        placeholder: "No backoff",
+        placeholder: push ? "No backoff" : "1 hour, unless retries are set",
         defaultValue: push?.retries_delay_max_ms || undefined,
         hint: "The delay doubles up to this.",
       }),
@@ -215,23 +216,34 @@ function PushFields({ queue }) {
       type: "checkbox",
       defaultValue: push?.honor_retry_after,
     }),
+    push &&
+      h(Field, {
+        name: "keep_failed",
+        label: "Without an error queue, keep failed messages for a redrive",
+        type: "checkbox",
+        defaultValue: push.keep_failed,
+      }),
   );
 }
 
 /** The settings that a form describes, in the shape of the API's patch. @param {Values} values @param {boolean} isPush @returns {Values} */
 function settings(values, isPush) {
   const { message_timeout_ms, message_expiration_ms } = values;
+  const retention = message_expiration_ms
+    ? { message_expiration_ms, never_expire: false }
+    : { never_expire: true };
   if (isPush) {
     const {
       timeout_ms,
       error_queue,
       retries,
       retries_delay_ms,
-      retries_delay_max_ms = 0,
+      retries_delay_max_ms = retries === undefined ? undefined : 0,
       honor_retry_after,
+      keep_failed,
     } = values;
     return {
-      message_expiration_ms,
+      ...retention,
       push: {
         timeout_ms,
         error_queue,
@@ -239,13 +251,14 @@ function settings(values, isPush) {
         retries_delay_ms,
         retries_delay_max_ms,
         honor_retry_after,
+        keep_failed,
       },
     };
   }
   const { dead_letter_queue: queue, max_reservations, code, pool, task_timeout_ms, batch } = values;
   return {
     message_timeout_ms,
-    message_expiration_ms,
+    ...retention,
     delay_ms: values.delay_ms ?? 0,
     content_based_deduplication: values.content_based_deduplication ?? false,
     rotate_returned: values.rotate_returned ?? false,
@@ -255,7 +268,12 @@ function settings(values, isPush) {
 }
 
 /** The API omits settings with these values. */
-const OMITTED = { delay_ms: 0, content_based_deduplication: false, rotate_returned: false };
+const OMITTED = {
+  delay_ms: 0,
+  content_based_deduplication: false,
+  rotate_returned: false,
+  never_expire: false,
+};
 
 /** @param {any} wanted @param {any} current @returns {boolean} */
 function differs(wanted, current) {
@@ -362,7 +380,8 @@ export function EditQueue({ project, queue, onClose }) {
     for (const [field, name] of Object.entries(names)) {
       if (name && isSameLine(name, values[field] ?? "")) values[field] = name;
     }
-    const patch = changes(settings(values, Boolean(push)), { ...OMITTED, ...queue });
+    const current = { ...OMITTED, ...queue, push: push && { keep_failed: false, ...push } };
+    const patch = changes(settings(values, Boolean(push)), current);
     if (Object.keys(patch).length === 0) return;
     if (worker && patch.worker)
       patch.worker = await withoutBuiltInDefaults(project, worker, patch.worker);

@@ -275,7 +275,7 @@ export function DeadLetters({ project, queue }) {
         Empty,
         { icon: "ok", title, command, actions },
         push
-          ? "This queue has no error queue, so a message is deleted after its last retry. To keep such messages, set one."
+          ? `This queue has no error queue, so a message ${push.keep_failed ? "stays in the Failed tab" : "is deleted"} after its last retry.`
           : "This queue has no dead letter queue of its own. To move its failing messages aside, set one.",
       ),
     );

@@ -54,7 +54,7 @@ export function DeleteMessages({ project, queue: opened, remove, onClose }) {
   const poll = useGet(url, {}, { everyMs: 2000 });
   /** @type {Queue} */
   const queue = poll.data ?? opened;
-  const messages = poll.error ? "messages" : plural(queue.size, "message");
+  const messages = poll.error ? "messages" : plural(queue.size + (queue.failed ?? 0), "message");
   /** @param {string} key */
   async function onConfirm(key) {
     await (remove ? api.delete(url, undefined, { key }) : api.post(`${url}/clear`, {}, { key }));
@@ -62,7 +62,8 @@ export function DeleteMessages({ project, queue: opened, remove, onClose }) {
     if (remove) navigate(href(project, "queues"));
   }
   const buried = queue.buried ? `${formatCount(queue.buried)} buried, ` : "";
-  const states = `${formatCount(queue.ready)} ready, ${buried}${formatCount(queue.reserved)} reserved and ${formatCount(queue.delayed)} delayed`;
+  const failed = queue.failed ? `${formatCount(queue.failed)} failed, ` : "";
+  const states = `${formatCount(queue.ready)} ready, ${buried}${failed}${formatCount(queue.reserved)} reserved and ${formatCount(queue.delayed)} delayed`;
   return h(
     Confirm,
     {

@@ -33,6 +33,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {boolean} honor_retry_after
  * @property {number} timeout_ms
  * @property {string} [error_queue]
+ * @property {boolean} [keep_failed]
  *
  * @typedef {object} Queue
  * @property {string} name
@@ -60,6 +61,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {number} reserved
  * @property {number} delayed
  * @property {number} [buried]
+ * @property {number} [failed] Not part of `size`.
  * @property {number} total
  * @property {number} [oldest_age_ms]
  * @property {Activity} [activity]

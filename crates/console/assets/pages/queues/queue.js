@@ -21,6 +21,7 @@ import { Activity } from "./activity.js";
 import { Buried } from "./buried.js";
 import { DeadLetters } from "./dead-letters.js";
 import { Explanation } from "./explain.js";
+import { Failed } from "./failed.js";
 import { MessageView } from "./message.js";
 import { Messages } from "./messages.js";
 import { availableText, blockedText, isOld, queuePath, rate, TypeBadge } from "./model.js";
@@ -37,6 +38,7 @@ const TABS = [
   { id: "messages", label: "Messages", view: Messages },
   { id: "subscribers", label: "Subscribers", view: Subscribers },
   { id: "buried", label: "Buried", view: Buried },
+  { id: "failed", label: "Failed", view: Failed },
   { id: "dead-letters", label: "Dead letters", view: DeadLetters },
   { id: "activity", label: "Activity", view: Activity },
   { id: "routes", label: "Routes", view: Routes },
@@ -122,11 +124,12 @@ function Content({ project, queue, tab, id }) {
   const counts = {
     subscribers: queue.push?.subscribers.length,
     buried: queue.buried || undefined,
+    failed: queue.failed,
     "dead-letters": deadLetters,
   };
-  const absent = queue.push ? "buried" : "subscribers";
+  const absent = queue.push ? ["buried"] : ["subscribers", "failed"];
   const view = TABS.find((one) => one.id === tab)?.view;
-  const tabs = TABS.filter((one) => one.id !== absent || tab === one.id).map((one) => ({
+  const tabs = TABS.filter((one) => !absent.includes(one.id) || tab === one.id).map((one) => ({
     label: one.label,
     href: href(project, "queues", [queue.name, one.id]),
     current: one.id === tab,

@@ -83,7 +83,7 @@ function EditSubscriber({ url, existing, onClose }) {
       concurrency: values.concurrency,
       rate_per_s: values.rate_per_s,
       signing_secret: values.signing_secret || undefined,
-      delivered_on_202: values.delivered_on_202 || undefined,
+      delivered_on_202: Boolean(values.delivered_on_202),
       webhook_id: values.unique_webhook_id ? "unique" : undefined,
     };
     await api.post(url, { subscribers: [subscriber] }, { key });
@@ -153,7 +153,7 @@ function EditSubscriber({ url, existing, onClose }) {
       name: "delivered_on_202",
       label: "Count a 202 response as delivered",
       type: "checkbox",
-      defaultValue: existing?.delivered_on_202,
+      defaultValue: existing ? existing.delivered_on_202 : true,
     }),
     existing?.webhook_id === "message_id" &&
       h(Field, {

@@ -31,7 +31,7 @@ const SUMMARY_LENGTH_MAX: usize = 2_000;
 /// What a summary keeps free for the number of items that it omits.
 const OMITTED_LENGTH_MAX: usize = 20;
 /// The kinds whose count needs no unit.
-const COUNTED_KINDS: [&str; 2] = ["tasks_failed", "dead_letters"];
+const COUNTED_KINDS: [&str; 3] = ["tasks_failed", "dead_letters", "pushes_failed"];
 const TEST_TITLE: &str = "Test message";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 

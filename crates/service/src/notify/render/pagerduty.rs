@@ -94,8 +94,8 @@ fn severity(kind: &str) -> &'static str {
     match kind {
         "no_worker" | "node_down" | "node_diverged" => "critical",
         "tasks_failed" | "tasks_failing" | "task_group_failed" | "dead_letters"
-        | "subscriber_failing" | "code_missing" | "outbox_refused" | "multiplying_loop"
-        | "nodes_differ" | "backup_failing" | "disk_low" => "error",
+        | "pushes_failed" | "subscriber_failing" | "code_missing" | "outbox_refused"
+        | "multiplying_loop" | "nodes_differ" | "backup_failing" | "disk_low" => "error",
         "code_paused" | "queue_paused" => "info",
         _ => "warning",
     }
