@@ -11,6 +11,7 @@ from unittest import mock
 import pytest
 
 import bessemer
+from testkit import wait_until
 from worker_command_support import WorkerTest
 
 APP = pathlib.Path(__file__).with_name("limits_app")
@@ -47,10 +48,9 @@ class SharedLimits(WorkerTest):
         self.assertEqual(self.keys(), [{"key": "acme", "concurrency": 20}])
 
     def rate_limited(self, only_key: bool) -> bessemer.TaskHandle[Any]:
-        """Returns once the task has backed off, and its retry is delayed."""
+        """Returns once the task has backed off, and is delayed."""
         task = self.charge.options(key="globex").submit("1800", only_key)
-        retry = self.get(f"tasks/{self.ended(task.id)['again']}")
-        self.assertEqual(retry["state"], "delayed")
+        wait_until("the task is delayed", 60, lambda: task.status()["state"] == "delayed")
         return task
 
     def check_backoff(self) -> None:

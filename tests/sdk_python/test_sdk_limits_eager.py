@@ -20,8 +20,10 @@ stripe = bessemer.Limit("stripe", rate="100/s", key_concurrency=2)
 @bessemer.task(limit=stripe, retries=1, keep_successes=timedelta(hours=1))
 async def pay_on_retry() -> int:
     attempt = bessemer.current()
-    if not attempt.retry:
+    if attempt.attempt < 4:
         raise await attempt.aback_off("120", only_key=True)
+    if not attempt.retry:
+        raise ValueError("the only failure")
     return attempt.retry
 
 

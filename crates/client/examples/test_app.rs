@@ -40,6 +40,7 @@ const LIST: Task<Vec<u8>, usize> = Task::new("list");
 const RENAME: Task<User, User> = Task::new("rename");
 const ECHO: Task<Value, Value> = Task::new("echo");
 const FLAKY: Task<(), (u32, Option<u32>)> = Task::new("flaky").retries(2).retry_delay(HOUR);
+const PATIENT: Task<(), (u32, u32)> = Task::new("patient");
 const FAIL: Task<String, String> = Task::new("fail").retries(1).retry_delay(Duration::ZERO);
 const HOLD: Task<PathBuf, u32> = Task::new("hold");
 const GRIND: Task<PathBuf> = Task::new("grind");
@@ -76,6 +77,14 @@ async fn flaky(cx: Context<Runs>, (): ()) -> Result<(u32, Option<u32>), Failure>
         return Err(Failure::retry_after(Duration::from_millis(1), "the service is busy"));
     }
     Ok((cx.retry(), cx.retries_left()))
+}
+
+async fn patient(cx: Context<Runs>, (): ()) -> Result<(u32, u32), Failure> {
+    match (cx.retry(), cx.attempt()) {
+        (0, _) => Err(Failure::retry_after(Duration::ZERO, "the service is busy")),
+        (1, 1) => Err(cx.back_off(Duration::ZERO).await),
+        counts => Ok(counts),
+    }
 }
 
 async fn fail(cx: Context<Runs>, how: String) -> Result<String, Failure> {
@@ -182,6 +191,7 @@ async fn serve_tasks() -> Outcome {
         .task(TUNED, async |_, ()| Ok(()));
     let router = Router::new()
         .task(FLAKY, flaky)
+        .task(PATIENT, patient)
         .task(FAIL, fail)
         .task(HOLD, hold)
         .task(GRIND, grind)
@@ -245,6 +255,7 @@ async fn check_handles(project: &Project) -> Outcome {
     assert_eq!(flaky.result().await?, (1, Some(1)));
     assert_ne!(flaky.status().await?.id, flaky.id());
     assert!(!FLAKY.handle(project, flaky.id()).cancel().await?);
+    assert_eq!(PATIENT.submit(project, ()).await?.result().await?, (1, 2));
     let declined = FAIL.submit(project, "permanent".into()).await?;
     assert_eq!(failure(&declined).await, (TaskState::Error, "CardDeclined".into()));
     let mismatch = NOTHING.handle(project, flaky.id()).result().await;

@@ -452,7 +452,12 @@ fn resource(
         Some(v1::TaskDestination { code: code.into(), queue: queue.into(), pool: String::new() })
     });
     references.extend(Reference::of(Kind::Code, &node, "on_abort"));
-    let (retry_delay_ms, retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);
+    let (retry_delay_ms, mut retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);
+    let retries = node.count("retries");
+    // The plan compares with stored settings, so it needs the default that the cluster would add.
+    if retries > Some(0) && !node.has("retry_delay") && !node.has("retry_delay_max") {
+        retry_delay_max_ms = work::cause::RETRY_DELAY_MAX_DEFAULT.0;
+    }
     let settings = v1::CodeSettings {
         command: start.program.command.into(),
         file_name: start.program.file_name.into(),
@@ -477,8 +482,8 @@ fn resource(
         config: node.text("config"),
         env: node.map("env"),
         concurrency_max: node.count("max_concurrency"),
-        retries: node.count("retries").unwrap_or(0),
-        retry_delay_ms,
+        retries,
+        retry_delay_ms: Some(retry_delay_ms),
         retry_delay_max_ms,
         priority: choice(&node, "priority", v1::Priority::Low),
         reuse: node.flag("reuse"),

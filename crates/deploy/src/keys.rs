@@ -108,16 +108,16 @@ const PLACEMENT_ROWS: &[Setting] = &[
 const SETTING_ROWS: &[Setting] = &[
     Key("retries", Count(0, limits::TASK_RETRIES_MAX), "Retries of a failed task.")
         .api("retries")
-        .sdk("Default: 0. Without retry_delay, they back off from 1 second to 10 minutes.")
-        .console("Retries", "0"),
+        .sdk("By default, only Retry causes one. They back off from 1 second to 10 minutes.")
+        .console("Retries", "On request"),
     Key("retry_delay", DELAY, "Delay before a retry.")
         .api("retry_delay_ms")
         .sdk("Without retry_delay_max, it is fixed.")
-        .console("Retry delay", "0s"),
+        .console("Retry delay", "1s to 10m"),
     Key("retry_delay_max", DELAY, "The retry delay doubles up to this.")
         .api("retry_delay_max_ms")
         .sdk("Default: 10 minutes, unless retry_delay is set.")
-        .console("Back off up to", "Fixed delay"),
+        .console("Back off up to", "Fixed if a delay is set"),
     Key("priority", PRIORITY, "Priority of tasks that specify none.")
         .api("priority")
         .sdk("Default: low.")

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
 use bessemer_model::work::{
-    Architecture, Capabilities, End, Event, GraceDefaults, GraceRequest, Grant, GrantedGrace,
-    HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report, RetryHint,
-    RunnerMemory, Sensitive, SharedSlot, TaskCredential, TaskLimits, TaskResult, Terms, Took,
+    Architecture, Capabilities, Cause, End, Event, GraceDefaults, GraceRequest, Grant,
+    GrantedGrace, HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report,
+    RetryHint, RunnerMemory, Sensitive, SharedSlot, SuccessorRequest, TaskCredential, TaskLimits,
+    TaskResult, Terms, Took,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -231,6 +232,7 @@ pub fn job_of(job: Job) -> v1::Job {
         payload,
         timeout,
         may_defer_start,
+        splits_successor,
         planned_stops,
         limits,
         login,
@@ -257,6 +259,7 @@ pub fn job_of(job: Job) -> v1::Job {
         payload: payload.into(),
         timeout_ms: timeout.0,
         may_defer_start,
+        splits_successor,
         planned_stops,
         memory_mib: limits.memory_mib,
         disk_mib: limits.disk_mib,
@@ -288,6 +291,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         payload,
         timeout_ms,
         may_defer_start,
+        splits_successor,
         planned_stops,
         memory_mib,
         disk_mib,
@@ -319,6 +323,7 @@ pub fn job(job: v1::Job) -> Result<Job, Unreadable> {
         payload: payload.into(),
         timeout: Millis(timeout_ms),
         may_defer_start,
+        splits_successor,
         planned_stops,
         limits: TaskLimits { memory_mib, disk_mib },
         login,
@@ -505,7 +510,11 @@ fn report_of(report: Report) -> v1::AttemptReport {
         Event::Logged { from, bytes } => {
             attempt_report::Event::Logged(v1::AttemptLogged { from, bytes: bytes.into() })
         }
-        Event::Ended(Ran { end, message, took, result, retry }) => {
+        Event::Ended(Ran { end, message, took, mut result, retry, cause }) => {
+            let successor =
+                result.as_mut().and_then(|result| result.successor_request.take()).map(|it| {
+                    v1::AttemptSuccessor { token: it.token.0.into(), request: it.request.into() }
+                });
             let end = match end {
                 End::Complete => v1::AttemptEnd::Complete,
                 End::Error => v1::AttemptEnd::Error,
@@ -519,6 +528,8 @@ fn report_of(report: Report) -> v1::AttemptReport {
                 message,
                 took,
                 result,
+                cause: cause_of(cause),
+                successor,
                 no_retry: retry == Some(RetryHint::Never),
                 retry_after_ms: retry.and_then(RetryHint::delay).map(|delay| delay.0),
             })
@@ -529,6 +540,11 @@ fn report_of(report: Report) -> v1::AttemptReport {
         }),
     };
     v1::AttemptReport { task, attempt, incarnation, event: Some(event) }
+}
+
+/// The number of its `v1::FailureCause`.
+pub fn cause_of(cause: Option<Cause>) -> i32 {
+    cause.map_or(0, |cause| cause as i32 + 1)
 }
 
 fn steps_of(took: Took) -> v1::AttemptSteps {
@@ -589,12 +605,38 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 v1::AttemptEnd::Cancelled => End::Cancelled,
                 v1::AttemptEnd::Unspecified => return Err(Unreadable("end")),
             };
-            let v1::AttemptEnded { end: _, message, took, result, no_retry, retry_after_ms } =
-                ended;
+            let v1::AttemptEnded {
+                end: _,
+                message,
+                took,
+                result,
+                no_retry,
+                retry_after_ms,
+                cause,
+                successor,
+            } = ended;
             let after = retry_after_ms.map(Millis).map(RetryHint::After);
             let retry = no_retry.then_some(RetryHint::Never).or(after);
-            let result = result.map(task_result).transpose()?.map(Box::new);
-            Event::Ended(Ran { end, message: message.into(), took: steps(took), result, retry })
+            let successor_request = successor.map(|v1::AttemptSuccessor { token, request }| {
+                Box::new(SuccessorRequest {
+                    token: Sensitive(token.into()),
+                    request: request.into(),
+                })
+            });
+            let result = result
+                .map(task_result)
+                .transpose()?
+                .map(|result| Box::new(TaskResult { successor_request, ..result }));
+            // A cause that this release does not know counts as absent.
+            let cause = Cause::ALL.into_iter().find(|known| cause_of(Some(*known)) == cause);
+            Event::Ended(Ran {
+                end,
+                message: message.into(),
+                took: steps(took),
+                result,
+                retry,
+                cause,
+            })
         }
         attempt_report::Event::Lost(v1::AttemptLost { by_lease }) => match by_lease {
             None => Event::Lost,

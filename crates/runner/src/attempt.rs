@@ -14,7 +14,7 @@ use bessemer_model::limits::{LOG_PART_BYTES_MAX, TASK_ATTEMPTS_MAX, TASK_MESSAGE
 use bessemer_model::text::abridged;
 use bessemer_model::work::failure::with_log;
 use bessemer_model::work::{
-    End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, LossCause, Ran, Terms, Took,
+    End, Event, HANDLER_ERROR, HeldTask, Job, JobProblem, LossCause, Ran, TaskResult, Terms, Took,
 };
 use bessemer_model::{Millis, PackageId};
 use bessemer_seam::BoxFuture;
@@ -57,6 +57,8 @@ pub(crate) struct Attempt {
     start_deferral: Option<Duration>,
     /// The most attempts in its slot.
     concurrency: u32,
+    /// As in its job.
+    splits_successor: bool,
     /// Its number without the planned stops before it, once its job is known.
     counted: u32,
     reporter: Reporter,
@@ -84,6 +86,7 @@ impl Attempt {
             orders,
             start_deferral: None,
             concurrency: 1,
+            splits_successor: false,
             reporter,
             awaited: AtomicBool::new(false),
             project: None,
@@ -104,6 +107,7 @@ impl Attempt {
         };
         job.terms = self.held.terms;
         self.reporter.set_job(&job);
+        self.splits_successor = job.splits_successor;
         self.concurrency = job.shared.map_or(1, |slot| slot.concurrency);
         let deferral =
             if is_busy && job.shared.is_some() { BUSY_START_DEFERRAL } else { START_DEFERRAL };
@@ -141,7 +145,7 @@ impl Attempt {
             }
             NoPlace::Task(why) | NoPlace::Machine(why) => {
                 tracing::debug!(task = %self.held.task, why, "cannot prepare a task");
-                self.end_without_place(Finish { end: End::Error, why }, took).await;
+                self.end_without_place(Finish { end: End::Error, why, cause: None }, took).await;
             }
         }
     }
@@ -179,7 +183,7 @@ impl Attempt {
         match self.orders.newest().wish {
             Wish::Stop => {
                 let create = ms(self.shared.runtime.elapsed() - began);
-                let finish = Finish { end: End::Cancelled, why: String::new() };
+                let finish = Finish { end: End::Cancelled, why: String::new(), cause: None };
                 self.end_without_place(finish, Took { create, ..Took::default() }).await;
             }
             Wish::GiveBack => self.tell_lost().await,
@@ -272,7 +276,11 @@ impl Attempt {
             let took = Took { release: ms(release), run, ..took };
             let last = match finish {
                 Some(finish) => {
-                    let (mut finish, result) = finish.with_result(&mut *place).await;
+                    let (mut finish, mut result) = finish.with_result(&mut *place).await;
+                    result
+                        .iter_mut()
+                        .filter(|_| self.splits_successor)
+                        .for_each(TaskResult::split_successor);
                     let retry = finish.take_retry_hint(&mut *place).await;
                     Event::Ended(Ran {
                         result: result.map(Box::new),
@@ -362,7 +370,9 @@ impl Attempt {
         let order = self.orders.newest();
         match order.wish {
             Wish::Run if may_start => {}
-            Wish::Stop => return Some(Finish { end: End::Cancelled, why: String::new() }),
+            Wish::Stop => {
+                return Some(Finish { end: End::Cancelled, why: String::new(), cause: None });
+            }
             Wish::Run | Wish::GiveBack | Wish::Gone => return None,
         }
         self.orders.note_start(self.concurrency > 1);
@@ -542,7 +552,7 @@ impl Attempt {
 
 /// What is told of the end.
 fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
-    let Finish { end, why } = finish;
+    let Finish { end, why, cause } = finish;
     let needs_log = end == End::Error && !why.starts_with(HANDLER_ERROR);
     let message = if needs_log { with_log(&why, &log.tail) } else { why };
     Ran {
@@ -551,6 +561,7 @@ fn ran(finish: Finish, log: &Log, took: Took) -> Ran {
         took,
         result: None,
         retry: None,
+        cause,
     }
 }
 
@@ -562,7 +573,9 @@ mod tests {
     fn the_end_is_told_in_words() {
         let told = |end, why: &str, text: &str| {
             let log = Log { tail: text.into(), bytes: text.len() as u64 };
-            ran(Finish { end, why: why.into() }, &log, Took::default()).message.into_string()
+            ran(Finish { end, why: why.into(), cause: None }, &log, Took::default())
+                .message
+                .into_string()
         };
         assert_eq!(told(End::Complete, "", "fine"), "");
         assert_eq!(

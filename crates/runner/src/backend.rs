@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bessemer_model::TaskId;
 use bessemer_model::egress::EgressPlan;
-use bessemer_model::work::{Capabilities, End, Job, RetryHint, TaskResult, WarmPlan, WarmVersion};
+use bessemer_model::work::{
+    Capabilities, Cause, End, Job, RetryHint, TaskResult, WarmPlan, WarmVersion,
+};
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::PackageFile;
@@ -182,6 +184,8 @@ pub struct Finish {
     pub end: End,
     /// Why, for the user; empty where the end says all.
     pub why: String,
+    /// As `Ran::cause`.
+    pub cause: Option<Cause>,
 }
 
 impl Finish {
@@ -198,10 +202,18 @@ impl Finish {
         }
         let problem = match place.retry_hint().await {
             Ok(text) if text.is_empty() => return None,
-            Ok(text) => match retry_hint::parse(&text) {
-                Some(hint) => return Some(hint),
-                None => "it must be `never` or a number of seconds".to_owned(),
-            },
+            Ok(text) => {
+                let throttled = text.strip_prefix("throttled ");
+                match retry_hint::parse(throttled.unwrap_or(&text)) {
+                    Some(hint) => {
+                        if throttled.is_some() && self.end == End::Error {
+                            self.cause = Some(Cause::Throttled);
+                        }
+                        return Some(hint);
+                    }
+                    None => "it must be `never` or a number of seconds".to_owned(),
+                }
+            }
             Err(problem) => problem,
         };
         // Clients read the exit code up to a comma.
@@ -214,7 +226,9 @@ impl Finish {
     pub async fn with_result(self, place: &mut dyn Place) -> (Finish, Option<TaskResult>) {
         match place.result().await {
             Ok(result) => (self, result),
-            Err(why) if self.end == End::Complete => (Finish { end: End::Error, why }, None),
+            Err(why) if self.end == End::Complete => {
+                (Finish { end: End::Error, why, cause: None }, None)
+            }
             Err(_) => (self, None),
         }
     }

@@ -83,7 +83,13 @@ fn check_answer(body: &[u8]) {
         assert!(matches!(hint, "never" | "invalid") || hint.parse::<f64>().is_ok(), "{hint}");
     }
     let result = Ok(Body::new(body.to_vec()));
-    let message = Said::Answered(Answer { id: String::new(), result, retry, error_document: None });
+    let message = Said::Answered(Answer {
+        id: String::new(),
+        result,
+        retry,
+        cause: None,
+        error_document: None,
+    });
     let mut line = Vec::new();
     tell(&mut line, &message).expect("writing to memory cannot fail");
     assert_eq!(line.iter().position(|byte| *byte == b'\n'), Some(line.len() - 1));

@@ -2151,12 +2151,14 @@ pub struct CodeSettings {
     /// Maximum number of tasks running at once, at least 1. Default: unlimited.
     #[prost(uint32, optional, tag = "6")]
     pub concurrency_max: ::core::option::Option<u32>,
-    /// How many times a failed task is retried, 0 to 100. Default 0.
-    #[prost(uint32, tag = "7")]
-    pub retries: u32,
-    /// Delay before each retry, 0 to 604,800,000 (7 days). Default 0.
-    #[prost(uint64, tag = "8")]
-    pub retry_delay_ms: u64,
+    /// How many times a failed task is retried, 0 to 100. If it is absent, only a task that asks for a
+    /// retry gets one, up to 100 times.
+    #[prost(uint32, optional, tag = "7")]
+    pub retries: ::core::option::Option<u32>,
+    /// Delay before each retry, 0 to 604,800,000 (7 days). If an upload sets `retries` and neither of
+    /// the delays, the retries back off from 1 second to 10 minutes.
+    #[prost(uint64, optional, tag = "8")]
+    pub retry_delay_ms: ::core::option::Option<u64>,
     /// Priority of tasks that set none. Default `low`.
     #[prost(enumeration = "Priority", tag = "9")]
     pub priority: i32,
@@ -7324,6 +7326,9 @@ pub struct Task {
     /// The worker version of its latest attempt.
     #[prost(string, tag = "160")]
     pub version: ::prost::alloc::string::String,
+    /// Why it failed. It is set if the state is `error`.
+    #[prost(enumeration = "FailureCause", tag = "175")]
+    pub cause: i32,
 }
 /// The times of a task or task group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7528,6 +7533,10 @@ pub struct Attempt {
     /// True if it ended to let the task wait, which is not a failure.
     #[prost(bool, tag = "110")]
     pub suspended: bool,
+    /// It was suspended because the function backed off from a rate limit. Attempts before the task's
+    /// last durable wait do not show this.
+    #[prost(bool, tag = "170")]
+    pub throttled: bool,
     /// The application of its worker. Absent if `version` is.
     #[prost(string, tag = "160")]
     pub application: ::prost::alloc::string::String,
@@ -7993,6 +8002,63 @@ impl TaskState {
             "TASK_STATE_ERROR" => Some(Self::Error),
             "TASK_STATE_TIMED_OUT" => Some(Self::TimedOut),
             "TASK_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Why a task ended with an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FailureCause {
+    Unspecified = 0,
+    /// The function raised an error that has none of the following meanings.
+    Raised = 1,
+    /// The function asked for a retry.
+    RetryRequested = 2,
+    /// The function backed off from another service's rate limit. A task fails for this only after 3
+    /// days.
+    Throttled = 3,
+    /// The function did not catch the timeout of a durable wait.
+    WaitTimedOut = 4,
+    /// The function passed on the failure of a task that it waited for.
+    ChildFailed = 5,
+    /// The program could not be started, or the function could not be loaded.
+    StartFailed = 6,
+    /// The process exited with an error, died, exceeded one of its limits, or was lost.
+    Crashed = 7,
+    /// The process got SIGKILL from outside its runner.
+    Killed = 8,
+}
+impl FailureCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FAILURE_CAUSE_UNSPECIFIED",
+            Self::Raised => "FAILURE_CAUSE_RAISED",
+            Self::RetryRequested => "FAILURE_CAUSE_RETRY_REQUESTED",
+            Self::Throttled => "FAILURE_CAUSE_THROTTLED",
+            Self::WaitTimedOut => "FAILURE_CAUSE_WAIT_TIMED_OUT",
+            Self::ChildFailed => "FAILURE_CAUSE_CHILD_FAILED",
+            Self::StartFailed => "FAILURE_CAUSE_START_FAILED",
+            Self::Crashed => "FAILURE_CAUSE_CRASHED",
+            Self::Killed => "FAILURE_CAUSE_KILLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FAILURE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "FAILURE_CAUSE_RAISED" => Some(Self::Raised),
+            "FAILURE_CAUSE_RETRY_REQUESTED" => Some(Self::RetryRequested),
+            "FAILURE_CAUSE_THROTTLED" => Some(Self::Throttled),
+            "FAILURE_CAUSE_WAIT_TIMED_OUT" => Some(Self::WaitTimedOut),
+            "FAILURE_CAUSE_CHILD_FAILED" => Some(Self::ChildFailed),
+            "FAILURE_CAUSE_START_FAILED" => Some(Self::StartFailed),
+            "FAILURE_CAUSE_CRASHED" => Some(Self::Crashed),
+            "FAILURE_CAUSE_KILLED" => Some(Self::Killed),
             _ => None,
         }
     }
@@ -10722,6 +10788,9 @@ pub struct Job {
     /// Absent if the attempt is alone in its instance.
     #[prost(message, optional, tag = "33")]
     pub shared: ::core::option::Option<SharedSlot>,
+    /// The runner reports a successor as `AttemptEnded.successor`, and not inside the result.
+    #[prost(bool, tag = "170")]
+    pub splits_successor: bool,
 }
 /// The attempts of a runner and Raft group that have the same one run in the same instance.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11018,6 +11087,22 @@ pub struct AttemptEnded {
     /// The delay that the worker requested for its retry.
     #[prost(uint64, optional, tag = "6")]
     pub retry_after_ms: ::core::option::Option<u64>,
+    /// Why it ended with an error. Without it, the node derives the cause from `message`.
+    #[prost(enumeration = "FailureCause", tag = "170")]
+    pub cause: i32,
+    /// Only from a worker, and only if the job has `splits_successor`.
+    #[prost(message, optional, tag = "171")]
+    pub successor: ::core::option::Option<AttemptSuccessor>,
+}
+/// A task to submit in the commit that completes the attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptSuccessor {
+    /// The attempt's token, which proves that the task itself asked for this.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// The JSON body of a request that submits one task, up to 128 KiB.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AttemptResult {

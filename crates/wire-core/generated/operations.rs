@@ -1918,8 +1918,9 @@ object!(crate::v1::Attempt, self:
     13 Field::new("egress_address"), &self.egress_address, &mut self.egress_address;
     14 Field { omit_empty: true, ..Field::new("cold_start") }, &self.cold_start, &mut self.cold_start;
     15 Field { omit_empty: true, ..Field::new("suspended") }, &self.suspended, &mut self.suspended;
-    16 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
-    17 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
+    16 Field { omit_empty: true, ..Field::new("throttled") }, &self.throttled, &mut self.throttled;
+    17 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
+    18 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
 );
 object!(crate::v1::AttentionItem, self:
     0 Field { words: AttentionKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
@@ -4585,6 +4586,7 @@ object!(crate::v1::Task, self:
     50 Field::new("wait"), &self.wait, &mut self.wait;
     51 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
     52 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
+    53 Field { words: FailureCause::WORDS, omit_empty: true, ..Field::new("cause") }, &self.cause, &mut self.cause;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -4892,6 +4894,7 @@ impl Word for EgressResult { const WORDS: &[&str] = &["match", "mismatch", "inco
 impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
 impl Word for EventFormat { const WORDS: &[&str] = &["http_api", "function_url"]; }
+impl Word for FailureCause { const WORDS: &[&str] = &["raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed", "crashed", "killed"]; }
 impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for LineageKind { const WORDS: &[&str] = &["message", "task", "group", "push"]; }

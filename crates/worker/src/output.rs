@@ -12,7 +12,7 @@ use std::time::Duration;
 use bessemer_connection::terminal::escaped;
 use bessemer_host::heard::Watched;
 use bessemer_model::work::{
-    End, Event, Grant, HeldTask, Job, Offer, Ran, Report, WarmPlan, WarmVersion,
+    Cause, End, Event, Grant, HeldTask, Job, Offer, Ran, Report, WarmPlan, WarmVersion,
 };
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
@@ -176,6 +176,8 @@ impl Printing {
                 let state = match ran.end {
                     End::Complete if wait.is_some() => "suspended",
                     End::Complete => "complete",
+                    End::Error if ran.cause == Some(Cause::Throttled) => "throttled",
+                    End::Error if ran.cause == Some(Cause::Killed) => "interrupted",
                     End::Error => "error",
                     End::TimedOut => "timed_out",
                     End::Cancelled => "cancelled",

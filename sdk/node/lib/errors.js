@@ -89,6 +89,17 @@ class WaitTimeout extends BessemerError {
   bessemerRetry = false;
 }
 
+/**
+ * Sets what an error, or every error of a class, means to the cluster. A minifier may rename classes.
+ * @type {<T extends object>(error: T, cause: string) => T}
+ */
+const withCause = (error, value) => Object.defineProperty(error, "bessemerCause", { value });
+
+withCause(Retry.prototype, "retry_requested");
+withCause(WaitTimeout.prototype, "wait_timed_out");
+withCause(TaskFailed.prototype, "child_failed");
+withCause(GroupFailed.prototype, "child_failed");
+
 /** @type {(error: unknown, code: string) => boolean} */
 const isRejected = (error, code) => error instanceof Rejected && error.code === code;
 
@@ -109,4 +120,5 @@ module.exports = {
   Unavailable,
   WaitTimeout,
   isRejected,
+  withCause,
 };

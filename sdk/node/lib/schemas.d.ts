@@ -45,6 +45,7 @@ export interface Attempt {
   egress_address?: string;
   cold_start?: boolean;
   suspended?: boolean;
+  throttled?: boolean;
   application?: string;
   version?: string;
 }
@@ -134,6 +135,7 @@ export interface Task {
   wait?: TaskWait;
   has_steps?: boolean;
   version?: string;
+  cause?: "raised" | "retry_requested" | "throttled" | "wait_timed_out" | "child_failed" | "start_failed" | "crashed" | "killed";
 }
 
 export interface CancelTaskResponse {

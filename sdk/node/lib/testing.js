@@ -14,6 +14,8 @@ const { handleEvent } = require("./worker.js");
 /** @typedef {Record<string, any>} Json */
 
 const RESULT_BYTES_MAX = 2 ** 20;
+/** The retries that a function can ask for if it sets no `retries`. */
+const REQUESTED_RETRIES_MAX = 100;
 /** @type {Json} */
 const MEMBER_STATES = { waiting: "pending", running: "pending", error: "failed" };
 /** @type {Json} */
@@ -152,15 +154,17 @@ class Eager {
     return task.again ? this.latest(task.again) : task;
   }
 
-  /** @type {(task: Json, retry?: number) => Promise<void>} */
-  async execute(task, retry = 0) {
+  /** @type {(task: Json, retry?: number, throttled?: number) => Promise<void>} */
+  async execute(task, retry = 0, throttled = 0) {
     const definition = defined.get(task.code);
     if (!this.runs || !definition || task.state !== "waiting") return;
     const next = { original: task.id, ...task, id: newId() };
-    const left = (definition.settings.retries ?? 0) - retry;
+    const { retries } = definition.settings;
+    const left = retries === undefined ? 0 : retries - retry;
     const custom = {
       TASK_ID: task.id,
       TASK_ORIGINAL_ID: task.original,
+      TASK_ATTEMPT: `${throttled + 1}`,
       TASK_RETRY: `${retry}`,
       TASK_RETRIES_LEFT: `${left}`,
       TASK_KEY: task.key,
@@ -183,10 +187,18 @@ class Eager {
       end(task, "complete", { result_bytes });
     } catch (thrown) {
       const { name = "Error", message = String(thrown), stack, bessemerRetry } = Object(thrown);
+      const { bessemerCause } = Object(thrown);
+      // No time passes here, so a count replaces the cluster's limit of three days.
+      if (bessemerCause === "throttled" && throttled < REQUESTED_RETRIES_MAX) {
+        return this.execute(Object.assign(task, { state: "waiting" }), retry, throttled + 1);
+      }
+      const hasDelay = typeof bessemerRetry === "number" && bessemerCause !== "throttled";
+      const mayAsk = retries === undefined && retry < REQUESTED_RETRIES_MAX;
+      const isRequested = mayAsk && (hasDelay || bessemerCause === "retry_requested");
       const type = name === "Error" && thrown instanceof Error ? thrown.constructor.name : name;
       const error = { type, message, traceback: stack };
       end(task, "error", { error, message: `handler error: ${type}: ${message}` });
-      if (left > 0 && bessemerRetry !== false) {
+      if ((left > 0 || isRequested) && bessemerRetry !== false) {
         task.again = next.id;
         this.tasks.set(next.id, next);
         return this.execute(next, retry + 1);

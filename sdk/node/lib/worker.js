@@ -9,7 +9,7 @@ const {
   signals,
   withAttempt,
 } = require("./context.js");
-const { PermanentError, Retry, SoftTimeout } = require("./errors.js");
+const { PermanentError, Retry, SoftTimeout, withCause } = require("./errors.js");
 const { memberResults } = require("./handles.js");
 const { around, registry, start } = require("./hooks.js");
 const { Journal, SUSPENDED, journals } = require("./journal.js");
@@ -155,11 +155,17 @@ async function handleMessages(definition, records, variables) {
       await handle(record);
     } catch (error) {
       signals.get(variables)?.throwIfAborted();
-      console.error(`Message ${record.messageId} failed:`, error);
+      const { bessemerCause } = Object(error);
+      if (bessemerCause === "throttled") {
+        console.error(`Rate limited: message ${record.messageId} is delivered again.`);
+      } else {
+        console.error(`Message ${record.messageId} failed:`, error);
+      }
       const hint = Object(error).bessemerRetry ?? undefined;
       const bessemerRetry =
         hint === undefined || typeof hint === "boolean" ? hint : String(hint).slice(0, 64);
-      batchItemFailures.push({ itemIdentifier: record.messageId, bessemerRetry });
+      const cause = bessemerCause === "throttled" ? { bessemerCause } : {};
+      batchItemFailures.push({ itemIdentifier: record.messageId, bessemerRetry, ...cause });
     }
   }
   return { batchItemFailures };
@@ -201,7 +207,7 @@ function current() {
     if (afterMs > 0 && canReport()) {
       await withAttempt(variables, () => reportBackOff(taskId, afterMs, onlyKey));
     }
-    return new Retry("Rate limited", { afterMs });
+    return withCause(new Retry("Rate limited", { afterMs }), "throttled");
   };
   const fields = {
     taskId,

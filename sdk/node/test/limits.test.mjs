@@ -6,8 +6,9 @@ import { current, deleteTasks, Limit, TaskHandle, task, testing } from "bessemer
 
 const stripe = new Limit("stripe", { rate: "100/s", keyConcurrency: 2 });
 const pay = task("pay", { limit: stripe, retries: 1, keepSuccessesMs: 60_000 }, async () => {
-  const { retry, backOff } = current();
-  if (retry === 0) throw await backOff("120", { onlyKey: true });
+  const { attempt, retry, backOff } = current();
+  if (attempt < 4) throw await backOff("120", { onlyKey: true });
+  if (retry === 0) throw new Error("the only failure");
   return retry;
 });
 

@@ -366,7 +366,7 @@ impl Worker {
     /// How it has ended, or when to look again.
     fn next(&self, began: Duration, now: Duration) -> Result<Option<Finish>, Duration> {
         let orders = self.lock();
-        let finish = |end| Ok(Some(Finish { end, why: String::new() }));
+        let finish = |end| Ok(Some(Finish { end, why: String::new(), cause: None }));
         let done = began + self.errand.lasts;
         let until = orders.until.max(orders.granted_until);
         if orders.gone || now >= until {

@@ -135,12 +135,12 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let finish = match processes.prepare(1, job, package).await {
         Ok(place) => work(place).await,
         Err(NoPlace::Task(why) | NoPlace::Machine(why)) => {
-            Ok((Finish { end: End::Error, why }, None))
+            Ok((Finish { end: End::Error, why, cause: None }, None))
         }
     };
     processes.end().await;
     remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
-    let (Finish { end, why }, result) = finish?;
+    let (Finish { end, why, .. }, result) = finish?;
     let result = result.filter(|result| !result.is_error(end));
     let body = result.as_ref().map_or(&[][..], |result| &result.body[..]);
     if args.result.is_some() && result.is_none() && end == End::Complete && !is_warm {

@@ -132,14 +132,15 @@ pub struct UploadArgs {
     max_concurrency: Option<u32>,
     #[command(flatten)]
     limits: LimitFlags,
-    /// Number of automatic retries of a failed task, 0 to 100. Default: 0.
+    /// Number of automatic retries of a failed task, 0 to 100. By default, only a task that
+    /// asks for a retry gets one.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Seconds between a failure and its retry. Default: 0.
+    /// Seconds between a failure and its retry. Default: a backoff from 1 second to 10 minutes.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     retries_delay_secs: Option<u64>,
     /// Use exponential backoff with jitter: the retry delay doubles up to this many seconds.
-    /// Default: 0, a fixed delay.
+    /// Without it, --retries-delay-secs is a fixed delay.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     retries_delay_max_secs: Option<u64>,
     /// Priority of tasks that specify none. Default: low.
@@ -441,8 +442,8 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect(),
         concurrency_max: args.max_concurrency,
-        retries: args.retries.unwrap_or(0),
-        retry_delay_ms: ms(args.retries_delay_secs).unwrap_or(0),
+        retries: args.retries,
+        retry_delay_ms: ms(args.retries_delay_secs),
         retry_delay_max_ms: ms(args.retries_delay_max_secs).unwrap_or(0),
         priority: Priority::number(args.priority),
         reuse: args.reuse,

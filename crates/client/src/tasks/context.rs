@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, panic};
 
 use super::attempt::{Attempt, CURRENT};
-use super::{Project, truncated};
+use super::{Failure, Project, truncated};
 use crate::{Error, latest};
 
 const PROGRESS_BYTES_MAX: usize = 1024;
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The first argument of a task's function: one attempt, and the application's state `S`.
 ///
@@ -109,6 +110,27 @@ impl<S> Context<S> {
         if let Err(error) = report.await {
             self.log(format_args!("Cannot report progress: {error}"));
         }
+    }
+
+    /// Pauses the starts under the task's shared limit, or else those of its function, because
+    /// another service has refused a request for its rate limit.
+    ///
+    /// Return the result as the function's error. The task then runs again after `delay`, which uses
+    /// no retry and does not count as a failure. The pause lasts an hour at most, and a failure to
+    /// set it is only logged.
+    pub async fn back_off(&self, delay: Duration) -> Failure {
+        let pause = async {
+            let project = self.project()?;
+            let request = latest::BackOffRequest::default()
+                .with_project(project.id())
+                .with_task(self.task_id())
+                .with_duration_ms(delay.min(PAUSE_MAX).as_millis().max(1) as u64);
+            project.client().0.with_timeout(PROGRESS_TIMEOUT).call(request).await
+        };
+        if let Err(error) = pause.await {
+            self.log(format_args!("Cannot pause the task's limit: {error}"));
+        }
+        Failure::throttled(delay)
     }
 
     /// Runs blocking or CPU-bound code on a thread, and returns its value.

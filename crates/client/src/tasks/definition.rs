@@ -89,8 +89,9 @@ macro_rules! settings {
 }
 
 settings! {
-    /// Retries a failed task up to `count` times, from 0 to 100. The default is 0. Without
-    /// `retry_delay`, the retries back off from 1 second to 10 minutes.
+    /// Retries a failed task up to `count` times, from 0 to 100. By default, only
+    /// [`Failure::retry_after`](super::Failure::retry_after) causes a retry. Without `retry_delay`,
+    /// the retries back off from 1 second to 10 minutes.
     retries(count: u32) => count;
     /// Sets the delay before a retry. Without `retry_delay_max`, the delay is fixed.
     retry_delay(delay: Duration) => delay.as_secs_f64();

@@ -32,6 +32,7 @@ enum Retry {
     AsConfigured,
     Never,
     After(Duration),
+    Throttled(Duration),
 }
 
 impl Failure {
@@ -41,7 +42,8 @@ impl Failure {
         Failure { retry: Retry::Never, ..error.into() }
     }
 
-    /// Fails the task, and sets the delay before its retry. That uses one of the task's retries.
+    /// Fails the task, and sets the delay before its retry. That uses one of the task's `retries`.
+    /// If the task sets none, it can ask for up to 100 retries in this way.
     #[track_caller]
     pub fn retry_after(delay: Duration, error: impl Into<Failure>) -> Failure {
         Failure { retry: Retry::After(delay), ..error.into() }
@@ -68,6 +70,10 @@ impl Failure {
         Failure { retry: Retry::Never, ..Failure::plain(kind, message) }
     }
 
+    pub(super) fn throttled(delay: Duration) -> Failure {
+        Failure { retry: Retry::Throttled(delay), ..Failure::plain("Retry", "rate limited") }
+    }
+
     pub(super) fn plain(kind: &str, message: impl Into<String>) -> Failure {
         let (kind, message) = (kind.to_owned(), message.into());
         Failure { kind, message, location: None, retry: Retry::AsConfigured }
@@ -79,27 +85,27 @@ impl Failure {
         Failure::plain("Panic", message.unwrap_or("the function panicked"))
     }
 
-    /// Returns the value of the field `bessemerRetry`, if the failure has a retry hint.
-    pub(super) fn hint(&self) -> Option<Value> {
-        match self.retry {
-            Retry::AsConfigured => None,
-            Retry::Never => Some(false.into()),
-            Retry::After(delay) => Some(delay.as_secs_f64().into()),
+    /// Adds the fields `bessemerRetry` and `bessemerCause` to a JSON object, where they apply.
+    pub(super) fn with_hints(&self, mut fields: Value) -> Value {
+        fields["bessemerRetry"] = match self.retry {
+            Retry::AsConfigured => return fields,
+            Retry::Never => false.into(),
+            Retry::After(delay) | Retry::Throttled(delay) => delay.as_secs_f64().into(),
+        };
+        if let Retry::Throttled(_) = self.retry {
+            fields["bessemerCause"] = "throttled".into();
         }
+        fields
     }
 
     /// Returns the body of an `error` frame.
     pub(super) fn to_json(&self) -> Value {
         let trace: Vec<String> = self.location.iter().map(|place| format!("at {place}")).collect();
-        let mut body = json!({
+        self.with_hints(json!({
             "errorType": truncated(&self.kind, TEXT_BYTES_MAX),
             "errorMessage": truncated(&self.message, TEXT_BYTES_MAX),
             "stackTrace": trace,
-        });
-        if let Some(hint) = self.hint() {
-            body["bessemerRetry"] = hint;
-        }
-        body
+        }))
     }
 }
 

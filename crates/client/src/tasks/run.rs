@@ -87,11 +87,7 @@ async fn deliver_batch(
             return Err(failure);
         }
         attempt.log(format!("Message {id} failed: {failure}\n").as_bytes());
-        let mut item = json!({"itemIdentifier": id});
-        if let Some(hint) = failure.hint() {
-            item["bessemerRetry"] = hint;
-        }
-        failures.push(item);
+        failures.push(failure.with_hints(json!({"itemIdentifier": id})));
     }
     Ok(json!({"batchItemFailures": failures}).to_string())
 }

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_engine::read_trigger::MessageBatch;
 use bessemer_model::encoding::without_mark;
-use bessemer_model::work::{Ran, RetryHint};
+use bessemer_model::work::{Cause, Ran, RetryHint};
 use bessemer_model::{Attribute, AttributeKind, MessageId, ReservedMessage};
 use bessemer_seam::retry_hint;
 use md5::{Digest, Md5};
@@ -76,11 +76,19 @@ pub(super) fn interpret(ran: &mut Ran, batch: &[MessageId]) -> Result<(), String
     }
     let mut message =
         format!("batchItemFailures lists {} of {} messages", failed.len(), batch.len());
-    let given = failed.iter().filter(|(_, hint)| !matches!(hint, Value::Null | Value::Bool(true)));
+    let hints = failed.iter().map(|(id, item)| (id, &item["bessemerRetry"]));
+    let given = hints.filter(|(_, hint)| !matches!(hint, Value::Null | Value::Bool(true)));
     result.retry_hints =
         given.clone().filter_map(|(id, hint)| Some((*id, retry_hint(hint)?))).collect();
     if result.retry_hints.len() < given.count() {
         message.push_str(" (an invalid bessemerRetry was ignored; use false or seconds)");
+    }
+    let cause = |item: &Value| item["bessemerCause"].as_str().and_then(Cause::of_handler);
+    let throttled = failed.iter().filter(|(_, item)| cause(item) == Some(Cause::Throttled));
+    result.throttled_messages = throttled.map(|(id, _)| *id).collect();
+    if result.throttled_messages.len() == batch.len() {
+        let delay = result.retry_hints.iter().filter_map(|(_, hint)| hint.delay()).max();
+        (ran.cause, ran.retry) = (Some(Cause::Throttled), delay.map(RetryHint::After));
     }
     if failed.len() == batch.len() {
         return Err(message);
@@ -97,7 +105,7 @@ fn retry_hint(value: &Value) -> Option<RetryHint> {
     }
 }
 
-/// The listed messages, each with its `bessemerRetry`.
+/// The listed messages, each with its item.
 /// The error continues a sentence. It quotes nothing, since results are not masked.
 pub(super) fn failures(
     body: &[u8],
@@ -115,8 +123,7 @@ pub(super) fn failures(
     };
     let ids: BTreeMap<_, _> = batch.iter().map(|id| (MessageUuid(*id).to_string(), *id)).collect();
     let id_of = |item: &Value| ids.get(item["itemIdentifier"].as_str()?).copied();
-    let failed: Option<_> =
-        items.iter().map(|item| Some((id_of(item)?, item["bessemerRetry"].clone()))).collect();
+    let failed: Option<_> = items.iter().map(|item| Some((id_of(item)?, item.clone()))).collect();
     failed.ok_or("has an itemIdentifier that is missing or is no messageId of this batch")
 }
 

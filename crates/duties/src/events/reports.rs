@@ -6,7 +6,7 @@
 use bessemer_engine::read_trigger::{ResultKind, result_kind};
 use bessemer_model::limits::BATCHED_MESSAGES_MAX;
 use bessemer_model::work::{End, Event, Ran, Report};
-use bessemer_model::{Failure, TaskId};
+use bessemer_model::{ClusterVersion, Failure, TaskId};
 use bessemer_seam::consensus::Consensus;
 
 use super::{http, queue};
@@ -38,6 +38,10 @@ pub(crate) async fn interpret(
             };
             if let Some(Err(why)) = outcome {
                 fail(ran, &why);
+            }
+            if group.cluster().version < ClusterVersion::V6 {
+                ran.cause = None;
+                ran.result.iter_mut().for_each(|result| result.throttled_messages.clear());
             }
         }
         command.push(report);

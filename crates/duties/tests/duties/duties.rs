@@ -163,6 +163,7 @@ async fn tasks_go_to_free_slots_and_the_next_follows_an_end() {
         took: Took::default(),
         result: None,
         retry: None,
+        cause: None,
     };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
@@ -186,6 +187,7 @@ async fn a_project_runs_as_many_tasks_as_it_may_and_goes_on_at_once() {
         took: Took::default(),
         result: None,
         retry: None,
+        cause: None,
     };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: ids[0], attempt: 1, runner, incarnation: 1, event };
@@ -246,6 +248,7 @@ async fn a_message_gets_a_slot_beside_tasks_and_comes_back_when_it_fails() {
         took: Took::default(),
         result: None,
         retry: None,
+        cause: None,
     };
     let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
     let report = Report { task: of_queue.task, attempt: 1, runner, incarnation: 1, event };
@@ -276,6 +279,7 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
             took: Took::default(),
             result,
             retry: None,
+            cause: None,
         };
         let (runner, event) = (RunnerId::new("a"), Event::Ended(ran));
         reports.push(Report { task, attempt: 1, runner, incarnation: 1, event });

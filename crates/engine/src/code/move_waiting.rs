@@ -80,7 +80,7 @@ fn to_newest(code: &OpenCode, newest: &RevisionRow, timeout: Millis) -> Move {
         tasks: 0,
         timeout,
         memory_mib: newest.settings.program.memory_mib.unwrap_or(0),
-        retries: newest.settings.scheduling.retries,
+        retries: newest.settings.scheduling.retries(),
         retry_delay: newest.settings.scheduling.retry_delay,
     }
 }

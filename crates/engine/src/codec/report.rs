@@ -1,6 +1,6 @@
 //! Encoding of what a runner reports about an attempt.
 
-use bessemer_model::work::{End, Event, LossCause, NewTask, Ran, Report, RetryHint, Took};
+use bessemer_model::work::{Cause, End, Event, LossCause, NewTask, Ran, Report, RetryHint, Took};
 use bessemer_model::{Millis, RunnerId, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -17,6 +17,8 @@ const COLD_START: u8 = 32;
 const RETRY_HINT: u8 = 33;
 /// Follows that in an end with a successor, and is no event's number.
 const SUCCESSOR: u8 = 34;
+/// Follows that in an end with a cause, and is no event's number.
+const CAUSE: u8 = 170;
 /// Precedes all of these in a start with `Took::clock`, and is no event's number.
 const START_CLOCK: u8 = 210;
 
@@ -52,6 +54,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
             writer.slice(bytes);
         }
         Event::Ended(ran) => {
+            writer.field(CAUSE, ran.cause, put_cause);
             writer.field(RESULT, ran.result.as_deref(), put_result);
             writer.u8(match ran.end {
                 End::Complete => 3,
@@ -72,6 +75,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
     let is_cold_start = reader.flag_field(COLD_START)?;
     let retry = reader.field(RETRY_HINT, take_retry_hint)?;
     let successor = reader.field(SUCCESSOR, take_successor)?.map(Box::new);
+    let mut cause = reader.field(CAUSE, take_cause)?;
     let mut result = reader.field(RESULT, take_result)?.map(Box::new);
     if successor.is_some() {
         result.as_mut().ok_or_else(|| reader.malformed())?.successor = successor;
@@ -88,11 +92,12 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         (number @ 3..=6, result) => {
             let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
             let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());
-            Event::Ended(Ran { end, message, took: take_took(reader)?, result, retry })
+            let (took, cause) = (take_took(reader)?, cause.take());
+            Event::Ended(Ran { end, message, took, result, retry, cause })
         }
         (other, _) => return Err(reader.unknown(other)),
     };
-    if event.start_clock() != clock || event.retry_hint() != retry {
+    if event.start_clock() != clock || event.retry_hint() != retry || cause.is_some() {
         return Err(reader.malformed());
     }
     match &mut event {
@@ -112,6 +117,14 @@ fn put_successor(writer: &mut Writer, task: &NewTask) {
 fn take_successor(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError> {
     let task = take_task(reader)?;
     Ok(NewTask { trace: reader.flag()?.then(|| take_trace(reader)).transpose()?, ..task })
+}
+
+pub(crate) fn put_cause(writer: &mut Writer, cause: Cause) {
+    writer.u8(cause as u8);
+}
+
+pub(crate) fn take_cause(reader: &mut Reader<'_>) -> Result<Cause, DecodeError> {
+    crate::codec::work::take_one(reader, &Cause::ALL)
 }
 
 pub(crate) fn put_retry_hint(writer: &mut Writer, hint: RetryHint) {

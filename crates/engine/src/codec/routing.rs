@@ -39,6 +39,8 @@ const FAILED_MESSAGES: u8 = 102;
 const RETRY_HINTS: u8 = 103;
 /// Tag that format 4 added, under the same rule.
 const EVENT_FORMAT: u8 = 104;
+/// Tag that format 6 added, under the same rule.
+const THROTTLED_MESSAGES: u8 = 171;
 
 /// Each is encoded as its index. Only append.
 pub(crate) const REDRIVEN: [Redriven; 5] = {
@@ -253,6 +255,9 @@ pub(crate) fn put_result(writer: &mut Writer, result: &TaskResult) {
         writer.fixed(id.0);
         put_retry_hint(writer, *hint);
     });
+    put_list_field(writer, THROTTLED_MESSAGES, &result.throttled_messages, |writer, id| {
+        writer.fixed(id.0)
+    });
 }
 
 pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeError> {
@@ -268,7 +273,11 @@ pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeE
         retry_hints: take_list_field(reader, RETRY_HINTS, |reader| {
             Ok((MessageId(reader.fixed()?), take_retry_hint(reader)?))
         })?,
+        throttled_messages: take_list_field(reader, THROTTLED_MESSAGES, |reader| {
+            reader.fixed().map(MessageId)
+        })?,
         // Only a report has one.
+        successor_request: None,
         successor: None,
     })
 }

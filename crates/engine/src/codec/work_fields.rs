@@ -41,6 +41,8 @@ const RUNS_LATEST: u8 = 80;
 /// Also a tag of a runner.
 const ARCHITECTURE: u8 = 120;
 const DISCONNECT_GRACE: u8 = 130;
+/// Tells `retries = 0` from a revision that sets none.
+const NO_RETRIES: u8 = 170;
 /// Only in a command.
 const LIMITS: u8 = 40;
 const MOVES_WAITING: u8 = 81;
@@ -237,6 +239,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
         settings.scheduling.disconnect_grace.map(|grace| grace.0),
         Writer::var,
     );
+    writer.flag_field(NO_RETRIES, settings.scheduling.retries == Some(0));
 }
 
 pub(crate) fn take_settings_fields(
@@ -269,6 +272,9 @@ pub(crate) fn take_settings_fields(
     settings.program.memory_mib = reader.field(MEMORY_MIB, Reader::var32)?;
     settings.scheduling.architecture = reader.field(ARCHITECTURE, take_architecture)?;
     settings.scheduling.disconnect_grace = reader.field(DISCONNECT_GRACE, Reader::var)?.map(Millis);
+    if reader.flag_field(NO_RETRIES)? && settings.scheduling.retries.replace(0).is_some() {
+        return Err(reader.malformed());
+    }
     Ok(())
 }
 

@@ -87,7 +87,7 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &CodeSettings) {
         writer.text(value);
     });
     writer.option_var(settings.scheduling.concurrency_max.map(u64::from));
-    writer.var(u64::from(settings.scheduling.retries));
+    writer.var(u64::from(settings.scheduling.retries()));
     writer.var(settings.scheduling.retry_delay.0);
     put_priority(writer, settings.scheduling.priority);
     writer.u8(u8::from(settings.program.reuse));
@@ -107,7 +107,7 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<CodeSettings, Dec
     };
     let scheduling = Scheduling {
         concurrency_max: reader.option_var32()?,
-        retries: reader.var32()?,
+        retries: Some(reader.var32()?).filter(|count| *count > 0),
         retry_delay: Millis(reader.var()?),
         priority: take_priority(reader)?,
         ..Scheduling::default()

@@ -87,6 +87,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         program: settings.program,
         payload,
         timeout,
+        splits_successor: false,
         planned_stops,
         shared,
         may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && row.attempts.len() == 1,

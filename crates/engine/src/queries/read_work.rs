@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 use bessemer_model::work::step::Wait;
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{
-    CodeLimits, CodeRef, CodeSettings, HeldTask, NewSchedule, Priority, Requirements, RetryHint,
-    Scheduling, TaskState, Timetable, Took,
+    Cause, CodeLimits, CodeRef, CodeSettings, HeldTask, NewSchedule, Priority, Requirements,
+    RetryHint, Scheduling, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -119,6 +119,8 @@ pub struct TaskView {
     pub unique: Box<str>,
     pub after: Option<TaskId>,
     pub retry_hint: Option<RetryHint>,
+    /// Set if it ended as `End::Error`.
+    pub cause: Option<Cause>,
     pub expires_at: Option<Millis>,
     pub has_expired: bool,
     /// Its handler's exception is stored in place of a result.
@@ -148,6 +150,8 @@ pub struct AttemptView {
     pub lost: bool,
     /// It ended in a wait instead.
     pub suspended: bool,
+    /// It was suspended because its handler was throttled. Not known before a later durable wait.
+    pub throttled: bool,
     /// Why it was lost, in a sentence, if that is recorded.
     pub lost_reason: Option<&'static str>,
     /// By the runner's own clock.

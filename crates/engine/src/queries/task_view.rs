@@ -19,6 +19,8 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     let (log_from, first_in_line) = (row.log_from(), row.first_in_line());
     let (is_suspended, past) = (row.is_suspended(), row.suspensions());
     let has_expired = crate::task::expiry::has_expired(&row);
+    let cause = (row.state == TaskState::Ended(End::Error)).then(|| row.cause());
+    let first_throttled = row.flow.outcome.throttled.map_or(u32::MAX, |it| it.attempt);
     let message = match (row.schedule, row.state) {
         (Some(schedule), TaskState::Ended(End::Cancelled)) if row.replaced => {
             let replaced =
@@ -30,6 +32,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     };
     TaskView {
         has_expired,
+        cause,
         expires_at: row.flow.expires_at,
         has_error: row.flow.has_error,
         reference: row.flow.reference,
@@ -51,7 +54,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         ended_at: row.ended_at,
         attempts: (past.dropped + 1..)
             .zip(row.attempts)
-            .map(|it| attempt_view(it, past.attempt))
+            .map(|it| attempt_view(it, past.attempt, first_throttled))
             .collect(),
         runner: newest.map(|attempt| attempt.holder.runner),
         percent: row.percent,
@@ -79,7 +82,12 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     }
 }
 
-fn attempt_view((number, row): (u32, AttemptRow), last_suspended: u32) -> AttemptView {
+fn attempt_view(
+    (number, row): (u32, AttemptRow),
+    last_suspended: u32,
+    first_throttled: u32,
+) -> AttemptView {
+    let continues = row.lost.is_none() && number <= last_suspended;
     AttemptView {
         number,
         runner: row.holder.runner,
@@ -88,7 +96,8 @@ fn attempt_view((number, row): (u32, AttemptRow), last_suspended: u32) -> Attemp
         started_at: row.started_at,
         ended_at: row.ended_at,
         lost: row.lost.is_some(),
-        suspended: row.lost.is_none() && number <= last_suspended,
+        suspended: continues,
+        throttled: continues && number >= first_throttled,
         lost_reason: row.lost.and_then(LostReason::explanation),
         took: row.took,
         log_from: row.log_from,

@@ -8,7 +8,7 @@ use bessemer_model::limits::{
     SUCCESSOR_BYTES_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
-use bessemer_model::work::{End, Event, LossCause, LostReason, Report, TaskState};
+use bessemer_model::work::{Cause, End, Event, LossCause, LostReason, Ran, Report, TaskState};
 use bessemer_model::{ClusterVersion, Effect, Millis, Rejection, RunnerId, TaskId, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -28,7 +28,7 @@ use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::lost::Loss;
 use crate::task::suspension::suspend;
-use crate::task::{log, successor};
+use crate::task::{log, successor, throttled};
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
     check(state, &reports)?;
@@ -61,7 +61,12 @@ fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
                     if let Some(task) = &result.successor {
                         check_text(Named::Payload, task.payload.len(), SUCCESSOR_BYTES_MAX)?;
                     }
-                    let count = result.failed_messages.len().max(result.retry_hints.len()) as u64;
+                    let count = result
+                        .failed_messages
+                        .len()
+                        .max(result.retry_hints.len())
+                        .max(result.throttled_messages.len())
+                        as u64;
                     if count > 0 {
                         check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
                     }
@@ -167,7 +172,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 ran.end = End::Cancelled;
             }
             return give_up(state, &report.runner, id, row, |state, code, row| {
-                finish(state, code, id, row, ran)
+                end(state, code, id, row, ran)
             });
         }
         event @ (Event::Lost | Event::LostBy(_)) => {
@@ -192,6 +197,34 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
     }
     state.save_task(id, row);
     Ok(())
+}
+
+/// Ends the task, unless the cause of its failure lets it run again under the same id.
+fn end(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+    ran: Ran,
+) -> Result<(), Fault> {
+    if ran.end != End::Error || !state.is_at_least(ClusterVersion::V6) {
+        return finish(state, code, id, row, ran);
+    }
+    // An upload through `/2` keeps IronWorker's rule, by which a killed task has failed.
+    let is_iron = |state: &State| {
+        let revision = state.find_revision(row.code, row.revision)?;
+        Ok::<_, Fault>(revision.is_some_and(|it| it.settings.program.old_flags))
+    };
+    match ran.cause() {
+        Cause::Throttled => throttled::delay(state, code, id, row, ran),
+        Cause::Killed if !is_iron(state)? => {
+            let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
+            // The report of its start may not have arrived, and only starts are counted.
+            attempt.started_at.get_or_insert(attempt.assigned_at);
+            lose(state, code, id, row, Loss { reason: LostReason::Killed, may_have_started: true })
+        }
+        _ => finish(state, code, id, row, ran),
+    }
 }
 
 /// Moves the start back by the time for which the runner deferred its report.

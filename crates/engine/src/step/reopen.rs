@@ -5,7 +5,7 @@
 //! Invariant: a wait is reopened only if nothing was saved after it.
 
 use bessemer_model::work::step::{Step, StepKind, StepState};
-use bessemer_model::work::{End, HANDLER_ERROR, TaskState};
+use bessemer_model::work::{Cause, End, TaskState};
 use bessemer_model::{ClusterVersion, Millis, TaskId};
 
 use super::journal::OpenJournal;
@@ -16,9 +16,6 @@ use crate::tables::journal::{self, JournalRow, Waiter};
 use crate::tables::task::TaskRow;
 use crate::task_group::awaited;
 use crate::task_group::lookup::named;
-
-/// The SDKs raise this error for a wait that has timed out.
-const TIMEOUT_ERROR: &str = "WaitTimeout";
 
 /// Called when `retry` has become the manual retry of the task `failed`.
 pub(crate) fn mark(
@@ -36,7 +33,7 @@ pub(crate) fn mark(
     let Some(deadline) = step.deadline else { return Ok(()) };
     let is_cause = match (step.kind, step.state) {
         // A task may handle a timeout and fail later. Its retry must then not wait again.
-        (_, StepState::TimedOut) => is_timeout_error(&failed.message),
+        (_, StepState::TimedOut) => failed.cause() == Cause::WaitTimedOut,
         (StepKind::Tasks, _) => named(&state.rows, failed.project, &step.group)?
             .is_some_and(|group| awaited::has_failed(&group)),
         _ => false,
@@ -48,11 +45,6 @@ pub(crate) fn mark(
         wait::store(state, &journal, index, &open);
     }
     Ok(())
-}
-
-fn is_timeout_error(message: &str) -> bool {
-    let error = message.strip_prefix(HANDLER_ERROR).unwrap_or_default();
-    error.split(':').next() == Some(TIMEOUT_ERROR)
 }
 
 /// The last entry that the task has written. A signal that came before its wait does not count.

@@ -85,6 +85,7 @@ pub mod task_flow;
 pub mod task_group;
 pub mod task_group_retry;
 pub mod task_key;
+pub mod task_outcome;
 pub mod task_steps;
 pub mod timer;
 pub mod usage;

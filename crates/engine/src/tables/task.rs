@@ -505,6 +505,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::Evicted) => 5,
         Some(LostReason::PlannedStop) => 6,
         Some(LostReason::InstanceLost) => 7,
+        Some(LostReason::Killed) => 20,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -527,6 +528,7 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             5 => Some(LostReason::Evicted),
             6 => Some(LostReason::PlannedStop),
             7 => Some(LostReason::InstanceLost),
+            20 => Some(LostReason::Killed),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,

@@ -14,6 +14,7 @@ use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 use crate::tables::lineage::{Children, ProvenanceRun};
 use crate::tables::task_key;
+use crate::tables::task_outcome::TaskOutcome;
 use crate::tables::task_steps::TaskSteps;
 
 /// These continue the tags of `task.rs`.
@@ -103,6 +104,7 @@ pub(crate) struct TaskFlow {
     pub permit: Option<u64>,
     /// Its row in `job.rs`, unless it is the only try of its job.
     pub job: Option<TaskId>,
+    pub outcome: TaskOutcome,
 }
 
 /// What the submit of a task asked for, where the row cannot show it before the registration.
@@ -136,6 +138,7 @@ impl TaskFlow {
             unregistered: None,
             permit: None,
             job: None,
+            outcome: self.outcome.for_retry(),
             ..self.clone()
         }
     }
@@ -175,6 +178,7 @@ impl TaskFlow {
         writer.field(PERMIT, self.permit, Writer::var);
         writer.flag_field(INHERITS_KEY, self.inherits_key);
         writer.field(JOB, self.job.map(|job| job.0), Writer::var);
+        self.outcome.put_fields(writer);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -220,6 +224,7 @@ impl TaskFlow {
             permit: reader.field(PERMIT, Reader::var)?,
             inherits_key: reader.flag_field(INHERITS_KEY)?,
             job: reader.field(JOB, Reader::var)?.map(TaskId),
+            outcome: TaskOutcome::take_fields(reader)?,
         })
     }
 }

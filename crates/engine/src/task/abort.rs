@@ -3,7 +3,7 @@
 //! Invariants: that happens in the entry that ends the task, and never for a task that `on_abort`
 //! created. The new task takes the place of the old one, so it is exempt from the quotas.
 
-use bessemer_model::work::{End, HANDLER_ERROR, NewTask, Ran, TaskOptions};
+use bessemer_model::work::{End, NewTask, Ran, TaskOptions};
 use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
 
 use crate::apply::work::OpenCode;
@@ -16,15 +16,11 @@ use crate::task::life::begin;
 use crate::task::submit::fresh;
 use crate::task::{chain, expiry};
 
-/// Ends a runner's message for a handler that could not be loaded.
-const AT_STARTUP: &str = " (at startup)";
-
 /// Why the handler of a task that is about to end has not responded; `None` if it has.
 pub(super) fn reason(row: &TaskRow, ran: &Ran) -> Option<&'static str> {
-    let has_raised = ran.message.starts_with(HANDLER_ERROR) && !ran.message.ends_with(AT_STARTUP);
     Some(match ran.end {
         End::Complete => return None,
-        End::Error | End::Cancelled if has_raised => return None,
+        End::Error | End::Cancelled if ran.cause().is_raised() => return None,
         End::Error if row.newest().is_some_and(|attempt| attempt.lost.is_some()) => "lost",
         End::Error => "crash",
         End::TimedOut => "timeout",

@@ -7,7 +7,8 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Timed};
 use bessemer_model::units::TimeSpan;
-use bessemer_model::work::{CodeSettings, End, Ran, RetryHint, Scheduling};
+use bessemer_model::work::cause::RETRY_DELAY_MAX_DEFAULT;
+use bessemer_model::work::{Cause, CodeSettings, End, Ran, RetryHint, Scheduling};
 use bessemer_model::{ClusterVersion, MessageId, Millis, Rejection, TaskId};
 use bessemer_seam::kv::Table;
 
@@ -22,8 +23,8 @@ use crate::tables::task::TaskRow;
 pub(crate) fn check(state: &State, settings: &CodeSettings) -> Result<(), Rejection> {
     let is_v3 = state.is_at_least(ClusterVersion::V3);
     let max = if is_v3 { TASK_RETRIES_MAX } else { TASK_RETRIES_V2_MAX };
-    if settings.scheduling.retries > max {
-        let (count, count_max) = (settings.scheduling.retries.into(), max.into());
+    if settings.scheduling.retries() > max {
+        let (count, count_max) = (settings.scheduling.retries().into(), max.into());
         return Err(Rejection::CountOutOfRange { what: Counted::Retries, count, count_max });
     }
     check_time(Timed::RetryDelay, settings.scheduling.retry_delay, Millis::ZERO, DELAY_MAX)?;
@@ -58,13 +59,36 @@ pub(super) fn accept_hint(row: &mut TaskRow, ran: &Ran) {
     }
 }
 
+/// Gives one retry to a failed task that asks for it, if its function sets no `retries`.
+pub(super) fn grant_requested_retry(state: &State, row: &mut TaskRow) -> Result<(), Fault> {
+    let is_requested = match (row.flow.outcome.cause, row.flow.retry_hint) {
+        (Some(Cause::Throttled), _) | (_, Some(RetryHint::Never)) => false,
+        (cause, hint) => hint.is_some() || cause == Some(Cause::RetryRequested),
+    };
+    // A message is retried by its queue.
+    if is_requested
+        && row.retries_left == 0
+        && row.source.is_none()
+        && row.flow.outcome.requested_retries < TASK_RETRIES_MAX
+        && settings_of(state, row)?.retries.is_none()
+    {
+        row.retries_left = 1;
+        row.flow.outcome.requested_retries += 1;
+    }
+    Ok(())
+}
+
 /// The delay before the retry of a task that has just failed.
 pub(super) fn of_task(state: &State, id: TaskId, row: &TaskRow) -> Result<Millis, Fault> {
     // `row.retry` would also count the tries before a manual retry.
+    let earlier_requests = row.flow.outcome.requested_retries.checked_sub(1);
     let delay = delay(state, row, row.flow.retry_hint, id.0, |retries| {
-        retries.saturating_sub(row.retries_left)
+        earlier_requests.unwrap_or(retries.saturating_sub(row.retries_left))
     })?;
-    Ok(delay.unwrap_or(row.retry_delay))
+    let default = earlier_requests
+        .filter(|_| row.retry_delay == Millis::ZERO)
+        .map(|step| jittered(Millis::ZERO, RETRY_DELAY_MAX_DEFAULT, step, id.0));
+    Ok(delay.or(default).unwrap_or(row.retry_delay))
 }
 
 /// The delay before a failed message returns; `None` with neither a hint nor a backoff.
@@ -90,7 +114,7 @@ fn delay(
         return Ok(Some(delay));
     }
     let Scheduling { retries, retry_delay, retry_delay_max: max, .. } = settings_of(state, row)?;
-    Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries), seed)))
+    Ok((max > Millis::ZERO).then(|| jittered(retry_delay, max, step(retries.unwrap_or(0)), seed)))
 }
 
 pub(super) fn settings_of(state: &State, row: &TaskRow) -> Result<Scheduling, Fault> {

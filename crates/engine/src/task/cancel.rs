@@ -68,6 +68,7 @@ pub(super) fn ran(message: &str) -> Ran {
         took: Took::default(),
         result: None,
         retry: None,
+        cause: None,
     }
 }
 

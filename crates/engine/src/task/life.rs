@@ -171,6 +171,7 @@ pub(super) fn restart(
         flow: TaskFlow {
             inherits_pool: new.flow.inherits_pool,
             is_unpinned: is_long(new.delay),
+            outcome: new.flow.outcome,
             ..row.flow
         },
         ..row
@@ -467,6 +468,10 @@ pub(crate) fn finish(
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
     backoff::accept_hint(&mut row, &ran);
+    if state.is_at_least(ClusterVersion::V6) {
+        row.flow.outcome.cause = (ran.end == End::Error).then(|| ran.cause());
+        backoff::grant_requested_retry(state, &mut row)?;
+    }
     if row.retries_left > 0
         && (row.again.is_some() || link::is_cancelled(state, row.project, &row.flow.reference)?)
     {

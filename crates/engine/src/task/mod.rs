@@ -24,5 +24,6 @@ pub(crate) mod spans;
 pub(crate) mod submit;
 pub(crate) mod successor;
 pub(crate) mod suspension;
+pub(crate) mod throttled;
 pub(crate) mod unique;
 pub(crate) mod webhook;

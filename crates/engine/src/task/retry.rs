@@ -96,7 +96,8 @@ pub(crate) fn next_try(
     let revision = newest(state, code)?;
     let mut new = like(state, task, row)?;
     new.flow.steps.has_journal = journal::find(&state.rows, row.run(task))?.is_some();
-    (new.revision, new.retries) = (code.row.revision, revision.settings.scheduling.retries);
+    (new.revision, new.retries) = (code.row.revision, revision.settings.scheduling.retries());
+    new.flow.outcome.requested_retries = 0;
     new.memory_mib = revision.settings.program.memory_mib.unwrap_or(0);
     if let Some(pool) = pool {
         (new.pool, new.flow.inherits_pool) = (pool, false);
@@ -109,9 +110,8 @@ pub(crate) fn next_try(
     Ok(new)
 }
 
-/// The unfinished try that a manual retry must not duplicate. A task without a group, key, unique
-/// value, reference, journal, backoff or long delay has none: clients of 0.2.0 expect a new task
-/// from every retry.
+/// The unfinished try that a manual retry must not duplicate. Before cluster version 6, a task without
+/// a group, key, unique value, reference, journal, backoff or long delay has none.
 fn unfinished_try(
     state: &State,
     mut id: TaskId,
@@ -125,7 +125,8 @@ fn unfinished_try(
         return Ok(state.find_task(id)?.map(|found| (id, found)));
     }
     let (original, flow) = (row.original.unwrap_or(id), &row.flow);
-    let has_option = flow.group.is_some()
+    let has_option = state.is_at_least(ClusterVersion::V6)
+        || flow.group.is_some()
         || journal.is_some()
         || [&flow.key, &flow.unique, &flow.reference].iter().any(|text| !text.is_empty());
     for _ in 0..=TASK_RETRIES_MAX {

@@ -7,6 +7,7 @@
 use bessemer_model::limits::{
     MESSAGE_RETRY_DELAY_MAX, MESSAGE_RETRY_DELAY_MIN, TRIGGER_RETRY_PERIOD,
 };
+use bessemer_model::work::cause::THROTTLED_DELAY_MIN;
 use bessemer_model::work::{End, Ran, RetryHint, TaskResult};
 use bessemer_model::{ClusterVersion, MessageId, Millis, OrderingKey};
 use bessemer_seam::mutants::{self, Mutant};
@@ -51,7 +52,10 @@ pub(crate) fn end(state: &mut State, task: &mut TaskRow, ran: &Ran) -> Result<()
     settle(state, task, failed, result)?;
     if let Some(batch) = &mut task.batch {
         let held = std::mem::take(&mut batch.held);
-        batch.counts.failed = held.iter().filter(|one| failed.contains(one.message)).count() as u32;
+        batch.counts.failed = held
+            .iter()
+            .filter(|one| failed.contains(one.message) && !is_throttled(result, one.message))
+            .count() as u32;
     }
     Ok(())
 }
@@ -74,6 +78,12 @@ pub(crate) fn settle(
         let hint = hint(task, result, source.message);
         if is_done && (is_held || mutants::on(Mutant::AnothersMessageAcked)) {
             acknowledge(state, &mut place, position, &row)?;
+            has_changed = true;
+        } else if is_held && is_throttled(result, source.message) {
+            // This delivery does not count towards the queue's `max_reservations`.
+            row.reserved_count = row.reserved_count.saturating_sub(1);
+            let delay = hint.and_then(RetryHint::delay).unwrap_or_default();
+            give_back(state, &mut place, position, row, delay.max(THROTTLED_DELAY_MIN))?;
             has_changed = true;
         } else if is_held
             && is_final(state, &place, task, hint, &row)
@@ -100,7 +110,7 @@ pub(crate) fn settle(
 /// Where a task's message stands before the task ends. The default is for one that is gone.
 #[derive(Default)]
 pub(crate) struct Fate {
-    /// The worker released it, so it is another task's.
+    /// The worker released it, or was throttled, so it is another task's.
     pub is_given_up: bool,
     /// If this task fails, another one is created from it.
     pub comes_back: bool,
@@ -116,7 +126,7 @@ pub(crate) fn fate(
 ) -> Result<Option<Fate>, Fault> {
     let Some(place) = state.place_of(source.store)? else { return Ok(None) };
     Ok(state.find_message(source.store, source.message)?.map(|(_, row)| Fate {
-        is_given_up: !holds(source, &row),
+        is_given_up: !holds(source, &row) || is_throttled(result, source.message),
         comes_back: !is_final(state, &place, task, hint(task, result, source.message), &row)
             && !is_dead(&place.queue.row.settings, &row)
             && row.expires_at > state.now(),
@@ -149,6 +159,10 @@ fn is_failure(task: &TaskRow) -> bool {
 fn hint(task: &TaskRow, result: Option<&TaskResult>, message: MessageId) -> Option<RetryHint> {
     let mut hints = result.into_iter().flat_map(|result| &result.retry_hints);
     hints.find(|(id, _)| *id == message).map(|(_, hint)| *hint).or(task.flow.retry_hint)
+}
+
+fn is_throttled(result: Option<&TaskResult>, message: MessageId) -> bool {
+    result.is_some_and(|result| result.throttled_messages.contains(&message))
 }
 
 fn holds(source: &Source, row: &MessageRow) -> bool {

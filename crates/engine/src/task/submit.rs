@@ -234,7 +234,7 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         pool: settings.scheduling.defaults.pool_for(task.pool),
         memory_mib: settings.program.memory_mib.unwrap_or(0),
         label: task.label,
-        retries: settings.scheduling.retries,
+        retries: settings.scheduling.retries(),
         retry_delay: settings.scheduling.retry_delay,
         retry: 0,
         original: None,

@@ -36,11 +36,8 @@ pub(crate) fn suspend(
     if row.cancelled || link::is_cancelled(state, row.project, &row.flow.reference)? {
         return life::finish(state, code, id, row, Ran { took, ..cancel::ran("") });
     }
-    attempt.end(state.now(), took);
-    aim::begun(state, id, &mut row)?;
-    spans::ended(state, id, &row);
-    life::take_out(state, code, id, &mut row)?;
-    record(&mut row);
+    end_attempt(state, code, id, &mut row, took)?;
+    (row.flow.steps.has_waited, row.flow.outcome.throttled) = (true, None);
     let wait = row.flow.steps.wait.take().expect("only a task with a wait is suspended");
     if wait::refresh(state, row.run(id), &wait)?.state == StepState::Open {
         row.state = TaskState::Delayed { until: wait.deadline };
@@ -49,6 +46,35 @@ pub(crate) fn suspend(
     } else {
         (row.state, row.in_line_since) = (TaskState::Waiting, state.now());
     }
+    enter(state, code, id, row)
+}
+
+/// Ends the newest attempt of a task that will continue later. Neither this attempt nor an earlier
+/// one counts towards the limit of lost attempts afterwards.
+pub(super) fn end_attempt(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    row: &mut TaskRow,
+    took: Took,
+) -> Result<(), Fault> {
+    let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
+    attempt.started_at.get_or_insert(attempt.assigned_at);
+    attempt.end(state.now(), took);
+    aim::begun(state, id, row)?;
+    spans::ended(state, id, row);
+    life::take_out(state, code, id, row)?;
+    record(row);
+    Ok(())
+}
+
+/// Delays or queues a task after `end_attempt`, as its state says, and saves it.
+pub(super) fn enter(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+) -> Result<(), Fault> {
     follow_newest(state, code, &mut row)?;
     life::need(state, &row, 1)?;
     life::enter(state, code, id, row)
@@ -62,7 +88,6 @@ fn record(row: &mut TaskRow) {
         first_started: row.attempts.iter().find_map(|it| it.started_at).unwrap_or(Millis::ZERO),
         ..Suspensions::default()
     };
-    row.flow.steps.has_waited = true;
     let past = row.flow.steps.suspensions.get_or_insert_with(|| Box::new(first));
     past.attempt = attempt;
     for old in row.attempts.drain(..row.attempts.len().saturating_sub(SUSPENDED_ATTEMPTS_KEPT)) {

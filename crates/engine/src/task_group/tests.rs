@@ -102,7 +102,8 @@ impl Fixture {
         let mut code = state.code_of(&row).unwrap();
         let result = Some(Box::new(TaskResult { body: vec![1], ..TaskResult::default() }));
         let took = Took::default();
-        let ran = Ran { end: End::Complete, message: "".into(), took, result, retry: None };
+        let ran =
+            Ran { end: End::Complete, message: "".into(), took, result, retry: None, cause: None };
         finish(state, &mut code, id, row, ran).unwrap();
         state.save_code(&code).unwrap();
         member(&state.rows, group, index).unwrap().is_result_dropped

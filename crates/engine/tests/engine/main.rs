@@ -45,6 +45,7 @@ mod queue_workers;
 mod references;
 mod refill;
 mod rejections;
+mod requested_retries;
 mod result_words;
 mod scale;
 mod security;

@@ -63,7 +63,7 @@ impl Work {
                     },
                     scheduling: Scheduling {
                         concurrency_max: self.chance.pick(&[None, None, Some(2)]),
-                        retries: 3,
+                        retries: Some(3),
                         retry_delay: Millis(self.chance.pick(&[0, 700])),
                         ..Scheduling::default()
                     },
@@ -118,6 +118,7 @@ impl Work {
                     took: Took::default(),
                     result: self.chance.one_in(2).then(|| self.partial_failure(task)),
                     retry: None,
+                    cause: None,
                 });
                 let event = if self.chance.one_in(9) { Event::Lost } else { ended };
                 let report = Report { task, attempt, runner, incarnation, event };

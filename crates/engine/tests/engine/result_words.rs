@@ -1,9 +1,10 @@
 //! The result in a transcript's report: `result=BODY`, `location=URL` and `failed=m1,m2`.
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
 //! `raised` makes the result a handler's exception. `next=CODE:TASK` is a successor,
-//! whose reference is its code's name.
+//! whose reference is its code's name. `cause=throttled` is the cause of a failure, and
+//! `throttled=m1,m2` lists the failed messages that have it.
 
-use bessemer_model::work::{RetryHint, TaskResult};
+use bessemer_model::work::{Cause, RetryHint, TaskResult};
 use bessemer_seam::retry_hint;
 
 use crate::words::{long, message_id};
@@ -14,6 +15,8 @@ const PARTS: [&str; 4] = ["result=", "location=", "failed=", "next="];
 pub fn is_part(word: &str) -> bool {
     PARTS.iter().any(|part| word.starts_with(part))
         || word.starts_with("retry=")
+        || word.starts_with("cause=")
+        || word.starts_with("throttled=")
         || word == "raised"
 }
 
@@ -38,9 +41,21 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
         headers: Vec::from_iter(location.map(|url| ("location".into(), long(url).into()))),
         failed_messages: failed.clone().map(|(id, _)| id).collect(),
         retry_hints: failed.filter_map(|(id, hint)| Some((id, hint?))).collect(),
+        throttled_messages: words
+            .iter()
+            .filter_map(|word| word.strip_prefix("throttled="))
+            .flat_map(|list| list.split(','))
+            .map(|name| message_id(world, name))
+            .collect(),
         successor,
         ..TaskResult::default()
     }))
+}
+
+pub fn cause(words: &[&str]) -> Option<Cause> {
+    let name = words.iter().find_map(|word| word.strip_prefix("cause="))?;
+    let is_named = |cause: &Cause| format!("{cause:?}").eq_ignore_ascii_case(name);
+    Some(Cause::ALL.into_iter().find(is_named).expect("a cause"))
 }
 
 pub fn retry_hint(words: &[&str]) -> Option<RetryHint> {

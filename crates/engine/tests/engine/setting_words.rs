@@ -19,9 +19,12 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("max", max)) => settings.scheduling.concurrency_max = Some(number(max) as u32),
             Some(("retries", word)) => {
                 let (retries, delay) = cut(word, '/');
-                settings.scheduling.retries = number(retries) as u32;
+                settings.scheduling.retries =
+                    Some(number(retries) as u32).filter(|count| *count > 0);
                 settings.scheduling.retry_delay = delay.map_or(Millis::ZERO, millis);
             }
+            None if *word == "no-retries" => settings.scheduling.retries = Some(0),
+            None if *word == "iron" => settings.program.old_flags = true,
             Some(("backoff", max)) => settings.scheduling.retry_delay_max = millis(max),
             Some(("package", name)) => {
                 settings.program.package = Some(PackageId(world.number_of(name)));

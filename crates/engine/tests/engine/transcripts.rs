@@ -3,6 +3,7 @@
 //! `BESSEMER_REWRITE=1` writes the answers of today into the files; a person reads the diff.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use crate::world::World;
@@ -28,7 +29,8 @@ fn replay(path: &Path, text: &str) -> String {
         } else if words.starts_with('#') {
             told += &format!("{words}\n");
         } else {
-            let answer = world.say(words);
+            let said = catch_unwind(AssertUnwindSafe(|| world.say(words)));
+            let answer = said.unwrap_or_else(|_| panic!("at {}:{}", path.display(), index + 1));
             told += &format!("{words:<44} -> {answer}\n");
         }
     }

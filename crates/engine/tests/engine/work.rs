@@ -145,7 +145,7 @@ impl Work {
                     },
                     scheduling: Scheduling {
                         concurrency_max: self.chance.pick(&[None, Some(1), Some(3)]),
-                        retries: self.chance.below(3) as u32,
+                        retries: Some(self.chance.below(3) as u32).filter(|count| *count > 0),
                         retry_delay: Millis(self.chance.pick(&[0, 700])),
                         ..Scheduling::default()
                     },
@@ -253,6 +253,7 @@ impl Work {
                     took: self.took(),
                     result: None,
                     retry: None,
+                    cause: None,
                 });
                 let event = match self.chance.below(6) {
                     5 => Event::Lost,

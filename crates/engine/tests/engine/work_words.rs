@@ -332,7 +332,14 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
         let message = rest.iter().find(|word| !is_steps(word) && !result_words::is_part(word));
         let message = message.map_or(String::new(), |it| long(it).replace('_', " "));
         let retry = result_words::retry_hint(rest);
-        Event::Ended(Ran { end, message: message.into(), took: took(rest), result, retry })
+        Event::Ended(Ran {
+            end,
+            message: message.into(),
+            took: took(rest),
+            result,
+            retry,
+            cause: result_words::cause(rest),
+        })
     };
     let event = match said {
         "preparing" => Event::Preparing,
@@ -613,7 +620,16 @@ fn attempt_words(attempt: &read_work::AttemptView) -> String {
     for (word, at) in [
         ("preparing", attempt.preparing_at),
         ("running", attempt.started_at),
-        (if attempt.lost { "lost" } else { "ended" }, attempt.ended_at),
+        (
+            if attempt.lost {
+                "lost"
+            } else if attempt.throttled {
+                "throttled"
+            } else {
+                "ended"
+            },
+            attempt.ended_at,
+        ),
     ] {
         text += &at.map_or(String::new(), |at| format!(" {word} {}", at.0));
     }

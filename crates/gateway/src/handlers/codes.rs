@@ -42,7 +42,7 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
             .collect(),
         concurrency_max: settings.scheduling.concurrency_max,
         retries: settings.scheduling.retries,
-        retry_delay_ms: settings.scheduling.retry_delay.0,
+        retry_delay_ms: Some(settings.scheduling.retry_delay.0),
         retry_delay_max_ms: settings.scheduling.retry_delay_max.0,
         priority: shown_priority(settings.scheduling.priority),
         reuse: settings.program.reuse,

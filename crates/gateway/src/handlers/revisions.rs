@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
+use bessemer_model::work::cause::RETRY_DELAY_MAX_DEFAULT;
 use bessemer_model::work::{CodeRef, CodeSettings, Program, Scheduling, TaskDefaults, Upload};
 use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
@@ -55,7 +56,7 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
         scheduling: Scheduling {
             concurrency_max: given.concurrency_max,
             retries: given.retries,
-            retry_delay: Millis(given.retry_delay_ms),
+            retry_delay: Millis(given.retry_delay_ms.unwrap_or(0)),
             retry_delay_max: Millis(given.retry_delay_max_ms),
             priority: priority(given.priority)?.unwrap_or_default(),
             on_success: given
@@ -168,6 +169,7 @@ pub(crate) async fn put(
     if given.revision_policy == i32::from(RevisionPolicy::Pinned) {
         body.drop_settings.push("revision_policy".into());
     }
+    let has_retry_delay = given.retry_delay_ms.is_some();
     let settings = CodeSettings { git_commit: body.git_commit.into(), ..settings(given)? };
     let upload = Upload {
         policy: code_limits::policy(body.limits.as_ref())?,
@@ -177,8 +179,13 @@ pub(crate) async fn put(
     };
     let name = CodeName::new(body.code.as_str());
     let keep = keep(body.keep_settings, body.drop_settings)?;
-    let new = NewRevision { name, settings, upload, package: PackageChange::Keep, keep };
+    let mut new = NewRevision { name, settings, upload, package: PackageChange::Keep, keep };
     let merged = merged(cx, &new).await?;
+    let Scheduling { retry_delay, retry_delay_max, .. } = merged.scheduling;
+    let has_delay = has_retry_delay || retry_delay.max(retry_delay_max) > Millis::ZERO;
+    if new.settings.scheduling.retries() > 0 && !has_delay {
+        new.settings.scheduling.retry_delay_max = RETRY_DELAY_MAX_DEFAULT;
+    }
     // `/2` stores a file name beside a command, so both may be kept together.
     let is_kept = new.keep.is_some()
         && new.settings.program.command.is_empty()

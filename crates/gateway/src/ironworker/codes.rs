@@ -82,7 +82,7 @@ pub(super) async fn upload(call: Call, body: form::Upload) -> Result<Reply, Refu
         },
         scheduling: Scheduling {
             concurrency_max: asked.max_concurrency.count(),
-            retries: asked.retries.count().unwrap_or(0),
+            retries: asked.retries.count().filter(|count| *count > 0),
             retry_delay: asked.retries_delay.seconds().unwrap_or(Millis::ZERO),
             priority: asked.default_priority.priority().unwrap_or_default(),
             ..Scheduling::default()
@@ -140,7 +140,7 @@ impl Settings<'_> {
                 .map(|(name, value)| (&**name, &**value))
                 .collect(),
             max_concurrency: settings.scheduling.concurrency_max.map(i64::from),
-            retries: settings.scheduling.retries,
+            retries: settings.scheduling.retries(),
             retries_delay: seconds(settings.scheduling.retry_delay),
             priority: settings.scheduling.priority as u8,
         }

@@ -57,8 +57,14 @@ impl Server {
     }
 
     pub fn end(&self, task: &str, end: End, message: &str) {
-        let ran =
-            Ran { end, message: message.into(), took: Took::default(), result: None, retry: None };
+        let ran = Ran {
+            end,
+            message: message.into(),
+            took: Took::default(),
+            result: None,
+            retry: None,
+            cause: None,
+        };
         self.report(task.parse().expect("an id"), Event::Ended(ran));
     }
 }

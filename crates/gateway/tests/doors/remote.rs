@@ -124,7 +124,7 @@ impl Place for Workers {
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>> {
         Box::pin(async {
             self.done.wait_for(|done| *done).await.expect("the test goes on");
-            Some(Finish { end: End::Complete, why: String::new() })
+            Some(Finish { end: End::Complete, why: String::new(), cause: None })
         })
     }
 

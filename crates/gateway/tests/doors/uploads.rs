@@ -163,7 +163,7 @@ async fn grpc_keeps_drops_and_rolls_back() {
         command: "true".into(),
         stack: "ruby-2.1".into(),
         writable_root: true,
-        retries: 2,
+        retries: Some(2),
         ..Default::default()
     };
     let package = |bytes| Some(zip_of(bytes).into());

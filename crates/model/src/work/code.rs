@@ -88,8 +88,9 @@ pub struct Program {
 pub struct Scheduling {
     /// Tasks of the code that run at once; `None` for any number.
     pub concurrency_max: Option<u32>,
-    /// A task that failed is retried 0..=`TASK_RETRIES_MAX` times, each after `retry_delay`.
-    pub retries: u32,
+    /// A task that failed is retried 0..=`TASK_RETRIES_MAX` times, each after `retry_delay`. With
+    /// `None`, only a task that asks for it is retried. `Some(0)` needs cluster version 6.
+    pub retries: Option<u32>,
     pub retry_delay: Millis,
     /// Unless 0, the delay doubles with each retry up to this. Needs cluster version 3.
     pub retry_delay_max: Millis,
@@ -131,6 +132,11 @@ pub struct Upload {
 }
 
 impl Scheduling {
+    /// The retries of a task that does not ask for one.
+    pub fn retries(&self) -> u32 {
+        self.retries.unwrap_or(0)
+    }
+
     /// The destinations that differ from the same setting in `before`. An inherited pool counts as
     /// `default`, which is how cluster version 2 stored it.
     pub fn changed_destinations<'a>(

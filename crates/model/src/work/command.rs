@@ -201,6 +201,16 @@ impl WorkCommand {
             {
                 ClusterVersion::V6
             }
+            WorkCommand::PutCode { settings, .. } if settings.scheduling.retries == Some(0) => {
+                ClusterVersion::V6
+            }
+            WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(
+                    |report| matches!(&report.event, Event::Ended(ran) if ran.needs_version_6()),
+                ) =>
+            {
+                ClusterVersion::V6
+            }
             WorkCommand::EndGrace { .. }
             | WorkCommand::ReportOutbox(_)
             | WorkCommand::Limit(_)

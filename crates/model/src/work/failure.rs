@@ -37,13 +37,6 @@ pub fn exception(message: &str) -> Option<(&str, String)> {
     Some((reason, kept.map(|(line, _)| cut(&plain(line))).or_else(|| exception_line(log))?))
 }
 
-/// Whether `message` is that of a task which failed because a task that it waited for had failed.
-/// The SDKs raise errors of these names for that.
-pub fn is_inherited(message: &str) -> bool {
-    let error = message.strip_prefix(HANDLER_ERROR).and_then(|error| error.split_once(": "));
-    matches!(error, Some(("TaskFailed" | "GroupFailed", _)))
-}
-
 /// A failed task's message in one line: the reason, and the exception or else the log's last line.
 /// It has no colors, but may have other control characters.
 pub fn summary(message: &str) -> String {

@@ -6,6 +6,7 @@ pub mod application;
 mod architecture;
 mod bounds;
 pub mod capabilities;
+pub mod cause;
 pub mod code;
 pub mod code_limits;
 pub mod command;
@@ -27,6 +28,7 @@ pub mod share;
 pub mod shared;
 pub mod shared_limit;
 pub mod step;
+pub mod successor;
 pub mod task;
 pub mod task_group;
 pub mod warm;
@@ -36,6 +38,7 @@ pub mod worker_version;
 pub use architecture::Architecture;
 pub use bounds::Bounds;
 pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
+pub use cause::{Cause, HANDLER_ERROR};
 pub use code::{CodeRef, CodeSettings, Program, Scheduling, Upload};
 pub use code_limits::{CodeLimits, LimitsPatch, Rate};
 pub use command::{WorkCommand, WorkOutcome};
@@ -55,8 +58,9 @@ pub use schedule::{CatchUp, NewSchedule, Overlap, Plan, SchedulePatch, Timetable
 pub use share::Share;
 pub use shared::{SharedSlot, SharedSlots, Sharing};
 pub use shared_limit::{KeyPatch, KeySettings, LimitCommand, LimitScope};
+pub use successor::SuccessorRequest;
 pub use task::{
     End, Headers, LostReason, NewTask, Priority, TaskOptions, TaskResult, TaskState, Unique,
     Variables,
 };
-pub use warm::{HANDLER_ERROR, WarmJob, WarmPlan, WarmVersion};
+pub use warm::{WarmJob, WarmPlan, WarmVersion};

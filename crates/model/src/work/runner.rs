@@ -11,6 +11,7 @@ use crate::ids::{CodeName, NodeId, PoolName, ProjectId, RunnerId, ScheduleId, Ta
 use crate::message::Attribute;
 use crate::units::Millis;
 use crate::work::capabilities::Capabilities;
+use crate::work::cause::Cause;
 use crate::work::code::Program;
 use crate::work::grace::Terms;
 use crate::work::login::Login;
@@ -96,6 +97,8 @@ pub struct Job {
     /// record a wrong time; nor under a pool's start time target; nor if the task can expire; nor
     /// after a lost attempt, because only reported starts count towards `TASK_ATTEMPTS_MAX`.
     pub may_defer_start: bool,
+    /// Every node takes a successor as a field of the report, which is so from cluster version 6.
+    pub splits_successor: bool,
     /// Earlier attempts that do not count: planned stops, and all up to the last suspension.
     pub planned_stops: u32,
     /// `None` if it is alone in its instance.
@@ -167,6 +170,7 @@ impl Job {
             payload,
             timeout,
             may_defer_start: false,
+            splits_successor: false,
             planned_stops: 0,
             shared: None,
             limits,
@@ -269,6 +273,21 @@ pub struct Ran {
     /// `None` if the worker wrote none.
     pub result: Option<Box<TaskResult>>,
     pub retry: Option<RetryHint>,
+    /// Why it failed. Read it with `Ran::cause`. Needs cluster version 6.
+    pub cause: Option<Cause>,
+}
+
+impl Ran {
+    /// Why it failed, also if its runner or the cluster version is too old to say so.
+    pub fn cause(&self) -> Cause {
+        self.cause.unwrap_or_else(|| Cause::of_message(&self.message))
+    }
+
+    /// Whether it has a field that cluster version 6 added.
+    pub fn needs_version_6(&self) -> bool {
+        self.cause.is_some()
+            || self.result.as_ref().is_some_and(|result| !result.throttled_messages.is_empty())
+    }
 }
 
 /// What an attempt took of its runner's time, step by step, by the runner's own clock. 0 for a step that

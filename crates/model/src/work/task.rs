@@ -109,6 +109,11 @@ pub struct TaskResult {
     pub failed_messages: Vec<MessageId>,
     /// The hints that `body` gives for single failed messages. Set and bounded as `failed_messages`.
     pub retry_hints: Vec<(MessageId, RetryHint)>,
+    /// The failed messages whose handler was throttled. Set and bounded as `failed_messages`. Needs
+    /// cluster version 6.
+    pub throttled_messages: Vec<MessageId>,
+    /// Only between a worker and the node that gets its report.
+    pub successor_request: Option<Box<super::SuccessorRequest>>,
     /// The task to submit if this one completes, with a payload of up to `SUCCESSOR_BYTES_MAX`. It
     /// is set by the node that has authorized it, and is never stored. Needs cluster version 5.
     pub successor: Option<Box<NewTask>>,
@@ -181,6 +186,8 @@ pub enum LostReason {
     PlannedStop,
     /// The runner gave it up while it ran in a shared slot. From cluster version 4.
     InstanceLost,
+    /// Its process ended with `Cause::Killed`. From cluster version 6.
+    Killed,
 }
 
 impl LostReason {
@@ -195,6 +202,10 @@ impl LostReason {
             LostReason::RunnerRestarted => Some("The runner was stopped or restarted"),
             LostReason::PlannedStop => Some("The runner was shut down in a planned stop"),
             LostReason::InstanceLost => Some("The instance that it shared with other tasks ended"),
+            LostReason::Killed => Some(
+                "Its process was killed by signal 9, either manually or by the kernel's OOM killer \
+                 (check `journalctl -k` on that machine)",
+            ),
             LostReason::Returned => Some("The runner could not start the task"),
             LostReason::Evicted => {
                 Some("The runner no longer met the project's egress settings, and stopped the task")

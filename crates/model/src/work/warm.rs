@@ -8,8 +8,6 @@ use crate::limits::INSTANCE_CONCURRENCY_MAX;
 use crate::runtimes;
 use crate::work::{CodeSettings, Job, Program, Variables};
 
-/// Starts the message of a task whose handler raised an error. `Type: message` follows.
-pub const HANDLER_ERROR: &str = "handler error: ";
 /// Maximum length of `Program::handler`.
 pub const HANDLER_BYTES_MAX: usize = 256;
 /// Maximum of `Scheduling::warm_min`.

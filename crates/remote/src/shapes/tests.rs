@@ -86,6 +86,7 @@ fn a_job_reads_back_as_it_was() {
             payload: b"\xff".into(),
             timeout: Millis(3),
             may_defer_start: true,
+            splits_successor: true,
             planned_stops: 7,
             shared: Some(SharedSlot { number: 1, concurrency: 9 }),
             limits: TaskLimits { memory_mib: Some(20), disk_mib: Some(30) },
@@ -126,7 +127,7 @@ fn reports_read_back_as_they_were() {
             End::TimedOut => Some(RetryHint::After(Millis::ZERO)),
             End::Complete | End::Cancelled => None,
         };
-        Event::Ended(Ran { end, message: "message".into(), took, result, retry })
+        Event::Ended(Ran { end, message: "message".into(), took, result, retry, cause: None })
     };
     let events = vec![
         Event::Preparing,

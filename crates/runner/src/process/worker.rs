@@ -7,7 +7,7 @@ use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
 use bessemer_model::work::grace::KILL_TIME;
-use bessemer_model::work::{End, HANDLER_ERROR, TaskResult};
+use bessemer_model::work::{Cause, End, HANDLER_ERROR, TaskResult};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::files::{is_claimed, ran, read_exit};
@@ -360,7 +360,7 @@ impl Worker {
 
     pub fn finish(&mut self, mut how: How) -> Option<Finish> {
         self.is_undelivered = how == How::Undelivered;
-        if let How::Answered(Answer { id, result, retry, error_document }) = &how {
+        if let How::Answered(Answer { id, result, retry, error_document, .. }) = &how {
             if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
                 // The instance ended before it got this attempt.
                 self.is_undelivered = true;
@@ -379,6 +379,8 @@ impl Worker {
             };
             return finish(how, None, self.spec.timeout_ms);
         }
+        let limit = self.ground.limit(self.home.dir());
+        let cause = cause(&how, limit.is_some());
         if let (true, How::Exited(status)) = (self.is_command() && !self.is_ready, &how) {
             how = How::Failed(format!(
                 "it exited with status {status} before it announced its functions. It must call \
@@ -391,7 +393,6 @@ impl Worker {
             };
             how = How::Failed(format!("exit code {status}, the handler's process exited {when}"));
         }
-        let limit = self.ground.limit(self.home.dir());
         let complaint = limit.map(|limit| complaint(limit, &self.spec));
         let hint = self.hint.as_ref().filter(|_| matches!(how, How::Exited(_)) && limit.is_none());
         let mut finish = finish(how, complaint, self.spec.timeout_ms)?;
@@ -399,7 +400,7 @@ impl Worker {
             // Clients read the exit code up to a comma, and take ": " for the start of the log.
             finish.why = format!("{}, {hint}", finish.why);
         }
-        Some(finish)
+        Some(Finish { cause, ..finish })
     }
 }
 
@@ -407,6 +408,28 @@ impl Worker {
 /// it, as the time of a container with its own clock is.
 fn startup(elapsed: Duration, now: Duration, runs_from: Duration) -> Duration {
     now.checked_sub(runs_from).map_or(Duration::ZERO, |run| elapsed.saturating_sub(run))
+}
+
+/// Why the attempt failed; `None` if it did not end with an error.
+fn cause(how: &How, met_limit: bool) -> Option<Cause> {
+    match how {
+        How::Answered(Answer { result: Ok(_), .. }) => None,
+        How::Answered(Answer { result: Err(error), cause, .. }) => Some(
+            cause.as_deref().and_then(Cause::of_handler).unwrap_or_else(|| Cause::of_error(error)),
+        ),
+        // A shell or another wrapper reports the SIGKILL of its child as 137.
+        How::Signaled(9) | How::Exited(137) if !met_limit => Some(Cause::Killed),
+        How::NotStarted(_) | How::StartFailed(_) => Some(Cause::StartFailed),
+        How::Exited(0)
+        | How::TimedOut
+        | How::Stopped
+        | How::Deaf
+        | How::Abandoned
+        | How::Undelivered => None,
+        How::Exited(_) | How::Signaled(_) | How::Full { .. } | How::Failed(_) => {
+            Some(Cause::Crashed)
+        }
+    }
 }
 
 /// What is told of the end. `complaint` says which limit was met.
@@ -417,6 +440,7 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
         None => how,
     };
     let failed = |how| (End::Error, with_complaint(how));
+    let cause = cause(&how, met_limit);
     let (end, why) = match how {
         How::Exited(0) => (End::Complete, String::new()),
         // As shells say it.
@@ -464,7 +488,7 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
         How::Failed(why) => failed(why),
         How::Abandoned | How::Undelivered => return None,
     };
-    Some(Finish { end, why })
+    Some(Finish { end, why, cause })
 }
 
 #[cfg(test)]
@@ -477,6 +501,15 @@ mod tests {
         let of = |now: u64, at| startup(ms(now - 1_000), ms(now), ms(at)).as_millis();
         assert_eq!([of(1_005, 1_005), of(1_900, 1_005)], [5, 5]);
         assert_eq!([of(1_900, 999), of(1_900, 1_901)], [0, 0]);
+    }
+
+    #[test]
+    fn only_a_kill_below_the_limits_counts_as_a_loss() {
+        for how in [How::Signaled(9), How::Exited(137)] {
+            assert_eq!(cause(&how, false), Some(Cause::Killed));
+            assert_eq!(cause(&how, true), Some(Cause::Crashed));
+        }
+        assert_eq!(cause(&How::Signaled(11), false), Some(Cause::Crashed));
     }
 
     #[test]

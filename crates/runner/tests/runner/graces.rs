@@ -181,7 +181,7 @@ impl Place for Scene {
             let end = if self.plan.fails { End::Error } else { End::Complete };
             self.runtime.sleep(done_at.min(killed_at).saturating_sub(self.runtime.elapsed())).await;
             self.note(if done_at < killed_at { "done" } else { "killed" });
-            (done_at < killed_at).then(|| Finish { end, why: String::new() })
+            (done_at < killed_at).then(|| Finish { end, why: String::new(), cause: None })
         })
     }
 

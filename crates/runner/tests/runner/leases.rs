@@ -289,9 +289,13 @@ impl Place for Worker {
             self.runtime.sleep(until.saturating_sub(self.runtime.elapsed())).await;
             if until == over {
                 let end = if self.habit.fails.is_some() { End::Error } else { End::Complete };
-                return Some(Finish { end, why: String::new() });
+                return Some(Finish { end, why: String::new(), cause: None });
             }
-            (until == self.stopped).then(|| Finish { end: End::Cancelled, why: String::new() })
+            (until == self.stopped).then(|| Finish {
+                end: End::Cancelled,
+                why: String::new(),
+                cause: None,
+            })
         })
     }
 

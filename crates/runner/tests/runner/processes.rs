@@ -110,7 +110,7 @@ async fn written(path: &Path) -> String {
 }
 
 fn complete() -> Option<Finish> {
-    Some(Finish { end: End::Complete, why: String::new() })
+    Some(Finish { end: End::Complete, why: String::new(), cause: None })
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn an_end_that_nobody_heard_is_told_later() {
     assert_eq!((boot, places.len()), (1, 1));
     let mut place = places.remove(0).2;
     let why = "exit code 3".into();
-    assert_eq!(place.ended().await, Some(Finish { end: End::Error, why }));
+    assert_eq!(place.ended().await, Some(Finish { end: End::Error, why, cause: None }));
     assert_eq!(place.log().await.tail, b"bad\n");
     place.remove().await;
 }

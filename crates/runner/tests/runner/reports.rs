@@ -122,7 +122,7 @@ impl Place for Scene {
     fn ended(&mut self) -> BoxFuture<'_, Option<Finish>> {
         Box::pin(async {
             sleep(Duration::from_millis(self.run_ms)).await;
-            Some(Finish { end: End::Complete, why: String::new() })
+            Some(Finish { end: End::Complete, why: String::new(), cause: None })
         })
     }
 

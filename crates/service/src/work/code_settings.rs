@@ -45,7 +45,12 @@ const SETTINGS: &[Setting] = &[
     setting!("writable_root", program.writable_root, IronUpload::Replaces),
     setting!("config", program.config, IronUpload::Replaces),
     setting!("concurrency_max", scheduling.concurrency_max, IronUpload::Replaces),
-    setting!("retries", scheduling.retries, IronUpload::Replaces),
+    // Clients of 0.5.0 send 0 if they give no value, so a 0 replaces another only by `Keep::except`.
+    Setting {
+        is_set: |settings| settings.scheduling.retries() > 0,
+        copy: |to, from| to.scheduling.retries = from.scheduling.retries.or(to.scheduling.retries),
+        ..setting!("retries", scheduling.retries, IronUpload::Replaces)
+    },
     setting!("retry_delay_ms", scheduling.retry_delay, IronUpload::Replaces),
     setting!("retry_delay_max_ms", scheduling.retry_delay_max, IronUpload::Replaces),
     setting!("priority", scheduling.priority, IronUpload::Replaces),
@@ -227,7 +232,7 @@ mod tests {
             },
             scheduling: Scheduling {
                 concurrency_max: Some(2),
-                retries: 3,
+                retries: Some(3),
                 retry_delay: Millis(4),
                 retry_delay_max: Millis(8),
                 priority: Priority::High,
@@ -378,7 +383,7 @@ mod tests {
                 on_workers: false,
                 ..full().program
             },
-            scheduling: Scheduling { retries: 0, ..full().scheduling },
+            scheduling: Scheduling { retries: None, ..full().scheduling },
             ..full()
         };
         assert_eq!(keep.merge(&full(), given), expected);

@@ -7,8 +7,8 @@ use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings, Program, Upload};
 use bessemer_model::{
-    CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request, ScopedAction,
-    WorkCommand, WorkOutcome,
+    ClusterVersion, CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request,
+    ScopedAction, WorkCommand, WorkOutcome,
 };
 
 use super::code_settings::{Keep, dropped};
@@ -101,6 +101,11 @@ impl Service {
         let NewRevision { name, mut settings, mut upload, package, keep } = new;
         let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
         self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
+        if settings.scheduling.retries == Some(0)
+            && self.groups.of_project(project).consensus.cluster().version < ClusterVersion::V6
+        {
+            settings.scheduling.retries = None;
+        }
         if let PackageChange::New(package) = package {
             // The command is authorized too, but a forbidden upload must not store its package.
             let allowed =

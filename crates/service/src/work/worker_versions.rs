@@ -3,7 +3,7 @@
 use bessemer_engine::read_versions::{self, Coverage, VersionRow};
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
 use bessemer_engine::{Fault, read_outcomes, read_workers};
-use bessemer_model::work::failure;
+use bessemer_model::work;
 use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{CodeName, Millis, ProjectId, Rejection, TaskId, WorkCommand};
 use bessemer_seam::kv::KvRead;
@@ -68,11 +68,13 @@ impl Service {
 }
 
 /// The version on which a task failed. A task that was lost with its worker says nothing about the
-/// code, and neither does one that only passed on the failure of another task, which may have run
-/// on any version.
+/// code, and neither does one that was throttled, or that only passed on the failure of another
+/// task, which may have run on any version.
 pub(super) fn suspect(failed: &TaskView) -> Option<&VersionId> {
+    let is_external =
+        matches!(failed.cause, Some(work::Cause::ChildFailed | work::Cause::Throttled));
     let was_lost = failed.attempts.last().is_some_and(|attempt| attempt.lost);
-    failed.version().filter(|_| !was_lost && !failure::is_inherited(&failed.message))
+    failed.version().filter(|_| !was_lost && !is_external)
 }
 
 /// The earliest version in which a failure's cause was found.

@@ -75,7 +75,14 @@ async fn after(world: &World, task: TaskId, offset: u64, wait: Duration) -> LogP
 
 fn ended() -> Event {
     let took = Took { create: Millis(2), run: Millis(30), ..Took::default() };
-    Event::Ended(Ran { end: End::Complete, message: "".into(), took, result: None, retry: None })
+    Event::Ended(Ran {
+        end: End::Complete,
+        message: "".into(),
+        took,
+        result: None,
+        retry: None,
+        cause: None,
+    })
 }
 
 #[tokio::test(start_paused = true)]

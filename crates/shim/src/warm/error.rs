@@ -20,6 +20,7 @@ struct Fields {
     error_type: Option<Text>,
     error_message: Option<Text>,
     bessemer_retry: Option<Value>,
+    bessemer_cause: Option<Value>,
     #[serde(alias = "trace")]
     stack_trace: Option<Vec<Text>>,
 }
@@ -33,10 +34,19 @@ pub(super) fn parse(body: &[u8]) -> Value {
             "errorType": fields.error_type.map(|text| text.0),
             "errorMessage": fields.error_message.map(|text| text.0),
             "bessemerRetry": fields.bessemer_retry,
+            "bessemerCause": fields.bessemer_cause,
         })
     };
     let strict = serde_json::from_slice(body);
     strict.or_else(|_| serde_json::from_slice(body).map(lossy)).unwrap_or_default()
+}
+
+/// `Answer::cause` for a posted error.
+pub(super) fn cause(body: &[u8]) -> Option<Box<str>> {
+    parse(body)["bessemerCause"]
+        .as_str()
+        .filter(|name| name.len() <= TYPE_BYTES_MAX)
+        .map(Into::into)
 }
 
 /// `Answer::error_document` for a posted error. Texts are masked before they are cut.

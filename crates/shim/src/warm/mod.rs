@@ -374,7 +374,8 @@ impl Instance {
         let retry = if is_error { retry::hint(&request.body) } else { None };
         let error_document =
             is_error.then(|| error::document(&request.body, |text| self.output.masked(text)));
-        (Answer { id, result, retry, error_document }, response)
+        let cause = if is_error { error::cause(&request.body) } else { None };
+        (Answer { id, result, retry, cause, error_document }, response)
     }
 
     fn note(&mut self, text: &str) {

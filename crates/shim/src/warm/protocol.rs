@@ -129,6 +129,8 @@ pub struct Answer {
     pub result: Result<Body, String>,
     /// The retry hint of an error, as a worker would write it to `$BESSEMER_RETRY_FILE`.
     pub retry: Option<String>,
+    /// The field `bessemerCause` of an error. It is not masked, so it must never be shown.
+    pub cause: Option<Box<str>>,
     /// A posted error as JSON, with `type`, `message` and `traceback`, each masked and bounded.
     pub error_document: Option<Box<str>>,
 }

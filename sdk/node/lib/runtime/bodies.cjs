@@ -38,7 +38,9 @@ const encodeResult = (result) =>
 
 /** Prints an error, and returns it as JSON. @type {(error: any) => string} */
 function report(error) {
-  console.error(error);
+  const bessemerCause = typeof error?.bessemerCause === "string" ? error.bessemerCause : undefined;
+  const isThrottled = bessemerCause === "throttled";
+  console.error(isThrottled ? `Rate limited: the task runs again in ${error.bessemerRetry} s.` : error);
   const text = error?.message ?? error;
   const errorMessage = (typeof text === "string" ? text : inspect(text)).slice(
     0,
@@ -53,7 +55,7 @@ function report(error) {
     trace.slice(0, TRACE_END_LENGTH) + trace.slice(TRACE_END_LENGTH).slice(-TRACE_END_LENGTH),
   ];
   const errorType = String(name || "Error");
-  return JSON.stringify({ errorType, errorMessage, stackTrace, bessemerRetry });
+  return JSON.stringify({ errorType, errorMessage, stackTrace, bessemerRetry, bessemerCause });
 }
 
 module.exports = { decodeEvent, encodeResult, report };

@@ -49,7 +49,7 @@ class Attempt:
         self.original_id = variables.get("TASK_ORIGINAL_ID", self.task_id)
         """The same in every retry of a task, and in every delivery of a message."""
         self.attempt = int(variables.get("TASK_ATTEMPT", 1))
-        """1, or higher after a lost runner or a wait. A retry is a new task, and starts at 1."""
+        """1, or higher after a lost runner, a wait or `back_off`. A retry starts at 1 again."""
         self.is_retry = self.original_id != self.task_id
         self.retry = int(variables.get("TASK_RETRY", 0))
         """The number of earlier tries, or of earlier deliveries of a message."""
@@ -91,7 +91,8 @@ class Attempt:
         """Pauses the starts under the task's shared limit, or else those of its function.
 
         `retry_after` may be a `Retry-After` header, and None means 5 seconds. The pause lasts an
-        hour at most, and a failure is only logged. Raise the result to retry after the same time.
+        hour at most, and a failure is only logged. Raise the result to run the task again after
+        the same time, which uses no retry and does not count as a failure.
         """
         return run(self._back_off(BLOCKING, retry_after, only_key))
 
@@ -99,7 +100,8 @@ class Attempt:
         """Pauses the starts under the task's shared limit, or else those of its function.
 
         `retry_after` may be a `Retry-After` header, and None means 5 seconds. The pause lasts an
-        hour at most, and a failure is only logged. Raise the result to retry after the same time.
+        hour at most, and a failure is only logged. Raise the result to run the task again after
+        the same time, which uses no retry and does not count as a failure.
         """
         return await self._back_off(ASYNCIO, retry_after, only_key)
 
@@ -120,7 +122,9 @@ class Attempt:
                 await self.client._call(io, request, time.monotonic() + REPORT_SECONDS_MAX)
             except Error as error:
                 LOG.warning("Cannot pause the task's limit: %s", error)
-        return Retry("rate limited", after=ms / 1000)
+        throttled = Retry("rate limited", after=ms / 1000)
+        throttled.bessemer_cause = "throttled"
+        return throttled
 
     def _can_report(self) -> bool:
         # An attached process may have found its development cluster without BESSEMER_URL.

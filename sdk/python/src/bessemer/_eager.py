@@ -26,7 +26,7 @@ from ._io import ASYNCIO, Io, run
 from ._loops import in_context
 from ._options import given_options
 from ._request import Request
-from ._retry_hints import retry_hint
+from ._retry_hints import REQUESTED_RETRIES_MAX, asks_for_retry, cause_of, hint_of
 from ._values import decode, encode
 from ._worker import Handler
 from .hooks import SubmitInfo
@@ -190,26 +190,36 @@ class EagerClient(Client):
         if not self.runs or task["state"] != "waiting":
             return
         function, first = DEFINED[task["code"]], dict(task)
-        retries = function._settings.get("retries", 0)
-        for retry in range(retries + 1):
-            if retry:
-                id = task["again"] = os.urandom(12).hex()
-                task = self.tasks[id] = {**first, "id": id, "original": first["id"]}
-            error = await self.attempt(io, function._handler, task, retry, retries - retry)
+        retries = function._settings.get("retries")
+        retry, throttled = 0, 0
+        while True:
+            left = 0 if retries is None else retries - retry
+            error = await self.attempt(io, function._handler, task, retry, left, throttled + 1)
             if error is None:
                 return
-            if retry == retries or retry_hint(error).get("bessemerRetry") is False:
+            # No time passes here, so a count replaces the cluster's limit of three days.
+            if cause_of(error) == "throttled" and throttled < REQUESTED_RETRIES_MAX:
+                throttled += 1
+                del task["error"], task["message"]
+                continue
+            if retries is None and asks_for_retry(error) and cause_of(error) != "throttled":
+                left = REQUESTED_RETRIES_MAX - retry
+            if left == 0 or hint_of(error) is False:
                 if self.propagate:
                     raise error
                 LOG.error("Task %s of %s failed", task["id"], task["code"], exc_info=error)
                 return
+            retry, throttled, id = retry + 1, 0, os.urandom(12).hex()
+            task["again"] = id
+            task = self.tasks[id] = {**first, "id": id, "original": first["id"]}
 
     async def attempt(
-        self, io: Io, handler: Handler, task: Json, retry: int, left: int
+        self, io: Io, handler: Handler, task: Json, retry: int, left: int, number: int
     ) -> Exception | None:
         variables = {
             "TASK_ID": task["id"],
             "TASK_ORIGINAL_ID": task.get("original"),
+            "TASK_ATTEMPT": str(number),
             "TASK_RETRY": str(retry),
             "TASK_RETRIES_LEFT": str(left),
             "TASK_KEY": task.get("key"),

@@ -53,6 +53,8 @@ class PartlyApplied(Error):
 class TaskFailed(Error):
     """A task's last try, `task_id`, failed, timed out or was cancelled."""
 
+    bessemer_cause = "child_failed"
+
     def __init__(self, message: str, task_id: str = "") -> None:
         super().__init__(message)
         self.task_id = task_id
@@ -65,6 +67,8 @@ class TaskFailed(Error):
 class GroupFailed(Error):
     """A group was cancelled, or failed without creating its callback."""
 
+    bessemer_cause = "child_failed"
+
 
 class ResultTimeout(Error, TimeoutError):
     """The wait for a result is over. The task or group continues."""
@@ -75,7 +79,12 @@ class SoftTimeout(Exception):
 
 
 class Retry(Exception):
-    """Raise it to choose the delay before the next try. That uses one of the task's `retries`."""
+    """Raise it to run the task again, optionally `after` a delay.
+
+    That uses one of the function's `retries`. A function that sets none can raise it 100 times.
+    """
+
+    bessemer_cause = "retry_requested"
 
     def __init__(self, message: str = "retry requested", *, after: Duration | None = None) -> None:
         super().__init__(message)
@@ -94,3 +103,5 @@ class StepError(Error, PermanentError):
 
 class WaitTimeout(Error, PermanentError):
     """A durable wait reached its timeout. That outcome is saved, so a retry cannot change it."""
+
+    bessemer_cause = "wait_timed_out"

@@ -1,4 +1,7 @@
-"""Decides on a retry from a function's error, by way of its attribute `bessemer_retry`."""
+"""Decides on a retry from a function's error, by way of two of its attributes.
+
+`bessemer_retry` is False or a delay, and `bessemer_cause` says what the error means to the cluster.
+"""
 
 from __future__ import annotations
 
@@ -6,18 +9,31 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+# The retries that a function can ask for if it sets no `retries`.
+REQUESTED_RETRIES_MAX = 100
+
 
 def hint_of(error: BaseException) -> Any:
     hint = getattr(error, "bessemer_retry", None) if "bessemer_retry" in dir(error) else None
     return hint.total_seconds() if isinstance(hint, timedelta) else hint
 
 
+def cause_of(error: BaseException) -> str | None:
+    return getattr(error, "bessemer_cause", None) if "bessemer_cause" in dir(error) else None
+
+
+def asks_for_retry(error: BaseException) -> bool:
+    hint = hint_of(error)
+    return hint is not False and (type(hint) in (int, float) or cause_of(error) == "retry_requested")
+
+
 def retry_hint(error: Exception) -> dict[str, bool | str]:
-    """The field of a `batchItemFailures` item. Seconds are text, because JSON has no NaN."""
+    """The fields of a `batchItemFailures` item. Seconds are text, because JSON has no NaN."""
     hint = hint_of(error)
     if hint is None:
         return {}
-    return {"bessemerRetry": hint if isinstance(hint, bool) else str(hint)[:64]}
+    cause = {"bessemerCause": "throttled"} if cause_of(error) == "throttled" else {}
+    return {"bessemerRetry": hint if isinstance(hint, bool) else str(hint)[:64], **cause}
 
 
 def with_members(error: Any) -> Iterator[BaseException]:
@@ -36,6 +52,9 @@ def decide_retry(error: Exception, retry_on: Any) -> None:
         return
     errors = list(with_members(error))
     hints = [hint_of(one) for one in errors if "bessemer_retry" in dir(one)]
+    causes = {cause_of(one) for one in errors if len(list(with_members(one))) == 1}
+    if len(errors) > 1 and (len(causes) == 1 or "retry_requested" in causes):
+        vars(error)["bessemer_cause"] = causes.pop() if len(causes) == 1 else "retry_requested"
     is_listed = retry_on is None or any(isinstance(one, retry_on) for one in errors)
     # One permanent error is enough, because a retry would raise it again.
     if any(hint is False for hint in hints) or not (is_listed or hints):

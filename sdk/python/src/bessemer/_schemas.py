@@ -55,6 +55,7 @@ class Attempt(TypedDict):
     egress_address: NotRequired[str]
     cold_start: NotRequired[bool]
     suspended: NotRequired[bool]
+    throttled: NotRequired[bool]
     application: NotRequired[str]
     version: NotRequired[str]
 
@@ -146,6 +147,9 @@ class Task(TypedDict):
     wait: NotRequired[TaskWait]
     has_steps: NotRequired[bool]
     version: NotRequired[str]
+    cause: NotRequired[Literal[
+        "raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed", "crashed", "killed"
+    ]]
 
 
 class CancelTaskResponse(TypedDict):

@@ -30,7 +30,7 @@ from ._groups import read_results
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import Journal, Suspended
 from ._loops import LoopWait, wait_here
-from ._retry_hints import decide_retry, retry_hint
+from ._retry_hints import cause_of, decide_retry, retry_hint
 from ._settings import Settings
 from ._soft_timeout import alarm, limited
 from ._values import decode, milliseconds
@@ -160,7 +160,10 @@ class Handler:
             try:
                 await self.deliver(record, new_attempt())
             except Exception as error:
-                traceback.print_exc()
+                if cause_of(error) == "throttled":
+                    LOG.warning("Rate limited: message %s is delivered again.", record["messageId"])
+                else:
+                    traceback.print_exc()
                 failures.append({"itemIdentifier": record["messageId"], **retry_hint(error)})
         return {"batchItemFailures": failures}
 

@@ -10,6 +10,8 @@ import sentry_sdk
 from sentry_sdk.utils import event_from_exception
 
 from . import Attempt, Retry, hooks
+from ._functions import DEFINED
+from ._retry_hints import REQUESTED_RETRIES_MAX, cause_of
 
 FLUSH_SECONDS_MAX = 2
 _IS_VERSION_2 = sentry_sdk.VERSION.startswith("2.")
@@ -109,10 +111,19 @@ def _report(call: hooks.CallInfo) -> Iterator[None]:
             try:
                 yield
             except Exception as error:
-                is_planned = isinstance(error, Retry) and attempt.retries_left != 0
-                if sentry_sdk.is_initialized() and not is_planned:
+                if sentry_sdk.is_initialized() and not _is_planned(call, error):
                     _capture(error)
                     _flush(attempt)
                 raise
             if attempt.is_suspended:
                 scope.set_tag("bessemer.suspended", True)
+
+
+def _is_planned(call: hooks.CallInfo, error: Exception) -> bool:
+    """Whether the function has asked to run again, and will."""
+    if cause_of(error) == "throttled":
+        return True
+    function, attempt = DEFINED.get(call.name), call.attempt
+    has_retries = function is None or "retries" in function._settings
+    may_ask = not has_retries and attempt.retry < REQUESTED_RETRIES_MAX
+    return isinstance(error, Retry) and (attempt.retries_left != 0 or may_ask)

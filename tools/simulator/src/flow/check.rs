@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::work::{CodeLimits, End, LimitsPatch, Rate, RetryHint};
+use bessemer_model::limits::TASK_ATTEMPTS_MAX;
+use bessemer_model::work::cause::THROTTLED_DELAY_MIN;
+use bessemer_model::work::{Cause, CodeLimits, End, LimitsPatch, Rate, RetryHint};
 use bessemer_model::{Millis, RunnerId, TaskId};
 use serde_json::Value;
 
@@ -121,6 +123,7 @@ impl<'a> Replay<'a> {
                 self.check_rates(at, *id, task);
             }
             Event::Stopped { task } => _ = self.running.remove(task),
+            Event::Interrupted { task: id, cause } => self.check_interruption(at, *id, *cause),
             Event::RunnerLost { runner } => self.running.retain(|_, (task, holder)| {
                 let had_permit = *holder == runner && !text(&task.payload, "key").is_empty();
                 self.findings.count("permits of lost runners", had_permit);
@@ -135,6 +138,30 @@ impl<'a> Replay<'a> {
             | Event::Step { .. } => {}
             Event::Rejected(why) => self.findings.violations.push(format!("rejected: {why:?}")),
         }
+    }
+
+    /// A throttled task waits, and never fails for it. A killed one fails only after many losses.
+    fn check_interruption(&mut self, at: Millis, id: TaskId, cause: Cause) {
+        let task = &self.history.tasks[&id];
+        // A task that has submitted its own retry never runs again.
+        if super::references::CODES.contains(&&*task.code) {
+            return;
+        }
+        let is_start = |event: &Event| matches!(event, Event::Started { task, .. } if *task == id);
+        let starts = self.history.events.iter().filter(|(_, event)| is_start(event));
+        let has_failed = task.ended == Some((at, End::Error));
+        let is_right = match cause {
+            Cause::Killed => !has_failed || starts.count() >= TASK_ATTEMPTS_MAX as usize,
+            // An attempt that has begun a wait is suspended instead, and may be woken at once.
+            _ if task.code == super::steps::DURABLE => !has_failed,
+            _ => {
+                !has_failed
+                    && starts
+                        .map(|(start, _)| *start)
+                        .all(|start| start <= at || start >= at.after(THROTTLED_DELAY_MIN))
+            }
+        };
+        self.findings.require(is_right, || format!("{id} mishandled {cause:?} at {at}: {task:?}"));
     }
 
     fn check_concurrency(&mut self, id: TaskId, task: &Task, runner: &RunnerId) {

@@ -10,7 +10,9 @@ use bessemer_engine::read_work::{self, Page};
 use bessemer_history::event::Applied;
 use bessemer_model::work::step::{Step, StepCommand};
 use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
-use bessemer_model::work::{self, End, LimitsPatch, MessageTask, NewTask, RetryHint, TaskState};
+use bessemer_model::work::{
+    self, Cause, End, LimitsPatch, MessageTask, NewTask, RetryHint, TaskState,
+};
 use bessemer_model::{
     Command, Millis, Outcome, Rejection, RunnerId, TaskId, WorkCommand, WorkOutcome,
 };
@@ -50,6 +52,11 @@ pub enum Event {
     /// The runner reported the attempt's end, or returned it.
     Stopped {
         task: TaskId,
+    },
+    /// An attempt has failed for a cause that must not end its task.
+    Interrupted {
+        task: TaskId,
+        cause: Cause,
     },
     RunnerLost {
         runner: RunnerId,
@@ -237,16 +244,23 @@ impl History {
                 events.collect()
             }
             (WorkCommand::ReportAttempts { reports }, WorkOutcome::Reported { accepted }) => {
-                let events = reports.iter().zip(accepted).filter_map(|(report, accepted)| {
-                    let task = self.tasks.get_mut(&report.task).filter(|_| *accepted)?;
+                let mut events = Vec::new();
+                for (report, _) in reports.iter().zip(accepted).filter(|(_, accepted)| **accepted) {
+                    let Some(task) = self.tasks.get_mut(&report.task) else { continue };
                     match &report.event {
+                        work::Event::Ended(work::Ran {
+                            cause: Some(cause @ (Cause::Throttled | Cause::Killed)),
+                            ..
+                        }) => {
+                            events.push(Event::Interrupted { task: report.task, cause: *cause });
+                        }
                         work::Event::Ended(ran) => task.hint = ran.retry,
                         work::Event::Lost | work::Event::LostBy(_) => {}
-                        _ => return None,
+                        _ => continue,
                     }
-                    Some(Event::Stopped { task: report.task })
-                });
-                events.collect()
+                    events.push(Event::Stopped { task: report.task });
+                }
+                events
             }
             _ => Vec::new(),
         }

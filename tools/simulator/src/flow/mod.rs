@@ -135,7 +135,7 @@ impl Client {
             settings.scheduling.defaults.pool = Some(pool());
             settings.program.memory_mib = memory_mib(code);
             if code != QUEUED {
-                settings.scheduling.retries = RETRIES;
+                settings.scheduling.retries = Some(RETRIES);
                 (settings.scheduling.retry_delay, settings.scheduling.retry_delay_max) =
                     (RETRY_DELAY, RETRY_DELAY_MAX);
             }

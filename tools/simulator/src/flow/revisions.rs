@@ -62,7 +62,7 @@ impl Client {
             scheduling: Scheduling {
                 architecture: *self.rng.pick(&super::architectures::ALL),
                 runs_latest: self.rng.below(5) == 0,
-                retries: RETRIES,
+                retries: Some(RETRIES),
                 retry_delay: RETRY_DELAY,
                 retry_delay_max: RETRY_DELAY_MAX,
                 ..Scheduling::default()

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
 use bessemer_model::work::{
-    Capabilities, End, Event, HeldTask, Ran, Report, RetryHint, RunnerMemory, TaskResult, Took,
+    Capabilities, Cause, End, Event, HeldTask, Ran, Report, RetryHint, RunnerMemory, TaskResult,
+    Took,
 };
 use bessemer_model::{
     AttemptId, Command, Millis, PoolName, ProjectId, Request, RunnerId, WorkCommand,
@@ -100,9 +101,10 @@ impl Client {
         self.send_as_runner(join).await;
     }
 
-    pub(super) async fn send_as_runner(&mut self, command: WorkCommand) {
+    /// False if it was rejected.
+    pub(super) async fn send_as_runner(&mut self, command: WorkCommand) -> bool {
         let (project, command) = (ProjectId::new(""), Command::Work(command));
-        self.propose(Request { project, retry: None, origin: None, command }).await;
+        self.propose(Request { project, retry: None, origin: None, command }).await.is_some()
     }
 
     /// A worker that completes returns its payload as its result.
@@ -117,7 +119,14 @@ impl Client {
         self.handle_durable(AttemptId { task, number: attempt }, &payload).await;
         self.sleep(300).await;
         let ended = |end, retry, result| {
-            Event::Ended(Ran { end, message: "".into(), took: Took::default(), result, retry })
+            Event::Ended(Ran {
+                end,
+                message: "".into(),
+                took: Took::default(),
+                result,
+                retry,
+                cause: None,
+            })
         };
         // The oracle has no retry hints for messages, which have no id.
         let hint = |hint| payload.get("id").map(|_| hint);
@@ -132,9 +141,28 @@ impl Client {
                 ended(End::Complete, None, Some(Box::new(result)))
             }
         };
-        let report = |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
-        let reports = vec![report(Event::Running(Took::default())), report(end)];
-        self.send_as_runner(WorkCommand::ReportAttempts { reports }).await;
+        let reports = |end| {
+            let report =
+                |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
+            WorkCommand::ReportAttempts {
+                reports: vec![report(Event::Running(Took::default())), report(end)],
+            }
+        };
+        if let (Event::Ended(ran @ Ran { end: End::Error, .. }), Some(_)) =
+            (&end, payload.get("id"))
+        {
+            let cause = Some(*self.rng.pick(&[
+                Cause::Raised,
+                Cause::Raised,
+                Cause::Throttled,
+                Cause::Killed,
+            ]));
+            // Below cluster version 6, this is rejected.
+            if self.send_as_runner(reports(Event::Ended(Ran { cause, ..ran.clone() }))).await {
+                return;
+            }
+        }
+        self.send_as_runner(reports(end)).await;
     }
 }
 

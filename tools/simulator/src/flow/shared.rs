@@ -50,7 +50,7 @@ impl Client {
                 ..Program::default()
             },
             scheduling: Scheduling {
-                retries: RETRIES,
+                retries: Some(RETRIES),
                 retry_delay: RETRY_DELAY,
                 retry_delay_max: RETRY_DELAY_MAX,
                 ..Scheduling::default()

@@ -53,7 +53,7 @@ impl Client {
         let mut settings = Box::new(CodeSettings {
             program: Program { command: name.into(), ..Program::default() },
             scheduling: Scheduling {
-                retries: RETRIES,
+                retries: Some(RETRIES),
                 retry_delay: RETRY_DELAY,
                 retry_delay_max: RETRY_DELAY_MAX,
                 ..Scheduling::default()

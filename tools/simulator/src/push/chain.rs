@@ -45,7 +45,7 @@ pub(super) fn settings() -> [(CodeName, CodeSettings); 2] {
     let to_code = Some(Destination::Code { code: second.clone(), pool: tasks::pool() });
     let retried = CodeSettings {
         scheduling: Scheduling {
-            retries: 1,
+            retries: Some(1),
             retry_delay: Millis(1_000),
             ..base.clone().scheduling
         },

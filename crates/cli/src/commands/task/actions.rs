@@ -10,7 +10,6 @@ use anyhow::Context;
 use bessemer_connection::access::Target;
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
-use bessemer_model::work::failure;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse, CancelTaskRequest,
@@ -182,7 +181,7 @@ async fn add_parents(
             continue;
         };
         let Some(parent) = last_try(session, first_try).await? else { continue };
-        if parent.state() == TaskState::Error && failure::is_inherited(&parent.message) {
+        if parent.cause() == bessemer_wire_core::v1::FailureCause::ChildFailed {
             parents.retain(|known| *known != parent.id);
             parents.push(parent.id);
             groups.extend(parent.group);

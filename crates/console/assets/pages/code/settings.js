@@ -121,7 +121,7 @@ export function SettingsView({ project, code }) {
   const execution = h(KeyValues, {
     items: [
       ["Concurrency", code.concurrency_max ? `At most ${code.concurrency_max}` : "Unlimited"],
-      ["Retries", code.retries || "None"],
+      ["Retries", code.retries === undefined ? "Only on request" : code.retries || "None"],
       code.retries && ["Retry delay", retryDelay(code)],
       ["Default pool", code.pool],
       code.timeout_ms && ["Default timeout", formatDuration(code.timeout_ms)],

@@ -45,6 +45,7 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {boolean} lost
  * @property {string} [lost_reason]
  * @property {boolean} [suspended]
+ * @property {boolean} [throttled]
  * @property {string} [egress_address]
  * @property {string} [version] Of its worker.
  * @property {boolean} [cold_start]

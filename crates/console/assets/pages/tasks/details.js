@@ -118,8 +118,8 @@ export function Properties({ project, task }) {
 export function Attempts({ project, task }) {
   const attempts = task.attempts ?? [];
   /** @param {Attempt} attempt */
-  const outcome = ({ lost, lost_reason, suspended }) => {
-    if (suspended) return h(Badge, null, "Suspended");
+  const outcome = ({ lost, lost_reason, suspended, throttled }) => {
+    if (suspended) return h(Badge, null, throttled ? "Throttled" : "Suspended");
     return lost
       ? h(
           "div",

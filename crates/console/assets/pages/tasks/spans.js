@@ -117,7 +117,8 @@ function attemptSpan(task, attempt) {
   // A warm instance's startup is told apart from the run only once the attempt has ended.
   if (attempt.cold_start && started && to && run_ms) started = Math.max(started, to - run_ms);
   const isSlow = started === undefined || started - from >= NOTABLE_MS;
-  const outcome = suspended ? "Suspended" : stateLabel(task.state);
+  const paused = attempt.throttled ? "Throttled" : "Suspended";
+  const outcome = suspended ? paused : stateLabel(task.state);
   return {
     key: `${task.id}/attempt/${number}`,
     title: `Attempt ${number}`,
@@ -158,8 +159,8 @@ function suspensionSpans(run, one, waits) {
   let unknownMs = waits
     .filter((it) => hasDropped && isIn(one, it) && (it.from ?? 0) < attempts[0].assigned_at_ms)
     .reduce((rest, { from = 0, to = from }) => rest - (to - from), spent(one, "suspended"));
-  const gaps = attempts.flatMap(({ number, suspended, ended_at_ms: from }, index) => {
-    if (!suspended || from === undefined) return [];
+  const gaps = attempts.flatMap(({ number, suspended, throttled, ended_at_ms: from }, index) => {
+    if (!suspended || throttled || from === undefined) return [];
     const next = attempts[index + 1]?.assigned_at_ms;
     const until = next ?? end;
     const ends = waits

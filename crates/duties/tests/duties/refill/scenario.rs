@@ -377,7 +377,14 @@ impl Scenario {
                     Event::Lost
                 } else if self.rng.percent(60) {
                     let (end, took) = (End::Complete, Took::default());
-                    Event::Ended(Ran { end, message: "".into(), took, result: None, retry: None })
+                    Event::Ended(Ran {
+                        end,
+                        message: "".into(),
+                        took,
+                        result: None,
+                        retry: None,
+                        cause: None,
+                    })
                 } else {
                     continue;
                 };

@@ -73,6 +73,7 @@ fn end_one(state: &mut State, bytes: usize) -> TaskId {
         took: Took::default(),
         result: None,
         retry: None,
+        cause: None,
     };
     finish(state, &mut code, id, row, ran).unwrap();
     id

@@ -224,6 +224,7 @@ impl Fixture {
             took: Took::default(),
             result,
             retry: None,
+            cause: None,
         };
         self.report(task, Event::Ended(ran));
     }

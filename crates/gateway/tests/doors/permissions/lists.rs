@@ -122,7 +122,8 @@ async fn failures_and_running_tasks_of_other_codes_stay_hidden() {
         fixture.code(code, &[]).await;
         fixture.running(code).await;
         let (end, message, took) = (End::Error, code.into(), Default::default());
-        let failed = Event::Ended(Ran { end, message, took, result: None, retry: None });
+        let failed =
+            Event::Ended(Ran { end, message, took, result: None, retry: None, cause: None });
         fixture.report(fixture.running(code).await, failed);
     }
     let token = fixture.scoped(&["read:mine"]).await.token;

@@ -83,8 +83,14 @@ async fn a_member_may_add_members_but_not_seal_or_read_results() {
 async fn a_callback_reads_the_results_of_its_own_group_only() {
     let (fixture, member) = start().await;
     let result = Some(Box::new(TaskResult { body: "partial".into(), ..TaskResult::default() }));
-    let ran =
-        Ran { end: End::Error, message: "log".into(), took: Took::default(), result, retry: None };
+    let ran = Ran {
+        end: End::Error,
+        message: "log".into(),
+        took: Took::default(),
+        result,
+        retry: None,
+        cause: None,
+    };
     fixture.report(member, Event::Ended(ran));
     let sealed = allowed(&fixture, ADMIN, "POST", "/g/seal", "").await;
     let callback = fixture.assign(id(&sealed["callback"]["task"]));

@@ -68,7 +68,10 @@ def report(error: BaseException) -> bytes:
         frames = frames.tb_next
     flush_output()
     trace = printable("".join(traceback.format_exception(type(error), error, frames)))
-    if vars(error).get("bessemer_logged") is not True:
+    cause = vars(error).get("bessemer_cause", getattr(type(error), "bessemer_cause", None))
+    if cause == "throttled":
+        sys.stderr.write(f"Rate limited: the task runs again in {retry_hint(error)} s.\n")
+    elif vars(error).get("bessemer_logged") is not True:
         sys.stderr.write(trace)
     trace = trace[:TRACE_END_LENGTH] + trace[TRACE_END_LENGTH:][-TRACE_END_LENGTH:]
     try:
@@ -76,7 +79,8 @@ def report(error: BaseException) -> bytes:
     except Exception:
         message = "<exception str() failed>"
     fields = {"errorType": type(error).__name__, "errorMessage": message, "stackTrace": [trace]}
-    return plain_json({**fields, "bessemerRetry": retry_hint(error)}).encode(errors="replace")
+    hints = {"bessemerRetry": retry_hint(error), "bessemerCause": cause and str(cause)}
+    return plain_json({**fields, **hints}).encode(errors="replace")
 
 
 def flush_output() -> None:

@@ -1,0 +1,66 @@
+//! The fields of a task's row about its failure and its throttling, which format 6 added. Defaults
+//! write nothing.
+
+use bessemer_model::Millis;
+use bessemer_model::work::Cause;
+
+use crate::codec::bytes::{Reader, Writer};
+use crate::codec::report::{put_cause, take_cause};
+use crate::fault::DecodeError;
+use crate::tables::task::TaskRow;
+
+/// These continue the tags of `task_flow.rs`.
+const CAUSE: u8 = 170;
+const REQUESTED_RETRIES: u8 = 171;
+const THROTTLED: u8 = 172;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct TaskOutcome {
+    /// Set when it ends as `End::Error`. Read it with `TaskRow::cause`.
+    pub cause: Option<Cause>,
+    /// The retries that its job has asked for without a `retries` setting, since the last manual one.
+    pub requested_retries: u32,
+    /// Set from its first throttled attempt until it reaches a durable wait.
+    pub throttled: Option<Throttled>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Throttled {
+    pub since: Millis,
+    /// The number of the first attempt that was throttled.
+    pub attempt: u32,
+}
+
+impl TaskRow {
+    /// Why it failed, also if it ended before cluster version 6.
+    pub fn cause(&self) -> Cause {
+        self.flow.outcome.cause.unwrap_or_else(|| Cause::of_message(&self.message))
+    }
+}
+
+impl TaskOutcome {
+    /// Without what applies to one try only.
+    pub fn for_retry(self) -> TaskOutcome {
+        TaskOutcome { cause: None, throttled: None, ..self }
+    }
+
+    pub fn put_fields(self, writer: &mut Writer) {
+        writer.field(CAUSE, self.cause, put_cause);
+        writer.number_field(REQUESTED_RETRIES, self.requested_retries.into(), 0);
+        writer.field(THROTTLED, self.throttled, |writer, throttled| {
+            writer.var(throttled.since.0);
+            writer.var(throttled.attempt.into());
+        });
+    }
+
+    pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskOutcome, DecodeError> {
+        Ok(TaskOutcome {
+            cause: reader.field(CAUSE, take_cause)?,
+            requested_retries: u32::try_from(reader.number_field(REQUESTED_RETRIES, 0)?)
+                .map_err(|_| reader.malformed())?,
+            throttled: reader.field(THROTTLED, |reader| {
+                Ok(Throttled { since: Millis(reader.var()?), attempt: reader.var32()? })
+            })?,
+        })
+    }
+}
