@@ -1296,6 +1296,8 @@ pub enum AttentionKind {
     /// The worker or runner `subject` has lost its lease, and holds `count` tasks for their graces.
     /// `task` has the longest grace, and `age_ms` is the time since the last contact.
     WorkerLost = 21,
+    /// The push queue `subject` keeps `count` messages whose last retry failed, for a redrive.
+    PushesFailed = 22,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1326,6 +1328,7 @@ impl AttentionKind {
             Self::OutboxWaiting => "ATTENTION_KIND_OUTBOX_WAITING",
             Self::RetentionCut => "ATTENTION_KIND_RETENTION_CUT",
             Self::WorkerLost => "ATTENTION_KIND_WORKER_LOST",
+            Self::PushesFailed => "ATTENTION_KIND_PUSHES_FAILED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1353,6 +1356,7 @@ impl AttentionKind {
             "ATTENTION_KIND_OUTBOX_WAITING" => Some(Self::OutboxWaiting),
             "ATTENTION_KIND_RETENTION_CUT" => Some(Self::RetentionCut),
             "ATTENTION_KIND_WORKER_LOST" => Some(Self::WorkerLost),
+            "ATTENTION_KIND_PUSHES_FAILED" => Some(Self::PushesFailed),
             _ => None,
         }
     }
