@@ -39,7 +39,7 @@ class Defaults(ProjectTest):
             ]
             return {(one.get("pool", ""), one.get("timeout_ms")) for one in triggers}
 
-        self.assertEqual(shown(), {("default", 3_600_000)})
+        self.assertEqual(shown(), {("default", None)})
         self.do("code upload job --command true --pool gpu --timeout-secs 7")
         self.assertEqual(shown(), {("", None)})
         iron = self.ok(self.call("GET", f"{self.v2}/schedules/{schedule}"))

@@ -147,8 +147,10 @@ class NodeOutbox(WorkerTest):
         self.assertIn("closed", worker.output())
 
     def test_the_command_lists_retries_and_discards_refused_rows(self) -> None:
-        self.produce(1, 2, "flush")
-        self.sql("UPDATE bessemer_outbox SET due_ms = 0")
+        self.produce(1, 2, "kill", BESSEMER_TOKEN="")
+        # As if they were submitted by name, to a function that the sender does not import.
+        by_name = """replace(replace(body, ',"accept_unknown":true', ''), '"echo"', '"late"')"""
+        self.sql(f"UPDATE bessemer_outbox SET due_ms = 0, body = {by_name}")
         self.assertEqual(self.command("send", "app.mjs", "--once", status=1), "0 sent, 2 refused\n")
         self.assertEqual(self.attention(), [("outbox_refused", self.postgres.name, 2)])
         _, second = map(json.loads, self.command("list", "app.mjs").splitlines())
@@ -157,7 +159,7 @@ class NodeOutbox(WorkerTest):
         self.command("discard", "app.mjs", status=2)
         self.assertEqual(self.command("discard", "app.mjs", second["id"]), "1 discarded\n")
         self.command("retry", "app.mjs", second["id"], status=1)
-        self.put_code("echo", "true")
+        self.put_code("late", "true")
         self.assertEqual(self.command("retry", "app.mjs", "--refused"), "1 sent, 0 refused\n")
         self.assertEqual(self.attention(), [])
         self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), 1)

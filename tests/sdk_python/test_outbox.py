@@ -127,7 +127,7 @@ class OnEachDatabase:
 
     def test_rows_of_another_project_or_version_are_left_alone(self):
         self.leave(job.call(1), project="production", created_ms=0)
-        self.leave(job.call(2), version=2, refused=True)
+        self.leave(job.call(2), version=3, refused=True)
         before = self.rows()
         self.assertEqual((self.outbox.sweep(), self.arguments(), self.rows()), (0, [], before))
         self.assertEqual(self.attention(), {"outbox_waiting": 2})

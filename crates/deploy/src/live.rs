@@ -32,6 +32,8 @@ pub struct Live {
     pub project: v1::Project,
     /// The project's code packages that the token may read. Counted only if a new one is declared.
     pub code_count: u64,
+    /// The cluster shows a fallback as the timeout of a trigger that has none.
+    pub shows_timeout_fallback: bool,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
 }
@@ -87,7 +89,9 @@ impl Live {
     }
 
     async fn read_owners(&mut self, session: &mut Session, name: &str) -> anyhow::Result<()> {
-        for application in applications(session).await? {
+        let listed = list_applications(session).await?;
+        self.shows_timeout_fallback = ClusterVersion(listed.cluster_version) < ClusterVersion::V6;
+        for application in listed.applications {
             if application.name == name && !application.resources.is_empty() {
                 self.environment = Some(application.environment);
             }
@@ -184,6 +188,10 @@ impl Live {
 /// The project's applications. Fails below the oldest served cluster version, where the nodes of an
 /// earlier release still respond but lack what a plan may need.
 pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Application>> {
+    Ok(list_applications(session).await?.applications)
+}
+
+async fn list_applications(session: &mut Session) -> anyhow::Result<v1::ListApplicationsResponse> {
     let listed = session.call(v1::ListApplicationsRequest::default()).await?;
     if !ClusterVersion(listed.cluster_version).is_served() {
         let why = format!(
@@ -193,7 +201,7 @@ pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Appli
         );
         return Err(ended(Exit::Failure, why));
     }
-    Ok(listed.applications)
+    Ok(listed)
 }
 
 async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {

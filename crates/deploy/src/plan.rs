@@ -300,7 +300,8 @@ impl Planner<'_> {
             old.pool.clear();
         }
         let fallback = Some(TASK_TIMEOUT_DEFAULT.0.min(self.quota(|it| it.run_time_ms_max)));
-        if !had_timeout && *old.timeout == fallback && gets_timeout == (*new.timeout == fallback) {
+        let may_inherit = self.live.shows_timeout_fallback && !had_timeout;
+        if may_inherit && *old.timeout == fallback && gets_timeout == (*new.timeout == fallback) {
             *old.timeout = None;
         }
     }

@@ -5,7 +5,6 @@ import io
 import json
 import os
 import unittest
-from unittest import mock
 
 import django
 import django.test
@@ -137,7 +136,6 @@ class Transactions(WithCluster):
         self.assertEqual(self.new(), [[1]])
 
     def test_a_django_task_has_its_id_inside_the_transaction(self):
-        self.enterContext(mock.patch.object(tasks.ship.get_backend(), "accepts_unknown", True))
         with rolled_back():
             lost = tasks.ship.enqueue(1)
         with self.assertRaises(tasks.ship.get_backend().api.exceptions.TaskResultDoesNotExist):

@@ -331,7 +331,7 @@ pub struct CreateArgs {
     /// Runner pool of the trigger's tasks. Default: the package's, or default.
     #[arg(long, value_name = "POOL", requires = "worker")]
     worker_pool: Option<String>,
-    /// Timeout of each of the trigger's tasks in seconds. Default: the package's, or 3600.
+    /// Timeout of each of the trigger's tasks in seconds. Default: the package's.
     #[arg(long, value_name = "SECS", requires = "worker", value_parser = whole_number)]
     worker_timeout_secs: Option<u64>,
     /// Give each of the trigger's tasks up to N ready messages, 1 to 100, as an SQS event.

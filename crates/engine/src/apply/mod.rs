@@ -39,6 +39,7 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     notify::guard(state, &project, &command)?;
     let Origin { attempt, audit, is_ironmq } = origin.map(|origin| *origin).unwrap_or_default();
     (state.attempt, state.is_ironmq) = (attempt, is_ironmq);
+    state.is_outbox_row = retry.as_ref().is_some_and(|retry| retry.is_of_outbox());
     if let Some(attempt) = attempt {
         security::fence::check(state, &project, attempt)?;
     }

@@ -64,6 +64,8 @@ pub(crate) struct State {
     pub proposer: Option<NodeId>,
     /// The attempt whose token sent the current request.
     pub attempt: Option<AttemptId>,
+    /// The current request is a row of an outbox, which its sender may not have written.
+    pub is_outbox_row: bool,
     /// The current request came through the IronMQ API.
     pub is_ironmq: bool,
     /// The log time that the current entry's stamp asks for. Ahead of `now` while timers are behind.
@@ -158,6 +160,7 @@ impl State {
             bodies: Bodies::Unwanted,
             proposer: None,
             attempt: None,
+            is_outbox_row: false,
             is_ironmq: false,
             target: core.log_time,
             allowance: Allowance::FULL,

@@ -26,9 +26,11 @@ pub(crate) fn parent(state: &State) -> Option<TaskId> {
 }
 
 /// Fills in the key of the task whose token sent the current request, unless the request names
-/// the key to inherit.
+/// the key to inherit. An outbox row has only what it names, because a task may sweep the rows of
+/// others.
 pub(crate) fn inherit_key(state: &State, inherited_key: &mut Box<str>) -> Result<(), Fault> {
     if inherited_key.is_empty()
+        && !state.is_outbox_row
         && let Some(id) = parent(state).filter(|_| state.is_at_least(ClusterVersion::V6))
         && let Some(row) = state.find_task(id)?
     {

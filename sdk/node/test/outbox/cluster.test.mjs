@@ -135,7 +135,7 @@ test("a row can only be a submit, and a bad one blocks no other", async () => {
 test("rows of another project or version are left alone, and reported as waiting", async () => {
   const body = submits({ code: "echo" });
   await insert(body, { owner: "production", createdMs: 0 });
-  await insert(body, { version: 2 });
+  await insert(body, { version: 3 });
   const before = await outbox.list();
   assert.deepEqual(await new Outbox(pool, { name: "copy" }).send(), { sent: 0, refused: 0 });
   assert.deepEqual(await outbox.list(), before);
