@@ -2,6 +2,7 @@
 
 import json
 import re
+import textwrap
 
 from model import Api, Operation, Schema, references, without_null
 
@@ -36,7 +37,8 @@ def annotation(schema: Schema, prefix: str = "") -> str:
         text = prefix + references(schema)[0]
     elif "enum" in schema:
         words = json.dumps(schema["enum"])[1:-1]
-        text = f"Literal[{words}]" if len(words) < 50 else f"Literal[\n        {words}\n    ]"
+        lines = textwrap.indent(textwrap.fill(words, 92), " " * 8)
+        text = f"Literal[{words}]" if len(words) < 50 else f"Literal[\n{lines}\n    ]"
         text = "str" if prefix else text
     elif schema["type"] == "array":
         text = f"list[{annotation(schema['items'], prefix)}]"

@@ -110,7 +110,7 @@ class Queue(QueuesTest):
         self.submit("Create", Reservation_timeout="90s", Dead_letter_queue="jobs-dead")
         expect(page.get_by_text("bessemer queue post jobs hello")).to_be_visible()
         created = self.queue("jobs")
-        self.assertEqual(created["message_timeout_ms"], 90_000)
+        self.assertEqual((created["message_timeout_ms"], created["never_expire"]), (90_000, True))
         self.assertEqual(created["dead_letter"], {"queue": "jobs-dead", "max_reservations": 10})
 
         (self.nodes.directory / "resize.sh").write_text("true")
@@ -291,3 +291,23 @@ class Queue(QueuesTest):
         expect(page.get_by_role("button", name="Edit settings")).to_have_count(0)
         page.goto(self.url("queues/payroll"))
         expect(page.get_by_text("Your token does not allow this")).to_be_visible()
+
+
+class FailedPushes(QueuesTest):
+    def test_a_new_push_queue_keeps_a_failed_message_for_a_redrive(self) -> None:
+        page = self.open("queues", role="member")
+        self.press("Create queue")
+        self.dialog().get_by_label("Type").select_option("multicast")
+        self.submit("Create", Queue_name="hooks", Subscriber_name="job", URL="ironworker:///none")
+        self.tab("Failed")
+        created = self.queue("hooks")
+        self.assertEqual((created["never_expire"], created["push"]["retries"]), (True, 77))
+        self.api("PUT", "queues/hooks", {"push": {"retries": 0}})
+        self.post("hooks", {"body": "signup"})
+        self.until(lambda: self.queue("hooks").get("failed"), "the push fails")
+        page.reload()
+        expect(self.rows("Failed messages")).to_contain_text("signup")
+        self.check_page()
+        self.press("Redrive")
+        self.submit("Redrive 1 message")
+        expect(self.dialog()).to_contain_text("1 moved to hooks")

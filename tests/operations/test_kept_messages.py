@@ -62,7 +62,9 @@ class Defaults(Pushing, ProjectTest):
         ids = [one.headers["webhook-id"] for one in self.receiver.requests("/down")]
         self.assertEqual((len(ids), len(set(ids)), self.receiver.bodies("/up")), (3, 1, ["m"]))
         self.assertEqual(self.attention("pushes_failed"), [])
-        self.assertEqual(self.output("queue", "redrive", "q"), "the queue has no messages to move\n")
+        self.assertEqual(
+            self.output("queue", "redrive", "q"), "the queue has no messages to move\n"
+        )
 
     def test_the_sdks_redrive_every_page(self) -> None:
         self.subscribe("ironworker:///missing", retries=0)
@@ -87,12 +89,16 @@ class Defaults(Pushing, ProjectTest):
         self.assertIn("Queue q uses 7.", item["detail"])
 
     def test_ironmq_keeps_its_defaults_and_does_not_make_native_queues_expire(self) -> None:
-        self.ok(self.call("POST", f"{self.v3}/queues/posted/messages", {"messages": [{"body": "m"}]}))
+        self.ok(
+            self.call("POST", f"{self.v3}/queues/posted/messages", {"messages": [{"body": "m"}]})
+        )
         subscribers = [{"name": "a", "url": self.receiver.url()}]
         body = {"queue": {"push": {"subscribers": subscribers}}}
         self.ok(self.call("PUT", f"{self.v3}/queues/pushed", body))
         for queue in self.queue("posted"), self.queue("pushed"):
-            self.assertEqual((queue["message_expiration_ms"], "never_expire" in queue), (WEEK_MS, False))
+            self.assertEqual(
+                (queue["message_expiration_ms"], "never_expire" in queue), (WEEK_MS, False)
+            )
         push = self.queue("pushed")["push"]
         self.assertEqual((push["retries"], "keep_failed" in push), (3, False))
         self.assertFalse(push["subscribers"][0]["delivered_on_202"])

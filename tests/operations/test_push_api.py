@@ -32,8 +32,10 @@ class PushApiTest(ProjectTest):
             *("--retries-delay-ms", "200", "--retries-delay-max-ms", "900", "--honor-retry-after"),
             *("--push-timeout-ms", "700", "--error-queue", "failed"),
         )
+        options = {"concurrency": 32, "rate_per_s": 0, "delivered_on_202": True}
         expected = {
-            "subscribers": [{"name": "a", "url": url, "concurrency": 32, "rate_per_s": 0}],
+            "subscribers": [{"name": "a", "url": url, **options}],
+            "keep_failed": True,
             "retries": 0,
             "retries_delay_ms": 200,
             "retries_delay_max_ms": 900,

@@ -250,9 +250,9 @@ static QUEUE: &[Key] = &[
     Key(
         "message_expiration",
         Duration(limits::MESSAGE_EXPIRATION_MIN, limits::MESSAGE_EXPIRATION_MAX),
-        "Message retention.",
+        "Message retention. Default: messages do not expire.",
     ),
-    Key("never_expire", Flag, "Messages never expire."),
+    Key("never_expire", Flag, "Messages never expire. Default for a new queue."),
     Key("delay", DELAY, "Delay of messages that have none of their own."),
     Key("message_bytes_max", Count(1, limits::BODY_BYTES_MAX as u32), "Maximum message size."),
     Key("fifo", Flag, "Every message needs an ordering key."),
@@ -276,7 +276,7 @@ static WORKER: &[Key] = &[
 ];
 
 static PUSH: &[Key] = &[
-    Key("retries", Count(0, limits::PUSH_RETRIES_MAX), "Attempts after the first."),
+    Key("retries", Count(0, limits::PUSH_RETRIES_MAX), "Default: retries for three days."),
     Key(
         "retry_delay",
         Duration(limits::PUSH_RETRIES_DELAY_MIN, limits::PUSH_RETRIES_DELAY_MAX),
@@ -290,6 +290,7 @@ static PUSH: &[Key] = &[
     Key("honor_retry_after", Flag, "A Retry-After header may lengthen the delay."),
     Key("timeout", Duration(limits::PUSH_TIMEOUT_MIN, limits::PUSH_TIMEOUT_MAX), "Per attempt."),
     Key("error_queue", QUEUE_NAME, "Gets a report of each message whose last retry failed."),
+    Key("keep_failed", Flag, "Failed messages stay for a redrive. Default for a new queue."),
 ];
 
 static SUBSCRIBER: &[Key] = &[
@@ -300,7 +301,7 @@ static SUBSCRIBER: &[Key] = &[
     Key("concurrency", Count(1, limits::PUSH_CONCURRENCY_MAX), "Requests in flight."),
     Key("rate_per_s", Count(0, u32::MAX), "Attempts per second. 0 disables the limit."),
     Key("signing_secret", SECRET, "Secret that signs each request."),
-    Key("delivered_on_202", Flag, "A 202 response needs no acknowledgement."),
+    Key("delivered_on_202", Flag, "If false, a 202 response needs a later acknowledgement."),
 ];
 
 static SCHEDULE: &[Key] = &[

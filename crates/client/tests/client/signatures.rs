@@ -112,6 +112,7 @@ const _: fn(Queue, Reserved, u32) -> Queue = |queue, mut message, count| {
     succeeds::<()>(queue.release(&message, TIME));
     succeeds::<()>(queue.bury(&message, Some(count)));
     succeeds::<u32>(queue.kick(count));
+    succeeds::<u64>(queue.redrive(Some("other")));
     succeeds::<()>(queue.kick_message(message.id));
     succeeds::<u32>(queue.ack(&[message]));
     succeeds::<()>(queue.pause(Some(TIME)));

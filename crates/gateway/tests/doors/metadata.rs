@@ -31,7 +31,7 @@ async fn metadata_is_returned_wherever_a_message_is() {
     (expected["reserved_count"], expected["first_delivered_at_ms"]) = (json!(1), json!(NOW + 50));
     assert_eq!(reserved, expected);
     let path = format!("/q/messages/{}", id.as_str().unwrap());
-    (expected["state"], expected["expires_at_ms"]) = (json!("reserved"), json!(NOW + 604_800_000));
+    expected["state"] = json!("reserved");
     assert_eq!(ok(&server, "GET", &path, Value::Null).await, expected);
 
     let commands = json!({"commands": [{"post": {"queue": "t", "messages": [message]}},

@@ -137,7 +137,7 @@ async fn queue_settings_are_merged_and_dead_letters_removed_by_null() {
     assert_eq!(
         put.json(),
         json!({"name": "q", "type": "pull", "message_timeout_ms": 1500,
-            "message_expiration_ms": 604_800_000,
+            "message_expiration_ms": 604_800_000, "never_expire": true,
             "dead_letter": {"queue": "dlq", "max_reservations": 10}, "created": true})
     );
     let put = v1(&server, "PUT", "/queues/q", json!({"dead_letter": null})).await;
@@ -151,7 +151,7 @@ async fn queue_settings_are_merged_and_dead_letters_removed_by_null() {
     assert_eq!(
         got.json(),
         json!({"name": "q", "type": "pull", "message_timeout_ms": 1500,
-            "message_expiration_ms": 604_800_000,
+            "message_expiration_ms": 604_800_000, "never_expire": true,
             "size": 0, "reserved": 0, "delayed": 0, "buried": 0, "total": 0, "ready": 0,
             "activity": {"posted": 0, "acked": 0, "redelivered": 0, "expired": 0,
                 "dead_lettered": 0, "push_delivered": 0, "push_failed": 0,
@@ -212,8 +212,7 @@ async fn messages_with_keys_delays_and_any_bytes() {
     assert_eq!(problem(&v1(&server, "POST", &release, body).await, 403), "ReservationStale");
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;
     let expected = json!({"id": id, "body": "a2", "reserved_count": 2, "posted_at_ms": now,
-        "first_delivered_at_ms": now + 2000, "state": "ready", "ordering_key": "a",
-        "expires_at_ms": now + 604_800_000});
+        "first_delivered_at_ms": now + 2000, "state": "ready", "ordering_key": "a"});
     assert_eq!(got.json(), expected);
     assert_eq!(server.v1("POST", "/queues/q/clear", "").await.status, 200);
     let got = server.v1("GET", &format!("/queues/q/messages/{id}"), "").await;

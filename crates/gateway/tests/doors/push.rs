@@ -81,14 +81,16 @@ async fn settings_are_merged_and_the_type_is_fixed() {
     let server = Server::start().await;
     let url = receiver(&server);
     let created = ok(&server, "PUT", "/q", pushing_to(&url)).await;
-    let subscribers = json!([{"name": "s", "url": url, "concurrency": 32, "rate_per_s": 0}]);
-    let defaults = json!({"subscribers": subscribers, "retries": 3, "retries_delay_ms": 60_000,
-        "retries_delay_max_ms": 0, "honor_retry_after": false, "timeout_ms": 10_000});
+    let subscribers = json!([{"name": "s", "url": url, "concurrency": 32, "rate_per_s": 0,
+        "delivered_on_202": true}]);
+    let defaults = json!({"subscribers": subscribers, "retries": 77, "retries_delay_ms": 60_000,
+        "retries_delay_max_ms": 3_600_000, "honor_retry_after": false, "timeout_ms": 10_000,
+        "keep_failed": true});
     assert_eq!((&created["type"], &created["push"]), (&json!("multicast"), &defaults));
     let mut push = json!({"retries": 0, "retries_delay_ms": 100, "retries_delay_max_ms": 900,
         "honor_retry_after": true, "timeout_ms": 500, "error_queue": "failed"});
     ok(&server, "PUT", "/q", json!({"type": "multicast", "push": push})).await;
-    push["subscribers"] = subscribers;
+    (push["subscribers"], push["keep_failed"]) = (subscribers, json!(true));
     assert_eq!(ok(&server, "PUT", "/q", json!({"message_timeout_ms": 5000})).await["push"], push);
     let off = ok(&server, "PUT", "/q", json!({"push": {"error_queue": ""}})).await;
     assert!(off["push"].get("error_queue").is_none());
@@ -142,7 +144,7 @@ async fn a_failed_attempt_shows_in_the_status_and_the_subscriber_list() {
     ok(&server, "PUT", "/q", pushing_to(&url)).await;
     let status = format!("/q/messages/{}/subscribers", server.post("q", "a").await);
     let queued =
-        json!({"name": "s", "url": url, "state": "queued", "tries": 0, "retries_remaining": 3});
+        json!({"name": "s", "url": url, "state": "queued", "tries": 0, "retries_remaining": 77});
     assert_eq!(ok(&server, "GET", &status, Value::Null).await["subscribers"], json!([queued]));
     let leases = dispatch(&server, "q", Vec::new(), 1).await;
     dispatch(&server, "q", vec![responded(&leases[0], 503)], 0).await;

@@ -58,7 +58,7 @@ async fn attention(server: &Server) -> Value {
     items.map(|item| json!([item["kind"], item["count"]])).collect()
 }
 
-fn grpc_queue(server: &Server) -> Queue {
+pub fn grpc_queue(server: &Server) -> Queue {
     Client::new([format!("http://{}", server.http)], ADMIN).expect("a client").queue("p", "q")
 }
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::client::Server;
 use crate::push::{call_as, dispatch, ok, receiver, refused, responded, token};
+use crate::queue_options::grpc_queue;
 
 /// Moves `count` new messages of `source` to the queue `dead`, and returns their ids.
 async fn dead_letters(server: &Server, source: &str, count: usize) -> Vec<Value> {
@@ -124,4 +125,19 @@ async fn an_option_in_the_query_is_refused_instead_of_ignored() {
     let invoke =
         server.refuses(400, "POST", "/v1/projects/p/codes/c/invoke?wait=0", "").await.json();
     assert!(invoke["detail"].as_str().unwrap().contains("wait_ms"), "{invoke}");
+}
+
+#[tokio::test]
+async fn the_rust_client_redrives_the_failed_messages_of_a_push_queue() {
+    let server = Server::start().await;
+    let subscribers = json!([{"name": "s", "url": receiver(&server)}]);
+    ok(&server, "PUT", "/q", json!({"push": {"subscribers": subscribers, "retries": 0}})).await;
+    let queue = grpc_queue(&server);
+    let ids = queue.post(["failing", "in flight"]).await.expect("posted");
+    let leases = dispatch(&server, "q", Vec::new(), 2).await;
+    dispatch(&server, "q", vec![responded(&leases[0], 500)], 0).await;
+    assert_eq!(queue.info().await.expect("found").failed, 1);
+    assert_eq!(queue.redrive(None).await.expect("redriven"), 1);
+    let again = dispatch(&server, "q", Vec::new(), 2).await;
+    assert_eq!(Vec::from_iter(again.iter().map(|it| it.message.to_string())), [ids[0].to_string()]);
 }

@@ -148,7 +148,8 @@ class Task(TypedDict):
     has_steps: NotRequired[bool]
     version: NotRequired[str]
     cause: NotRequired[Literal[
-        "raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed", "crashed", "killed"
+        "raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed",
+        "crashed", "killed"
     ]]
 
 
@@ -557,7 +558,8 @@ class AlertRule(TypedDict):
 class RedriveResponseEntry(TypedDict):
     id: str
     result: NotRequired[Literal[
-        "moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing", "forbidden"
+        "moved", "missing", "reserved", "no_source", "target_missing", "subscribers_missing",
+        "forbidden"
     ]]
     to: NotRequired[str]
 

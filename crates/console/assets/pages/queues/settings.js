@@ -85,7 +85,7 @@ function PushSettings({ project, queue, push }) {
         "Error queue",
         push.error_queue
           ? h(NameLink, { project, name: push.error_queue })
-          : none(`None: a message ${push.keep_failed ? "stays" : "is deleted"} after its last retry`),
+          : none(`None: failed messages ${push.keep_failed ? "stay" : "are deleted"}`),
       ],
     ],
   });
