@@ -54,7 +54,7 @@ class SdkTest(ProjectTest):
 class Functions(SdkTest):
     def test_arguments_options_and_results(self):
         with self.assertRaisesRegex(bessemer.Rejected, "bessemer worker.*bessemer deploy"):
-            notify.submit(7)
+            bessemer.function("misspelled").submit(7)
         self.upload(notify, echo)
         self.assertEqual(notify.options(key="acme").submit(7).result(timeout=30), "notified 7")
         self.assertEqual(self.tasks(notify)[0]["key"], "acme")
@@ -161,10 +161,10 @@ class Functions(SdkTest):
 
     def test_a_split_batch_can_be_finished(self):
         self.put_code("echo", "true")
-        calls = [*(echo.call("x" * 60_000) for _ in range(5)), notify.call(1)]
+        calls = [*(echo.call("x" * 60_000) for _ in range(5)), bessemer.function("by_name").call()]
         with self.assertRaises(bessemer.PartlyApplied) as caught:
             bessemer.submit_all(calls, idempotency_key="batch")
-        self.put_code("notify", "true")
+        self.put_code("by_name", "true")
         handles = bessemer.submit_all(calls, idempotency_key="batch")
         self.assertEqual([handle.id for handle in handles[:4]], caught.exception.ids)
         self.assertEqual(len(self.tasks(echo)), 5)

@@ -24,7 +24,6 @@ import { queuePath } from "./model.js";
  */
 
 const DAY_MS = 86_400_000;
-const TASK_TIMEOUT_MS_DEFAULT = 3_600_000;
 const TYPES = [
   { value: "pull", label: "Pull: consumers reserve messages" },
   { value: "fifo", label: "FIFO: pull, with ordering keys and deduplication" },
@@ -350,18 +349,15 @@ export function CreateQueue({ project, onClose }) {
 }
 
 /**
- * While a code package has no defaults, the API shows the built-in ones in their place. Sent back,
- * they would become the worker's own, and override any default that is set later.
+ * While a code package has no pool, the API shows the built-in one in its place. Sent back, it
+ * would become the worker's own, and override any default that is set later.
  * @param {string} project @param {Values} shown @param {Values} edited
  */
 async function withoutBuiltInDefaults(project, shown, edited) {
   const code = await find(path`/v1/projects/${project}/codes/${shown.code}`);
   const worker = { ...edited };
-  for (const [name, value] of Object.entries({
-    pool: "default",
-    timeout_ms: TASK_TIMEOUT_MS_DEFAULT,
-  })) {
-    if (code && !code[name] && shown[name] === value && edited[name] === value) delete worker[name];
+  if (code && !code.pool && shown.pool === "default" && edited.pool === "default") {
+    delete worker.pool;
   }
   return worker;
 }
