@@ -64,10 +64,10 @@ pub fn run(args: &RunnerArgs) -> anyhow::Result<()> {
     let loaded = load()?;
     let config = loaded.config;
     let logging = telemetry::start(config.log_format, &config.log_level, &config.log_file)?;
+    let _buffered = stderr::buffer()?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let _buffered = stderr::buffer()?;
     abort_on_panic();
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
