@@ -1,6 +1,5 @@
 """What a project stores for tasks: the history quotas, and zips that code packages share."""
 
-import json
 
 import pytest
 
@@ -29,7 +28,7 @@ class TaskStorageTest(ProjectTest):
         self.put_code("bad", "exit 1")
         failed = [self.run_task("bad") for _ in range(6)]
         self.set_quota("--history-tasks-max", "4", "--history-bytes-max", "5000")
-        self.wait_kept(failed[-4:])
+        self.wait_kept(failed[-2:])
 
         completed = [self.run_task("good") for _ in range(5)]
         self.wait_kept([*failed[-2:], *completed[-2:]])
@@ -43,7 +42,7 @@ class TaskStorageTest(ProjectTest):
         self.assertEqual(self.node.metric(f"bessemer_task_history_limit{labels}"), 4)
         self.assertNotRegex(self.node.ops_get("/metrics")[1], r'quota="history')
         attention = self.ok(self.call("GET", f"{self.v1}/attention"))
-        self.assertNotIn("history_tasks", json.dumps(attention))
+        self.assertNotIn("quota", [item["kind"] for item in attention["items"]])
 
         refused = self.node.call("PATCH", self.v1, {"quota": {"history_tasks_max": 0}})
         self.assertEqual(refused.status, 400)

@@ -1290,14 +1290,18 @@ pub enum AttentionKind {
     OutboxRefused = 18,
     /// The oldest of the `count` unsent jobs of the outbox `subject` has waited 5 minutes or more.
     OutboxWaiting = 19,
-    /// In the last hour, a history quota deleted tasks of the function `subject` before the retention
-    /// that it has chosen. `age_ms` is how old they were.
+    /// A history quota has evicted unresolved failures of the function `subject` in the last 24 hours,
+    /// or other tasks in the last hour before the retention that the function has chosen. `age_ms` is
+    /// how old they were.
     RetentionCut = 20,
     /// The worker or runner `subject` has lost its lease, and holds `count` tasks for their graces.
     /// `task` has the longest grace, and `age_ms` is the time since the last contact.
     WorkerLost = 21,
     /// The push queue `subject` keeps `count` messages whose last retry failed, for a redrive.
     PushesFailed = 22,
+    /// Submits and posts are refused, because the disks are nearly full. `subject` is the project, and
+    /// `count` the bytes in its task history, or 0 if the caller may not read them. It is listed first.
+    DiskFull = 23,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1329,6 +1333,7 @@ impl AttentionKind {
             Self::RetentionCut => "ATTENTION_KIND_RETENTION_CUT",
             Self::WorkerLost => "ATTENTION_KIND_WORKER_LOST",
             Self::PushesFailed => "ATTENTION_KIND_PUSHES_FAILED",
+            Self::DiskFull => "ATTENTION_KIND_DISK_FULL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1357,6 +1362,7 @@ impl AttentionKind {
             "ATTENTION_KIND_RETENTION_CUT" => Some(Self::RetentionCut),
             "ATTENTION_KIND_WORKER_LOST" => Some(Self::WorkerLost),
             "ATTENTION_KIND_PUSHES_FAILED" => Some(Self::PushesFailed),
+            "ATTENTION_KIND_DISK_FULL" => Some(Self::DiskFull),
             _ => None,
         }
     }
@@ -2655,10 +2661,11 @@ pub struct CodeLimits {
     #[prost(uint32, optional, tag = "151")]
     pub unfinished_max: ::core::option::Option<u32>,
     /// How long completed and cancelled tasks are kept, 1 minute to 90 days; 0 returns to the default
-    /// of 7 days. It also applies to tasks that have ended already.
+    /// of 7 days. A shorter time applies to jobs that have ended already only if the caller has the
+    /// permission `erase`.
     #[prost(uint64, optional, tag = "152")]
     pub keep_successes_ms: ::core::option::Option<u64>,
-    /// The same for tasks that failed or timed out.
+    /// The same for tasks that failed or timed out. Their default is 90 days.
     #[prost(uint64, optional, tag = "153")]
     pub keep_failures_ms: ::core::option::Option<u64>,
 }
@@ -6511,7 +6518,7 @@ pub struct GetTaskHistoryRequest {
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
-/// It omits the tasks that ended before the cluster had this index.
+/// It counts finished jobs with all their tries, and omits the tries of unfinished jobs.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskHistory {
     /// The functions with finished tasks that the caller may read, deleted ones included. At most 2,000.
@@ -6523,10 +6530,10 @@ pub struct FunctionHistory {
     /// Name of the function or code package.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// Its completed and cancelled tasks.
+    /// Its jobs whose last try has completed or was cancelled.
     #[prost(message, optional, tag = "2")]
     pub successes: ::core::option::Option<RetainedTasks>,
-    /// Its tasks that failed or timed out.
+    /// Its jobs whose last try has failed or timed out.
     #[prost(message, optional, tag = "3")]
     pub failures: ::core::option::Option<RetainedTasks>,
 }
@@ -6541,11 +6548,11 @@ pub struct RetainedTasks {
     /// How long a task is kept unless a quota deletes it first.
     #[prost(uint64, tag = "3")]
     pub retention_ms: u64,
-    /// When the oldest task ended. Absent if there is none.
+    /// When the oldest job ended. Absent if there is none.
     #[prost(uint64, optional, tag = "4")]
     pub oldest_ended_at_ms: ::core::option::Option<u64>,
-    /// The age of the last task that a history quota deleted early. Absent unless that happened in the
-    /// last hour.
+    /// The age of the last task that a history quota or a full disk deleted early. Absent unless that
+    /// happened in the last hour, or for an unresolved failure in the last 24 hours.
     #[prost(uint64, optional, tag = "5")]
     pub cut_to_ms: ::core::option::Option<u64>,
 }

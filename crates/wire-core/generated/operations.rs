@@ -4881,7 +4881,7 @@ object!(crate::v1::WorkerVersion, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed", "disk_full"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for CodeSort { const WORDS: &[&str] = &["name", "rate", "failures", "wait", "run"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry", "manual"]; }

@@ -43,11 +43,11 @@ pub struct LimitFlags {
     /// Refuse submits while it has this many unfinished tasks, or `none`. Default: unchanged.
     #[arg(long, value_name = "N", value_parser = concurrency)]
     max_unfinished: Option<u32>,
-    /// How long to keep completed and cancelled tasks, from 1m to 90d, or `none` for the default of
+    /// How long to keep completed and cancelled jobs, from 1m to 90d, or `none` for the default of
     /// 7 days. Default: unchanged.
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     keep_successes: Option<u64>,
-    /// As --keep-successes, for tasks that failed or timed out.
+    /// As --keep-successes, for jobs that failed or timed out. Their default is 90 days.
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     keep_failures: Option<u64>,
 }

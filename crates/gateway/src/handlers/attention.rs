@@ -74,6 +74,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::OutboxRefused => v1::AttentionKind::OutboxRefused,
         AttentionKind::OutboxWaiting => v1::AttentionKind::OutboxWaiting,
         AttentionKind::WorkerLost => v1::AttentionKind::WorkerLost,
+        AttentionKind::DiskFull => v1::AttentionKind::DiskFull,
         AttentionKind::RetentionCut => v1::AttentionKind::RetentionCut,
     };
     let AttentionItem { subject, count, age, detail, error, task, version, .. } = item;

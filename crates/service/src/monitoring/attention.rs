@@ -12,7 +12,6 @@ use bessemer_engine::Fault;
 use bessemer_engine::read::{self, ProjectInfo};
 use bessemer_engine::read_dependents::{self, Dependent, Dependents};
 use bessemer_engine::read_graces;
-use bessemer_engine::read_history;
 use bessemer_engine::read_monitoring::{self as reads, QueueBacklog, QuotaUse};
 use bessemer_engine::read_outbox;
 use bessemer_engine::read_outcomes;
@@ -38,7 +37,7 @@ use crate::work::sees_group;
 use crate::work::worker_versions::{Origin, origin};
 use crate::work::workers::{WorkerSupply, supply};
 
-const QUOTA_PERCENT_MIN: u128 = 80;
+pub(super) const QUOTA_PERCENT_MIN: u128 = 80;
 /// A message or task that has waited this long is old.
 pub(super) const OLD_AGE: Millis = Millis::from_secs(300);
 /// Failures of tasks and of idle subscribers are reported for this long.
@@ -64,6 +63,7 @@ const RANKING_AGE_MAX: Duration = Duration::from_secs(120);
 /// In the order in which items are listed. `proto/bessemer/v1/attention.proto` describes each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AttentionKind {
+    DiskFull,
     Quota,
     DeadLetters,
     SubscriberFailing,
@@ -163,7 +163,7 @@ impl Examination {
         search.node_policies();
         search.lost_workers(&project)?;
         search.outboxes()?;
-        search.retentions()?;
+        search.history()?;
         let mut found = search.finish(per_kind_max);
         // After `finish`, which sorts them.
         let dead = found.items.iter_mut().filter(|item| item.kind == AttentionKind::DeadLetters);
@@ -225,15 +225,15 @@ impl Examination {
     }
 }
 
-struct Search<'a> {
-    of: &'a Examination,
-    view: &'a dyn KvRead,
-    now: Millis,
+pub(super) struct Search<'a> {
+    pub of: &'a Examination,
+    pub view: &'a dyn KvRead,
+    pub now: Millis,
     found: Attention,
 }
 
 impl Search<'_> {
-    fn add(
+    pub(super) fn add(
         &mut self,
         (kind, subject): (AttentionKind, &str),
         count: u64,
@@ -266,29 +266,6 @@ impl Search<'_> {
             if used > 0 && u128::from(used) * 100 >= u128::from(limit) * QUOTA_PERCENT_MIN {
                 let detail = format!("{used} of {limit} in use. Requests beyond it are rejected.");
                 self.add((AttentionKind::Quota, name), used, None, detail);
-            }
-        }
-        Ok(())
-    }
-
-    /// A full history is normal unless a function has chosen how long its tasks are kept.
-    fn retentions(&mut self) -> Result<(), Fault> {
-        for function in read_history::by_function(self.view, &self.of.project, self.now)? {
-            let lists = [("failed", function.failures), ("successful", function.successes)];
-            let cut = lists.into_iter().find(|(_, kept)| kept.is_chosen && kept.cut_to.is_some());
-            if let Some((kind, kept)) = cut.filter(|_| self.of.caller.sees(function.name.as_str()))
-            {
-                let detail = format!(
-                    "A history quota deletes {kind} tasks before the retention that the function \
-                     has chosen. An operator raises history_bytes_max or history_tasks_max with \
-                     `bessemer project quota`."
-                );
-                self.add(
-                    (AttentionKind::RetentionCut, function.name.as_str()),
-                    kept.tasks,
-                    kept.cut_to,
-                    detail,
-                );
             }
         }
         Ok(())

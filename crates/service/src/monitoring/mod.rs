@@ -5,6 +5,7 @@
 //! Both take a view first and read it in a blocking call, for which the caller picks the thread.
 
 mod attention;
+mod attention_history;
 mod explain;
 mod queue_routes;
 mod ranking;

@@ -47,6 +47,7 @@ kinds! {
     OutboxRefused => "outbox_refused",
     OutboxWaiting => "outbox_waiting",
     RetentionCut => "retention_cut",
+    DiskFull => "disk_full",
 }
 
 /// Quotas, code packages, nodes and outboxes are all examined, however large the project is.
@@ -61,6 +62,7 @@ const ALWAYS_COMPLETE: &[&str] = &[
     "outbox_refused",
     "outbox_waiting",
     "retention_cut",
+    "disk_full",
 ];
 
 /// `None` if the examination failed.

@@ -26,6 +26,7 @@ const KINDS = {
   schedule_skipped: ["warn", "Schedule skips runs", (id) => ["schedules", [id]]],
   old_messages: ["warn", "Old messages", (queue) => ["queues", [queue]]],
   tasks_waiting: ["warn", "Tasks waiting", (code) => ["tasks", [], { code, state: "waiting" }]],
+  disk_full: ["bad", "Disks are full", () => ["tasks", []]],
   retention_cut: ["warn", "Retention cut short", (code) => ["code", [code, "limits"]]],
   code_paused: ["info", "Code package paused", (code) => ["code", [code]]],
   buried_messages: ["warn", "Buried messages", (queue) => ["queues", [queue, "buried"]]],

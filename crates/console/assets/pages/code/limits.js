@@ -189,7 +189,9 @@ const policyItems = (project, { limit, unfinished_max, ...limits }) => [
   [LIMIT_INPUTS.unfinished_max.label, atMost(unfinished_max, "The project's quota")],
   ...RETENTIONS.map((name) => [
     LIMIT_INPUTS[name].label,
-    limits[name] ? formatDuration(limits[name]) : "The default of 7 days",
+    limits[name]
+      ? formatDuration(limits[name])
+      : `The default of ${name === "keep_failures_ms" ? 90 : 7} days`,
   ]),
 ];
 

@@ -60,7 +60,7 @@ export function HistoryCard({ project, code }) {
       empty: h(
         Empty,
         { icon: "clock", title: "No finished tasks to count" },
-        "A task is counted from its end until it leaves the history.",
+        "All tries of a job count, once it has ended, under the state of the last.",
       ),
       columns: [
         code === undefined && {
@@ -72,7 +72,7 @@ export function HistoryCard({ project, code }) {
         { label: "Failed and timed out", wide: true, cell: (row) => reach(row.failures) },
       ],
     });
-  const description = "At a history quota, the function that uses the most loses its oldest tasks.";
+  const description = "At a history quota, the function that uses the most loses its oldest jobs.";
   return h(
     Card,
     { title: "Task history", description, flush: true },
