@@ -31,7 +31,7 @@ impl Client {
     pub(super) async fn declare_jobs(&mut self) {
         let mut settings = Box::<CodeSettings>::default();
         settings.program.command = FUNCTION.into();
-        (settings.scheduling.retries, settings.scheduling.defaults.pool) = (1, Some(pool()));
+        (settings.scheduling.retries, settings.scheduling.defaults.pool) = (Some(1), Some(pool()));
         let (name, upload) = (CodeName::new(FUNCTION), Box::default());
         self.work_there(WorkCommand::PutCode { name, settings, upload }).await;
     }
