@@ -2217,8 +2217,8 @@ pub struct CodeSettings {
     /// `invoke:pool:NAME` to set it. Default `default`.
     #[prost(string, tag = "22")]
     pub pool: ::prost::alloc::string::String,
-    /// Timeout of tasks whose trigger has none, from 1,000 to the quota `run_time_ms_max`. Default 1
-    /// hour, or the quota if that is lower.
+    /// Timeout of tasks whose trigger has none, from 1,000 to the quota `run_time_ms_max`. Default:
+    /// that quota, or at most 1 hour for a package that was uploaded through `/2`.
     #[prost(uint64, optional, tag = "23")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Memory limit of each task in MiB, 16 to 67,108,864. A task waits for a runner that has this
@@ -3748,7 +3748,7 @@ pub struct QueueWorker {
     #[prost(string, tag = "2")]
     pub pool: ::prost::alloc::string::String,
     /// Timeout of each task, from 1,000 to the quota `run_time_ms_max`. Default: the code package's,
-    /// or 1 hour.
+    /// or else the quota.
     #[prost(uint64, optional, tag = "3")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event.
@@ -7149,8 +7149,8 @@ pub struct NewTask {
     #[prost(bool, tag = "130")]
     pub accept_unknown: bool,
     /// The key of a task without `key`. It counts for turns, listing and deletion, but no per-key
-    /// limit applies to it. Default: the key of the task whose token sends the request. Not allowed in
-    /// a schedule, and ignored below cluster version 6.
+    /// limit applies to it. Default: the key of the task whose token sends the request, unless
+    /// that is an outbox's row. Not allowed in a schedule, and ignored below cluster version 6.
     #[prost(string, tag = "170")]
     pub inherited_key: ::prost::alloc::string::String,
 }

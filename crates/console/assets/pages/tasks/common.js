@@ -29,6 +29,7 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {string} [pool]
  * @property {string} [label]
  * @property {string} [key]
+ * @property {boolean} [is_key_inherited]
  * @property {string} [unique]
  * @property {string} [reference]
  *
