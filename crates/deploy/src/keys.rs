@@ -158,14 +158,14 @@ const SETTING_ROWS: &[Setting] = &[
         .api("limits.unfinished_max")
         .sdk("Default: only the project's quota applies.")
         .console("Unfinished tasks", "Project's quota"),
-    Key("keep_successes", RETENTION, "How long completed and cancelled tasks are kept.")
+    Key("keep_successes", RETENTION, "How long completed and cancelled jobs are kept.")
         .api("limits.keep_successes_ms")
         .sdk("Default: 7 days.")
         .console("Keep successes for", "7d"),
-    Key("keep_failures", RETENTION, "How long tasks that failed or timed out are kept.")
+    Key("keep_failures", RETENTION, "How long jobs that failed or timed out are kept.")
         .api("limits.keep_failures_ms")
-        .sdk("Default: 7 days.")
-        .console("Keep failures for", "7d"),
+        .sdk("Default: 90 days.")
+        .console("Keep failures for", "90d"),
     Key("warm_min", Count(0, WARM_MIN_MAX), "Instances that each runner keeps ready.")
         .api("warm_min")
         .sdk("Default: 0.")

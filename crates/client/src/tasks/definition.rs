@@ -123,7 +123,7 @@ settings! {
     max_unfinished(count: u32) => count;
     /// Keeps completed and cancelled tasks for 1 minute to 90 days. The default is 7 days.
     keep_successes(age: Duration) => age.as_secs_f64();
-    /// Works like `keep_successes`, for tasks that failed or timed out.
+    /// Works like `keep_successes`, for jobs that failed or timed out. The default is 90 days.
     keep_failures(age: Duration) => age.as_secs_f64();
     /// Sets how many of these tasks one process runs at once, from 1 to 1,000. With 1, a task has
     /// the process to itself. The default is [`Serve::concurrency`](super::Serve::concurrency).
