@@ -40,7 +40,8 @@ const encodeResult = (result) =>
 function report(error) {
   const bessemerCause = typeof error?.bessemerCause === "string" ? error.bessemerCause : undefined;
   const isThrottled = bessemerCause === "throttled";
-  console.error(isThrottled ? `Rate limited: the task runs again in ${error.bessemerRetry} s.` : error);
+  if (isThrottled) console.error(`Rate limited: the task runs again in ${error.bessemerRetry} s.`);
+  else console.error(error);
   const text = error?.message ?? error;
   const errorMessage = (typeof text === "string" ? text : inspect(text)).slice(
     0,

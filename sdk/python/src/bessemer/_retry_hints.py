@@ -24,7 +24,8 @@ def cause_of(error: BaseException) -> str | None:
 
 def asks_for_retry(error: BaseException) -> bool:
     hint = hint_of(error)
-    return hint is not False and (type(hint) in (int, float) or cause_of(error) == "retry_requested")
+    has_delay = type(hint) in (int, float)
+    return hint is not False and (has_delay or cause_of(error) == "retry_requested")
 
 
 def retry_hint(error: Exception) -> dict[str, bool | str]:
