@@ -152,15 +152,15 @@ class Outcomes(WorkerTest):
         with (self.work / "bessemer.app.toml").open("a") as manifest:
             manifest.write("retry_delay = 0\n")
         self.start().ready()
-        self.assertEqual(self.code("crash")["settings"]["retry_delay_max_ms"], 600_000)
-        self.assertNotIn("retry_delay_max_ms", self.code("hold")["settings"])
+        self.assertEqual(self.code("crash")["retry_delay_max_ms"], 600_000)
+        self.assertNotIn("retry_delay_max_ms", self.code("hold"))
 
 
 class Programs(ProjectTest):
     def test_retries_back_off_unless_an_upload_sets_a_delay(self):
         def delays(**settings):
             self.put_code("job", "false", **settings)
-            stored = self.ok(self.call("GET", f"{self.v1}/codes/job"))["settings"]
+            stored = self.ok(self.call("GET", f"{self.v1}/codes/job"))
             return stored["retry_delay_ms"], stored.get("retry_delay_max_ms")
 
         self.assertEqual(delays(retries=5), (0, 600_000))
@@ -199,5 +199,5 @@ def test_a_retry_inside_an_exception_group_counts():
 def test_eager_mode_allows_100_requested_retries():
     with testing.eager():
         assert insists.invoke(100) == 100
-        with pytest.raises(bessemer.Retry):
+        with pytest.raises(bessemer.TaskFailed, match="retry requested"):
             insists.invoke(101)
