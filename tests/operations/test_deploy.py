@@ -78,7 +78,7 @@ headers = { X-Team = "a" } #
 concurrency = 2 #
 rate_per_s = 3 #
 signing_secret = "KEY" #
-delivered_on_202 = true #
+delivered_on_202 = true
 [schedules.yearly]
 code = "first"
 cron = "0/30 3 1 jul *"

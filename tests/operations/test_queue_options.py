@@ -103,7 +103,7 @@ class QueueOptionsTest(ProjectTest):
         self.assertEqual(self.bodies("reserve", "q"), [])
         self.assertEqual(self.metric("bessemer_queue_paused"), 1)
         self.assertIn("paused_until_ms", self.queue("info", "q"))
-        self.assertEqual(self.output("queue", "list", "--long").split()[-2:], ["0", "yes"])
+        self.assertEqual(self.output("queue", "list", "--long").split()[-2:], ["yes", "0"])
         self.assertIn("Paused, with 1 message waiting", self.output("attention"))
         self.queue("resume", "q")
         self.assertEqual(self.metric("bessemer_queue_paused"), 0)
