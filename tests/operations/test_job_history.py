@@ -72,6 +72,7 @@ class Jobs(HistoryTest, WorkerTest):
             self.assertRegex(message, "its result was deleted.*submit a new group")
         self.assertEqual(self.kept(), set())
 
+    @pytest.mark.slow
     def test_a_handle_outlasts_the_oldest_retries_of_a_long_job(self) -> None:
         self.put_code("job", "false")
         handle: bessemer.TaskHandle[Any] = bessemer.TaskHandle(*self.submit("job"))
@@ -88,6 +89,7 @@ class Jobs(HistoryTest, WorkerTest):
         self.assertEqual(handle.latest().id, task)
 
 
+@pytest.mark.slow
 class ShorterRetention(HistoryTest):
     def restart(self, minutes_ahead: int) -> None:
         self.node.kill()

@@ -10,7 +10,7 @@ export interface TaskSettings {
   retryOn?: readonly { prototype: Error }[];
   /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
   softTimeoutMs?: number;
-  /** Retries of a failed task. From 0 to 100. Default: 0. Without retryDelayMs, they back off
+  /** Retries of a failed task. From 0 to 100. By default, only Retry causes one. They back off
    * from 1 second to 10 minutes. */
   retries?: number;
   /** Delay before a retry. In milliseconds. Without retryDelayMaxMs, it is fixed. */
@@ -48,9 +48,9 @@ export interface TaskSettings {
   /** Submits are refused while it has this many unfinished tasks. At least 1. Default: only the
    * project's quota applies. */
   maxUnfinished?: number;
-  /** How long completed and cancelled tasks are kept. In milliseconds. Default: 7 days. */
+  /** How long completed and cancelled jobs are kept. In milliseconds. Default: 7 days. */
   keepSuccessesMs?: number;
-  /** How long tasks that failed or timed out are kept. In milliseconds. Default: 7 days. */
+  /** How long jobs that failed or timed out are kept. In milliseconds. Default: 90 days. */
   keepFailuresMs?: number;
   /** Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
    * Default: 1, or a worker's --threads. */

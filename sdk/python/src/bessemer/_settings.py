@@ -22,7 +22,7 @@ class Settings(TypedDict, total=False):
     soft_timeout: Duration
     """Raises SoftTimeout inside the function after this time. It must be below timeout."""
     retries: int
-    """Retries of a failed task. From 0 to 100. Default: 0. Without retry_delay, they back off
+    """Retries of a failed task. From 0 to 100. By default, only Retry causes one. They back off
     from 1 second to 10 minutes."""
     retry_delay: Duration
     """Delay before a retry. Seconds, a timedelta, or text such as "30s". Without
@@ -61,11 +61,11 @@ class Settings(TypedDict, total=False):
     """Submits are refused while it has this many unfinished tasks. At least 1. Default: only the
     project's quota applies."""
     keep_successes: Duration
-    """How long completed and cancelled tasks are kept. Seconds, a timedelta, or text such as
+    """How long completed and cancelled jobs are kept. Seconds, a timedelta, or text such as
     "30s". Default: 7 days."""
     keep_failures: Duration
-    """How long tasks that failed or timed out are kept. Seconds, a timedelta, or text such as
-    "30s". Default: 7 days."""
+    """How long jobs that failed or timed out are kept. Seconds, a timedelta, or text such as
+    "30s". Default: 90 days."""
     instance_concurrency: int
     """Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
     Default: 1, or a worker's --threads."""

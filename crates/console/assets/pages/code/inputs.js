@@ -59,9 +59,9 @@
 
 /** The plain settings of a revision, by API field. @type {Record<string, Input>} */
 export const SETTING_INPUTS = {
-  retries: { label: "Retries", type: "number", min: 0, max: 100, placeholder: "0" },
-  retry_delay_ms: { label: "Retry delay", type: "duration", placeholder: "0s" },
-  retry_delay_max_ms: { label: "Back off up to", type: "duration", placeholder: "Fixed delay" },
+  retries: { label: "Retries", type: "number", min: 0, max: 100, placeholder: "On request" },
+  retry_delay_ms: { label: "Retry delay", type: "duration", placeholder: "1s to 10m" },
+  retry_delay_max_ms: { label: "Back off up to", type: "duration", placeholder: "Fixed if a delay is set" },
   priority: { label: "Priority", type: "select", options: ["low", "medium", "high"] },
   memory_mib: { label: "Memory in MiB", type: "number", min: 16, placeholder: "Runner's limit" },
   concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
@@ -88,5 +88,5 @@ export const LIMIT_INPUTS = {
   limit: { label: "Shared limit", type: "text", placeholder: "None" },
   unfinished_max: { label: "Unfinished tasks", type: "number", min: 1, placeholder: "Project's quota" },
   keep_successes_ms: { label: "Keep successes for", type: "duration", min: 60000, placeholder: "7d" },
-  keep_failures_ms: { label: "Keep failures for", type: "duration", min: 60000, placeholder: "7d" },
+  keep_failures_ms: { label: "Keep failures for", type: "duration", min: 60000, placeholder: "90d" },
 };
