@@ -68,8 +68,8 @@ const RETRY_DELAY_MAX: Millis = Millis(600);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// Every token bucket is full again after this.
 const REFILLED_AFTER: Millis = Millis::from_secs(60);
-/// Longer than the retention of a group.
-const EXPIRED_AFTER: Millis = Millis::from_secs(30 * 86_400);
+/// Longer than the retention of a failed job, and then of its group.
+const EXPIRED_AFTER: Millis = Millis::from_secs(100 * 86_400);
 
 fn project() -> ProjectId {
     ProjectId::new("flow")

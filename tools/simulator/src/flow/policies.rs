@@ -236,13 +236,16 @@ pub(super) fn check(
         all.retain(|task| task.code_name.as_str() != jobs::FUNCTION);
         Ok::<_, Fault>(all)
     };
+    // A task that asked for a retry is kept as long as that retry, which `jobs::check` covers.
+    let retried = kept(&rows, own)?.into_iter().filter(|it| it.again.or(it.original).is_some());
+    let retried = BTreeSet::from_iter(retried.map(|task| task.id));
     pass_time(&rows, group, KEEP_SUCCESSES);
     // A task that was lost too often has failed without a report.
     let reported = kept(&rows, own)?
         .into_iter()
         .filter(|task| task.attempts.len() < 4 || replay.failed.contains(&task.id));
-    let (left, expected) =
-        (BTreeSet::from_iter(reported.map(|it| it.id)), &replay.failed - &replay.deleted);
+    let left = &BTreeSet::from_iter(reported.map(|it| it.id)) - &retried;
+    let expected = &(&replay.failed - &replay.deleted) - &retried;
     findings.require(left == expected, || format!("{left:?} are kept instead of {expected:?}"));
     findings.count("failures kept longer than successes", !expected.is_empty());
     pass_time(&rows, group, KEEP_FAILURES);
