@@ -40,6 +40,9 @@ const UNFIT_PAUSE: Duration = Duration::from_secs(5);
 
 /// A confirmed attempt waits for a renewal of the lease, unless it may run for this long.
 const START_MARGIN: Duration = Duration::from_secs(2);
+/// With less of its lease left, a runner has missed renewals. An ordinary attempt then confirms its
+/// start too, because the lease could end before the attempt has a grace.
+const UNCONFIRMED_LEASE_MIN: Duration = Duration::from_secs(4);
 /// A supervisor that signals every process may reach a task this long before its runner.
 const SIGNAL_SPREAD: Duration = Duration::from_millis(500);
 
@@ -361,7 +364,9 @@ impl Attempt {
 
     /// Starts the worker, unless nobody wants it any more, and waits for its end.
     async fn work(&self, place: &mut dyn Place, live: &mut Live<'_>, took: Took) -> Option<Finish> {
-        let Terms { confirms_start: confirms, granted, .. } = self.held.terms;
+        let Terms { confirms_start, granted, .. } = self.held.terms;
+        let lease_left = self.orders.newest().until.saturating_sub(self.shared.runtime.elapsed());
+        let confirms = confirms_start || granted.is_some() && lease_left < UNCONFIRMED_LEASE_MIN;
         let took = Took { clock: self.start_clock(), ..took };
         if let Some((start, grace)) = took.clock.zip(granted) {
             place.limit_graces(Duration::from_millis(start.after(grace.run_max).0));

@@ -281,3 +281,10 @@ async fn a_task_that_fails_after_its_egress_lease_has_ended_is_lost() {
         assert!(seen.ends_with(&format!("done at 30, reported {last} at 30")), "{seen}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_ordinary_task_does_not_start_unrecorded_when_its_lease_is_about_to_end() {
+    let plan = Plan { ordinary_secs: Some(30), outage: 2..40, prepared_at: 8, ..Plan::default() };
+    let seen = run(plan).await;
+    assert!(seen.starts_with("reported running at 40") && !seen.contains("killed"), "{seen}");
+}
