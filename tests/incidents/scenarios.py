@@ -3,6 +3,7 @@
 import collections
 import functools
 import signal
+import threading
 import time
 
 import testkit
@@ -45,6 +46,14 @@ class Run:
 
     def burst(self):
         self.submit(BURST, 0.2)
+
+    def burst_while_frozen(self, pids, seconds):
+        """The time that the submits take does not lengthen the incident."""
+        signal_all(pids, signal.SIGSTOP)
+        thaw = threading.Timer(seconds, signal_all, [pids, signal.SIGCONT])
+        thaw.start()
+        self.burst()
+        thaw.join()
 
     def start(self, seconds=LONG_S, age_s=0):
         """Starts both machines, and two long jobs of each kind. Machine 0 has at least one.
@@ -128,11 +137,7 @@ def idle_worker_dies(run):
 
 def idle_worker_freezes(run):
     run.start_idle()
-    frozen = run.victim()
-    signal_all(frozen, signal.SIGSTOP)
-    run.burst()
-    time.sleep(30)
-    signal_all(frozen, signal.SIGCONT)
+    run.burst_while_frozen(run.victim(), 30)
 
 
 def busy_worker_dies(run):
@@ -186,10 +191,7 @@ def rolling_upgrade(run):
 
 def worker_partition(run):
     run.start()
-    run.system.balancers[0].send_signal(signal.SIGSTOP)
-    run.burst()
-    time.sleep(30)
-    run.system.balancers[0].send_signal(signal.SIGCONT)
+    run.burst_while_frozen([run.system.balancers[0].pid], 30)
 
 
 def sigterm_to_every_process(run):

@@ -213,9 +213,12 @@ class FrozenWorker(IncidentTest):
     def test_celery_tasks_that_it_never_started_run_elsewhere(self):
         self.release()
         frozen = self.start("--celery", "shop:app", "--processes", "2").ready()
+        # On a busy machine, importing Celery can outlast the frozen worker's lease.
+        self.bessemer("code", "pause", "job")
+        self.python("import shop; [shop.job.delay(name) for name in 'abc']")
         signal_all(family(frozen.process), signal.SIGSTOP)
         self.addCleanup(signal_all, family(frozen.process), signal.SIGKILL)
-        self.python("import shop; [shop.job.delay(name) for name in 'abc']")
+        self.ok(self.call("POST", f"{self.v1}/codes/job/resume", {}))
         self.start("--celery", "shop:app")
         self.assert_ran_once("a", "b", "c")
         tasks = self.ok(self.call("GET", f"{self.v1}/tasks?code=job"))["tasks"]
