@@ -88,7 +88,7 @@ fn problems_are_reported_together_in_the_order_of_lines() {
 #[test]
 fn other_spellings_change_nothing() {
     let live = deployed("[code.a]\nimage = 'i'\ntimeout = 90\nrate = '5/m'\nconfig = \"a\\nb\"");
-    let text = "[code.a]\nimage = 'i'\ntimeout = '1m30s'\nrate = '5/60s'\nburst = 1\nretries = 0\n\
+    let text = "[code.a]\nimage = 'i'\ntimeout = '1m30s'\nrate = '5/60s'\nburst = 1\nwarm_min = 0\n\
                 config = '''a\r\nb'''";
     assert_eq!(plan(&live, text), "");
 }

@@ -87,7 +87,6 @@ impl Desk {
         add_event(rows, &project, &mut job)?;
         add_trace(rows, attempt, self.exports_spans, &mut job)?;
         add_secrets(&self.keyring, rows, &project, &mut job)?;
-        job.splits_successor = self.group.cluster().version >= ClusterVersion::V6;
         let token = tokens.issue(rows, attempt)?;
         let for_iron = !job.program.allow.is_empty();
         job.credential =

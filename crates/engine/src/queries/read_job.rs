@@ -1,10 +1,11 @@
 //! Reads of what a task was given, and of all that its runner needs.
 
-use bessemer_model::TaskId;
 use bessemer_model::work::{Job, SharedSlot, Terms};
+use bessemer_model::{ClusterVersion, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
+use crate::group::lookup;
 use crate::queries::read_pools;
 use crate::queries::read_queues::environment;
 use crate::queries::read_warm::warm_job;
@@ -61,7 +62,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     }
     let variables = warm.as_mut().map_or(&mut settings.program.env, |warm| &mut warm.variables);
     variables.extend(env);
-    if settings.program.on_workers && settings.scheduling.on_abort.is_some() {
+    let has_successor = settings.program.on_workers && settings.scheduling.on_abort.is_some();
+    if has_successor {
         variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
     }
     if let Some(source) = row.only_source() {
@@ -87,7 +89,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
         program: settings.program,
         payload,
         timeout,
-        splits_successor: false,
+        splits_successor: has_successor
+            && lookup::group(view)?.cluster_version >= ClusterVersion::V6.0,
         planned_stops,
         shared,
         may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && row.attempts.len() == 1,

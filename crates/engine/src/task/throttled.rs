@@ -43,5 +43,7 @@ pub(crate) fn delay(
     let until = now.after(delay.max(THROTTLED_DELAY_MIN));
     suspension::end_attempt(state, code, id, &mut row, ran.took)?;
     (row.state, row.in_line_since) = (TaskState::Delayed { until }, until);
+    // A move that came while it ran applies now.
+    code.row.apply_move(&mut row);
     suspension::enter(state, code, id, row)
 }

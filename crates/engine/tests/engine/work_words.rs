@@ -617,19 +617,11 @@ fn short(log: Vec<u8>) -> String {
 fn attempt_words(attempt: &read_work::AttemptView) -> String {
     let mut text =
         format!("{} on {} from {}", attempt.number, attempt.runner, attempt.assigned_at.0);
+    let ended = if attempt.throttled { "throttled" } else { "ended" };
     for (word, at) in [
         ("preparing", attempt.preparing_at),
         ("running", attempt.started_at),
-        (
-            if attempt.lost {
-                "lost"
-            } else if attempt.throttled {
-                "throttled"
-            } else {
-                "ended"
-            },
-            attempt.ended_at,
-        ),
+        (if attempt.lost { "lost" } else { ended }, attempt.ended_at),
     ] {
         text += &at.map_or(String::new(), |at| format!(" {word} {}", at.0));
     }

@@ -255,7 +255,10 @@ impl<'a> Replay<'a> {
             && task.retry < RETRIES
             && task.hint != Some(RetryHint::Never);
         let again = task.again.filter(|again| !tasks[again].is_manual);
-        findings.require(again.is_some() == is_due, || format!("{id} has wrong retries: {task:?}"));
+        // Without `retries`, a hinted delay gets a retry only from cluster version 6.
+        let has_asked = task.code == QUEUED && matches!(task.hint, Some(RetryHint::After(_)));
+        let is_right = has_asked || again.is_some() == is_due;
+        findings.require(is_right, || format!("{id} has wrong retries: {task:?}"));
         let Some(again) = again else { return };
         let ((low, high), delay) = (backoff(task), tasks[&again].delay);
         let is_early = first_starts.get(&again).is_some_and(|at| *at < ended_at.after(delay));
