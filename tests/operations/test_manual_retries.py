@@ -19,9 +19,15 @@ class ManualRetries(ProjectTest):
         self.assertEqual(self.output("task", "retry", task).strip(), waiting)
         self.assertIn("1 complete", self.output("task", "group", "status", "g", "--wait"))
 
-    def test_a_duplicate_comes_with_a_warning(self) -> None:
+    def test_it_takes_the_place_of_a_retry_with_a_fixed_delay(self) -> None:
         task, waiting = self.fail_then_fix()
-        self.assertIn(f"task cancel {waiting}", self.bessemer("task", "retry", task).stderr)
+        self.assertEqual(self.output("task", "retry", task).strip(), waiting)
+
+    def test_the_first_id_cancels_the_waiting_retry(self) -> None:
+        task, waiting = self.fail_then_fix()
+        self.bessemer("task", "cancel", task)
+        self.assertEqual(self.ended(waiting)["state"], "cancelled")
+        self.assertIn("has ended", self.bessemer("task", "cancel", task, status=1).stderr)
 
     def test_it_takes_the_newest_timeout(self) -> None:
         task, _ = self.fail_then_fix()

@@ -103,7 +103,9 @@ class Outcomes(WorkerTest):
         return handle.status()
 
     def check(self):
-        self.assertEqual(self.function("asks").submit().result(60), 2)
+        asks = self.function("asks").submit()
+        self.assertEqual(asks.result(60), 2)
+        self.assertEqual(self.output("task", "result", asks.id).strip(), "2")
         self.assertEqual(self.function("killed").submit().result(60), 2)
         plain = self.function("asks_plainly").submit()
         self.assertIn("again", self.ended(plain.id))

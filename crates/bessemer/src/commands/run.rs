@@ -64,7 +64,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "FILE")]
     node_config: Option<PathBuf>,
     /// Task timeout in seconds.
-    #[arg(long, default_value_t = 3600, value_parser = timeout_secs)]
+    #[arg(long, default_value_t = 86_400, value_parser = timeout_secs)]
     timeout_secs: u64,
     #[command(flatten)]
     trace: TraceArgs,

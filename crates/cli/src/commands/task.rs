@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use bessemer_connection::access::Access;
-use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::exit::{Exit, code_of, ended};
 use bessemer_connection::session::Session;
 use bessemer_connection::tasks::Piece;
 use bessemer_connection::terminal::escaped;
@@ -98,7 +98,7 @@ pub enum TaskCommand {
         #[arg(short, long)]
         follow: bool,
     },
-    /// Print what a task wrote to $RESULT_FILE.
+    /// Print the result of a task, or else that of its last retry.
     #[command(after_help = examples(&["task result 7461736b0000000000000001"]))]
     Result(Named),
     /// Cancel a task, and stop it if it is running; or cancel all tasks that match.
@@ -273,10 +273,16 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
         }
         TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
         TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
-        TaskCommand::Result(Named { task }) => match session.result(task).await? {
-            result if json => show(json, &result, ""),
-            result => super::results::write(&result.body)?,
-        },
+        TaskCommand::Result(Named { task }) => {
+            let result = match session.result(task.clone()).await {
+                Err(error) if code_of(&error) == Exit::NotFound => {
+                    let last = search::last_try(&mut session, task.clone()).await?;
+                    session.result(last.filter(|last| last.id != task).ok_or(error)?.id).await?
+                }
+                found => found?,
+            };
+            if json { show(json, &result, "") } else { super::results::write(&result.body)? }
+        }
         TaskCommand::Delete(args) => history::delete(&target, args, json).await?,
         TaskCommand::History => history::history(&target, json).await?,
         TaskCommand::Cancel(args) => actions::cancel(&target, args, json).await?,

@@ -129,9 +129,15 @@ fn spent(row: &TaskRow, closed: Millis, now: Millis) -> Vec<Spent> {
     let mut life = Life { at: row.created_at, end, spent: BTreeMap::new() };
     // A successor is delayed until the task before it has ended.
     life.until(row.flow.after.map_or(row.first_in_line(), |_| end), Part::Delay);
-    for attempt in &row.attempts {
+    let first_throttled = row.flow.outcome.throttled.map_or(u32::MAX, |it| it.attempt);
+    let mut numbered = (row.suspensions().dropped + 1..).zip(&row.attempts).peekable();
+    while let Some((number, attempt)) = numbered.next() {
         life.until(attempt.assigned_at, Part::Slot);
         life.attempt(attempt);
+        if number >= first_throttled {
+            let next = numbered.peek().map_or(end, |(_, next)| next.assigned_at);
+            life.until(next.min(row.in_line_since), Part::Delay);
+        }
     }
     life.until(end, Part::Slot);
     // Divides the time outside the listed attempts.

@@ -162,7 +162,7 @@ pub(crate) fn advice(runner: &RunnerId, grace: Millis) -> String {
     let flag = if runner.as_worker().is_some() { " --worker" } else { "" };
     // The name is a placeholder, because a worker's own text must not become a shell command.
     format!(
-        "The cluster waits {} after the lease for it to reconnect. If its machine is dead, run \
+        "The cluster waits up to {} after the lease for it to reconnect. If its machine is dead, run \
          `bessemer runner end-graces{flag} NAME`",
         TimeSpan(Millis::from_secs(grace.0.div_ceil(1_000)))
     )

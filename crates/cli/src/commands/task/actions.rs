@@ -8,6 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
 use bessemer_connection::access::Target;
+use bessemer_connection::exit::has_code;
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
@@ -227,9 +228,7 @@ async fn retry_one(
 
 pub async fn cancel(target: &Target, args: CancelArgs, json: bool) -> anyhow::Result<()> {
     if let Some(task) = args.task {
-        let request = CancelTaskRequest { task, ..Default::default() };
-        show(json, &target.session()?.call(request).await?, "cancelled");
-        return Ok(());
+        return cancel_job(&mut target.session()?, task, json).await;
     }
     args.filters.refuse_empty(&args.content, None)?;
     let not_started = vec![TaskState::Delayed, TaskState::Waiting, TaskState::Preparing];
@@ -237,6 +236,23 @@ pub async fn cancel(target: &Target, args: CancelArgs, json: bool) -> anyhow::Re
     let keep_running = !states.contains(&TaskState::Running);
     let request = args.content.narrow(args.filters.request(states, None));
     Bulk::Cancel { keep_running }.run(target, request, args.dry_run, json).await
+}
+
+/// Cancels the task, or its unfinished retry if the task has ended.
+async fn cancel_job(session: &mut Session, mut task: String, json: bool) -> anyhow::Result<()> {
+    loop {
+        let request = CancelTaskRequest { task: task.clone(), ..Default::default() };
+        let error = match session.call(request).await {
+            Ok(response) => {
+                show(json, &response, "cancelled");
+                return Ok(());
+            }
+            Err(error) if has_code(&error, "TaskEnded") => error,
+            Err(error) => return Err(error),
+        };
+        let last = last_try(session, task).await?.filter(|last| last.ended_at_ms.is_none());
+        task = last.ok_or(error)?.id;
+    }
 }
 
 enum Bulk {
