@@ -34,6 +34,15 @@ def known_fields(found, recorded):
     return found
 
 
+def without_old_defaults(fields):
+    """Up to 0.5.0, responses showed a default for unset `retries` and a trigger's timeout."""
+    if "retry_delay_ms" in fields and fields.get("retries") == 0:
+        del fields["retries"]
+    if "code" in fields and "revision" not in fields and fields.get("timeout_ms") == 3_600_000:
+        del fields["timeout_ms"]
+    return fields
+
+
 def check_concurrently(check, items):
     """Concurrent requests share their log writes and read barriers, and their waits overlap."""
     with ThreadPoolExecutor(8) as pool:
@@ -256,6 +265,11 @@ class SampleTest(OldDataTest):
             # Since the upgrade, a history count that was never set follows the history's bytes.
             default, raised = '"history_tasks_max": 100000,', '"history_tasks_max": 4194304,'
             recorded = json.loads(json.dumps(recorded).replace(default, raised))
+        if read["path"].endswith("/task-history") and version >= 6:
+            # Version 6 counts jobs instead of tries. Other reads show that every task is kept.
+            recorded = {"functions": [{"code": one["code"]} for one in recorded["functions"]]}
+        if read["path"].startswith("/v1/"):
+            recorded = json.loads(json.dumps(recorded), object_hook=without_old_defaults)
         found = (response.status, known_fields(response.body, recorded))
         self.assertEqual(found, (read["status"], recorded), read["path"])
 

@@ -142,7 +142,9 @@ async fn the_subscriber_routes_keep_native_options() {
     create(&server, &["a", "b", "c"]).await;
     let remove = json!({"subscribers": [{"name": "b", "url": ""}, "c", {"name": "unknown"}]});
     assert_eq!(iron(&server, "DELETE", "/q/subscribers", remove).await, updated);
-    assert_eq!(ok(&server, "GET", "/q", Value::Null).await["push"]["subscribers"], json!([native]));
+    let mut shown = native;
+    shown["delivered_on_202"] = true.into();
+    assert_eq!(ok(&server, "GET", "/q", Value::Null).await["push"]["subscribers"], json!([shown]));
 
     let msg = refused(&server, 400, "DELETE", "/q/subscribers", list(&["a"])).await;
     assert!(msg.contains("Push queues must have at least one subscriber"), "{msg}");

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{End, Job, Program};
+use bessemer_model::work::{Cause, End, Job, Program};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_runner::backend::{Backend, Finish, NoPlace, Package, Place};
 use bessemer_runner::process::{Limits, Processes, Settings, Stacks};
@@ -152,7 +152,10 @@ async fn an_end_that_nobody_heard_is_told_later() {
     assert_eq!((boot, places.len()), (1, 1));
     let mut place = places.remove(0).2;
     let why = "exit code 3".into();
-    assert_eq!(place.ended().await, Some(Finish { end: End::Error, why, cause: None }));
+    assert_eq!(
+        place.ended().await,
+        Some(Finish { end: End::Error, why, cause: Some(Cause::Crashed) })
+    );
     assert_eq!(place.log().await.tail, b"bad\n");
     place.remove().await;
 }

@@ -12,7 +12,7 @@ use bessemer_engine::Fault;
 use bessemer_engine::read_work::{self, Page};
 use bessemer_history::event::Applied;
 use bessemer_model::work::{
-    CodeSettings, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch, NewTask,
+    Cause, CodeSettings, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch, NewTask,
     PolicyPatch, Program, Upload,
 };
 use bessemer_model::{
@@ -184,8 +184,7 @@ impl<'a> Replay<'a> {
                 for (report, _) in reports.iter().zip(accepted).filter(|(_, accepted)| **accepted) {
                     let has_stopped = matches!(report.event, Event::Ended(_) | Event::Lost);
                     let was_running = has_stopped && self.running.remove(&report.task).is_some();
-                    let has_failed =
-                        matches!(&report.event, Event::Ended(ran) if ran.end == End::Error);
+                    let has_failed = matches!(&report.event, Event::Ended(ran) if ran.end == End::Error && !matches!(ran.cause, Some(Cause::Throttled | Cause::Killed)));
                     self.failed.extend((was_running && has_failed).then_some(report.task));
                 }
             }
