@@ -231,6 +231,7 @@ class MetricsTest(ClusterTest):
             ("schedule_missed", self.schedule, 1),
             ("code_paused", "held", 2),
             ("tasks_failed", "bad", 1),
+            ("pushes_failed", "push", 1),
         ]
         self.assertEqual(items(self.call("GET", "/attention")), expected)
         shown = self.cli("attention", "--project", "p").stdout

@@ -213,7 +213,7 @@ class RealCluster(unittest.TestCase):
 
     @classmethod
     def do_work(cls):
-        """Leaves 25 messages in `orders`, one in each of `dead` and `copies`, and 4 tasks."""
+        """Leaves 25 messages in `orders`, one in each of `dead`, `copies` and `events`, and 4 tasks."""
         for queue, count in {"orders": 29, "poison": 1, "events": 1}.items():
             cls.call("POST", f"/queues/{queue}/messages", {"messages": [{"body": "m"}] * count})
 
@@ -259,8 +259,8 @@ class RealCluster(unittest.TestCase):
             )
             return expand(expression)
 
-        self.wait_for(query("Stored messages"), 27)
-        self.wait_for(query("Messages by state", "{{state}}"), 27)
+        self.wait_for(query("Stored messages"), 28)
+        self.wait_for(query("Messages by state", "{{state}}"), 28)
         self.wait_for(query("Waiting tasks"), 4)
         self.wait_for(query("Task failures"), 0.35, 0.45)
         # A rate over 300 s, which Prometheus extrapolates by a part of a scrape interval.

@@ -232,7 +232,8 @@ class Revisions(PackageTest):
 
         done = self.upload("job.sh")
         self.assertEqual(done.stdout, "revision 3\n")
-        self.assertIn("command, config, concurrency_max, retries, env.B, env.TOKEN", done.stderr)
+        self.assertIn("command, config, concurrency_max, retries, ", done.stderr)
+        self.assertIn("retry_delay_max_ms, env.B, env.TOKEN", done.stderr)
         self.assertNotIn("secret", done.stderr)
         back = self.bessemer("code", "rollback", "job")
         self.assertEqual(back.stdout, "revision 4, a copy of revision 2\n")

@@ -78,7 +78,7 @@ class StatsTest(RecoveryTest):
         age = queue["oldest_age_ms"]
         wait_until("it ages", 30, lambda: self.send("GET", "queues/jobs")["oldest_age_ms"] > age)
         listed_long = self.output("queue", "list", "--long")
-        self.assertRegex(listed_long, r"jobs +4 +1 +1 +2 +\d\S*s +0 +no\n")
+        self.assertRegex(listed_long, r"jobs +4 +1 +1 +2 +\d\S*s +0 +no +0\n")
 
         for name, count, step_ms in ("hour", 240, 15_000), ("day", 96, 900_000):
             stats = self.send("GET", f"stats?range={name}")

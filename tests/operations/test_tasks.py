@@ -18,7 +18,7 @@ class TaskTest(ProjectTest):
         def stored(response):
             return self.ended(self.ok(response)["tasks"][0]["id"])["timeout_ms"] // 1000
 
-        self.assertEqual([stored(submit(given)) for given in (None, 86_400)], [3_600, 86_400])
+        self.assertEqual([stored(submit(given)) for given in (None, 3_600)], [86_400, 3_600])
         self.assertRegex(submit(86_401).body["msg"], "86400.*run_time_ms_max")
         by_cli = self.run_cli("task", "submit", "noop", "--timeout-secs", "86401")
         self.assertIn("--run-time-ms-max", by_cli.stderr)

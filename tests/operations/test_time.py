@@ -32,6 +32,7 @@ class ClockTest(ClusterTest):
         self.restart_with_clocks_ahead(0)
         self.create_project()
         node = self.nodes[0]
+        self.ok(node.call("PUT", QUEUE, {"message_expiration_ms": 7 * DAY_S * 1000}))
         self.ok(node.call("POST", f"{QUEUE}/messages", {"messages": [{"body": "x"}] * 5}))
 
         self.restart_with_clocks_ahead(8 * DAY_S)

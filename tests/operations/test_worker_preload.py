@@ -36,7 +36,7 @@ def draw():
     logging.getLogger("device").warning("drawn")
     return random.random()
 
-@bessemer.task(retries=0)
+@bessemer.task(at_most_once=True)
 def stray(how):
     child = subprocess.Popen(["sleep", "600"], start_new_session=True)
     print("pids", os.getppid(), os.getpid(), child.pid, "for", how)

@@ -164,6 +164,7 @@ async fn grpc_keeps_drops_and_rolls_back() {
         stack: "ruby-2.1".into(),
         writable_root: true,
         retries: Some(2),
+        retry_delay_ms: Some(0),
         ..Default::default()
     };
     let package = |bytes| Some(zip_of(bytes).into());
@@ -174,7 +175,7 @@ async fn grpc_keeps_drops_and_rolls_back() {
     let kept = codes.put_code(admin(kept)).await.unwrap().into_inner();
     assert_eq!(kept.dropped_settings, ["retries"]);
     let plain = codes.put_code(admin(put())).await.unwrap().into_inner();
-    assert_eq!(plain.dropped_settings, ["stack", "writable_root", "retry_delay_max_ms"]);
+    assert_eq!(plain.dropped_settings, ["stack", "writable_root"]);
 
     let (project, code) = ("p".to_owned(), "c".to_owned());
     let back = RollbackCodeRequest { project, code, revision: 1, ..Default::default() };
