@@ -78,7 +78,7 @@ class Masking(OwnNode, ProjectTest):
         self.bessemer("secret", "set", "LINES", stdin="first line\r\n}\r\nsecond line\r\n")
         secrets = ["--secret", "ONE", "--secret", "LINES"]
         command = 'echo $LINES | tr -d "\\r"; echo "[$ONE]" $BESSEMER_TOKEN; printf %.5s $ONE'
-        task = self.submit(f"{command}; kill -9 $$", *secrets)
+        task = self.submit(f"{command}; kill -USR1 $$", *secrets)
         log = self.finish(task, "error")
         self.assertEqual(log.replace(" \n", "\n"), "*** } ***\n[***] ***\ns3cr3")
         self.assertIn("[***] ***", self.iron_task(task)["msg"])

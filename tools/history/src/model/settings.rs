@@ -89,9 +89,7 @@ impl Counters {
     /// The queue `name`, which is created with the defaults if it is missing.
     pub(super) fn open<'a>(&self, of: &'a mut Project, name: QueueName) -> &'a mut Queue {
         Rc::make_mut(of.queues.entry(name).or_insert_with(|| {
-            let mut queue = Queue::default();
-            queue.settings = self.defaults(Rules::Native);
-            Rc::new(queue)
+            Rc::new(Queue { settings: self.defaults(Rules::Native), ..Queue::default() })
         }))
     }
 }

@@ -195,10 +195,14 @@ impl Model {
                     self.lose_all(runner, Millis::ZERO);
                 }
             }
-            WorkCommand::EndGrace { runner, joins, grace } => {
-                if self.work.runners.get(runner).is_some_and(|it| it.lost && it.joins == *joins) {
-                    self.lose_all(runner, *grace);
-                }
+            WorkCommand::EndGrace { runner, joins, grace }
+                if self
+                    .work
+                    .runners
+                    .get(runner)
+                    .is_some_and(|it| it.lost && it.joins == *joins) =>
+            {
+                self.lose_all(runner, *grace);
             }
             _ => {} // Queues have no part in it.
         }
