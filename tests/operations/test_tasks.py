@@ -26,7 +26,7 @@ class TaskTest(ProjectTest):
         self.assertEqual(stored(submit(None)), 60)
         self.assertEqual(submit(61).status, 400)
         queue = self.call("PUT", f"{self.v1}/queues/jobs", {"worker": {"code": "noop"}})
-        self.assertEqual(self.ok(queue)["worker"]["timeout_ms"], 60_000)
+        self.assertNotIn("timeout_ms", self.ok(queue)["worker"])
 
     def test_explain_names_the_limit_of_the_project(self):
         self.put_code("noop", "true")
