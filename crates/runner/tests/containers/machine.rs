@@ -233,9 +233,7 @@ pub async fn run(processes: &Processes, job: Job) -> (End, String, String) {
     let mut place = begin(processes, job, 60 * SECOND).await;
     let finish = place.ended().await;
     let log = String::from_utf8(place.log().await.tail).unwrap();
-    let Some(Finish { end, why, .. }) = finish else {
-        panic!("`{command}` was given up: {log}")
-    };
+    let Some(Finish { end, why, .. }) = finish else { panic!("`{command}` was given up: {log}") };
     place.remove().await;
     (end, why, log)
 }

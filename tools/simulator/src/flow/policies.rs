@@ -141,6 +141,8 @@ struct Replay<'a> {
     once: BTreeMap<&'a str, TaskId>,
     running: BTreeMap<TaskId, &'a RunnerId>,
     failed: BTreeSet<TaskId>,
+    /// The tasks that have failed with a hinted delay, and so may have been retried.
+    asked: BTreeSet<TaskId>,
     deleted: BTreeSet<TaskId>,
 }
 
@@ -185,6 +187,8 @@ impl<'a> Replay<'a> {
                     let has_stopped = matches!(report.event, Event::Ended(_) | Event::Lost);
                     let was_running = has_stopped && self.running.remove(&report.task).is_some();
                     let has_failed = matches!(&report.event, Event::Ended(ran) if ran.end == End::Error && !matches!(ran.cause, Some(Cause::Throttled | Cause::Killed)));
+                    let delay = report.event.retry_hint().and_then(|hint| hint.delay());
+                    self.asked.extend(delay.filter(|_| has_failed).map(|_| report.task));
                     self.failed.extend((was_running && has_failed).then_some(report.task));
                 }
             }
@@ -237,7 +241,8 @@ pub(super) fn check(
     };
     // A task that asked for a retry is kept as long as that retry, which `jobs::check` covers.
     let retried = kept(&rows, own)?.into_iter().filter(|it| it.again.or(it.original).is_some());
-    let retried = BTreeSet::from_iter(retried.map(|task| task.id));
+    // Its job may have succeeded and expired already.
+    let retried = BTreeSet::from_iter(retried.map(|task| task.id).chain(replay.asked.clone()));
     pass_time(&rows, group, KEEP_SUCCESSES);
     // A task that was lost too often has failed without a report.
     let reported = kept(&rows, own)?
