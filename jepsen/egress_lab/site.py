@@ -203,7 +203,8 @@ class Site(lab.Lab):
         self.projects[name] = self.manage("POST", "/v1/projects", {"name": name})["id"]
         self.history.grants += [checker.Grant(name, host, 0, is_host=True) for host in HOSTS]
         for code, (command, *options) in codes.items():
-            words = ["--image", containers.IMAGE, "--command", command, "--disconnect-grace-secs", "0", *options]
+            words = ["--image", containers.IMAGE, "--command", command, *options]
+            words += ["--disconnect-grace-secs", "0"]
             self.cli("code", "upload", code, "--project", name, *words)
 
     def submit(self, project, code, node=None, **fields):

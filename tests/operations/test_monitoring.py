@@ -213,7 +213,7 @@ class RealCluster(unittest.TestCase):
 
     @classmethod
     def do_work(cls):
-        """Leaves 25 messages in `orders`, one in each of `dead`, `copies` and `events`, and 4 tasks."""
+        """Leaves 4 tasks, 25 messages in `orders`, and one each in three other queues."""
         for queue, count in {"orders": 29, "poison": 1, "events": 1}.items():
             cls.call("POST", f"/queues/{queue}/messages", {"messages": [{"body": "m"}] * count})
 
