@@ -307,4 +307,4 @@ class StopDuringAnOutage(IncidentTest):
         self.wait_ready()
         wait_until("it is lost", 60, lambda: "lost" in self.output("runner", "list", "--workers"))
         (task,) = self.ok(self.call("GET", f"{self.v1}/tasks?code=job"))["tasks"]
-        self.assertIn("waits 10 minutes", self.output("task", "explain", task["id"]))
+        self.assertIn("waits up to 10 minutes", self.output("task", "explain", task["id"]))
