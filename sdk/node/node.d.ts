@@ -129,6 +129,8 @@ declare module "node:util" {
   const types: {
     isProxy(value: unknown): boolean;
     isDate(value: unknown): value is Date;
+    isMap(value: unknown): boolean;
+    isSet(value: unknown): boolean;
     isUint8Array(value: unknown): value is Uint8Array;
   };
 }

@@ -17,7 +17,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 import bessemer
-from bessemer import hooks, testing
+from bessemer import _metadata, hooks, testing
 
 # The nightly step `pythons` also runs this file on the oldest Python, which lacks this name.
 UTC = timezone.utc
@@ -172,14 +172,14 @@ def test_typed_values_arrive_as_themselves():
     assert bessemer.function(typed.name).invoke(LOOKALIKE) == LOOKALIKE
 
 
-def test_hooks_pass_on_headers_and_see_errors(calls, caplog):
+def test_hooks_pass_on_headers_and_see_errors(calls):
     events = []
     hooks.on_start(lambda: events.append("start"))
     hooks.around_call(lambda info: contextlib.suppress(Exception))
 
     @hooks.around_submit
     def inject(info):
-        info.headers.update(tenant="é,=", huge=os.urandom(999).hex())
+        info.headers.update(tenant="é,=", huge=_metadata.Expendable(os.urandom(999).hex()))
         info.options.update(traceparent=PARENT, tracestate="a=b", label=f"of {info.args[0]}")
         yield
 
@@ -195,7 +195,18 @@ def test_hooks_pass_on_headers_and_see_errors(calls, caplog):
     invert.submit(0)
     assert events == ["start", ({"tenant": "é,="}, PARENT, "a=b"), ({}, None, None)]
     assert calls[0].options["label"] == "of 0"
-    assert "The header huge does not fit" in caplog.text
+
+
+def test_headers_that_do_not_fit_fail_the_submit(calls):
+    @hooks.around_submit
+    def inject(info):
+        info.headers.update(tenant="acme", huge=os.urandom(999).hex())
+        yield
+
+    for submit in lambda: invert.submit(1), bessemer.group([invert.call(1)]).submit:
+        with pytest.raises(ValueError, match=r"350 bytes.*'huge'"):
+            submit()
+    assert calls == []
 
 
 def test_the_hooks_of_a_group_are_not_nested_and_keep_its_name(calls):

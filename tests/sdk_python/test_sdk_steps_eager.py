@@ -179,7 +179,17 @@ def test_only_steps_cause_requests():
 async def first_signal():
     waits = [asyncio.ensure_future(bessemer.await_signal(name)) for name in "ab"]
     await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-    await asyncio.gather(*waits)
+
+
+async def limited_set():
+    await asyncio.wait([asyncio.ensure_future(bessemer.await_signal("a"))], timeout=600)
+
+
+async def limited_indirectly():
+    async def inner():
+        await asyncio.wait([asyncio.ensure_future(bessemer.await_signal("a"))])
+
+    await asyncio.wait_for(inner(), 600)
 
 
 async def limited():
@@ -210,31 +220,50 @@ async def unaffected():
         (limited, "timeout="),
         (limited_together, "timeout="),
         (limited_block, "timeout="),
+        (limited_set, "timeout="),
+        (limited_indirectly, "timeout="),
     ],
 )
 def test_asyncio_cannot_race_or_limit_a_wait(job, remedy, caplog):
-    run(job, {"a": 1, "b": 2})
-    assert remedy in caplog.text
+    with pytest.raises(bessemer.StepError, match=remedy):
+        run(job, {"a": 1, "b": 2})
+    gc.collect()
+    assert "never retrieved" not in caplog.text
 
 
-def test_asyncio_does_not_log_a_suspension_as_an_error(caplog):
+@pytest.mark.parametrize(
+    "combine", [asyncio.wait, lambda waits: asyncio.gather(*waits, return_exceptions=True)]
+)
+def test_asyncio_does_not_take_a_suspension_for_the_end_of_a_wait(combine, caplog):
+    continued = []
+
     async def write(journal, _io, _request):
         journal.suspend("a")
 
     async def job():
-        waits = [asyncio.ensure_future(bessemer.await_signal(name)) for name in "ab"]
-        await asyncio.wait(waits)
+        await combine([asyncio.ensure_future(bessemer.await_signal(name)) for name in "ab"])
+        continued.append(True)
 
     with mock.patch.object(_journal.Journal, "write", write):
         run(job)
     gc.collect()
-    assert "is suspended at 'a'" in caplog.text
-    assert "never retrieved" not in caplog.text
+    assert (continued, caplog.text) == ([], "")
 
 
-def test_other_uses_of_asyncio_get_no_warning(caplog):
+def test_other_uses_of_asyncio_are_allowed():
     run(unaffected, {"a": 1, "b": 2}, soft_timeout=600)
-    assert not caplog.text
+
+
+def test_a_timeout_around_an_eager_submit_does_not_limit_its_waits():
+    job = bessemer.task(name="stepping")(unaffected)
+
+    async def main():
+        async with asyncio.timeout(600):
+            await job.ainvoke()
+        await asyncio.wait_for(job.ainvoke(), 600)
+
+    with testing.eager(propagate=True, signals={"a": 1, "b": 2}):
+        asyncio.run(main())
 
 
 def test_a_sleep_takes_a_time():

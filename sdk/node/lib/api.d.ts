@@ -590,7 +590,7 @@ export interface SubmitInfo {
   readonly args: readonly unknown[];
   /** A hook may change them before it calls `next`. */
   readonly options: SubmitOptions;
-  /** For `CallInfo.headers`: up to 350 bytes after compression. */
+  /** For `CallInfo.headers`: up to 350 bytes after compression, or the submit throws. */
   readonly headers: Record<string, string>;
 }
 

@@ -87,7 +87,7 @@ function resultOf({ raw }, response) {
     const isResult = headers["content-security-policy"]?.includes("sandbox");
     return isResult || !/html/i.test(headers["content-type"] ?? "html") ? response : undefined;
   }
-  const value = decode(body);
+  const value = decode(body, JSON.parse);
   return Object.prototype.toString.call(value) === "[object Object]" ? value : undefined;
 }
 

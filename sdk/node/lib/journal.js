@@ -45,6 +45,8 @@ class Journal {
   /** The request of a wait, while it is in flight. @type {Promise<unknown> | undefined} */
   #waiting;
   #leave = () => {};
+  /** Ends the function with an error that it cannot catch. @type {(error: Error) => void} */
+  fail = () => {};
 
   /** @param {Variables} variables @param {boolean} isTyped */
   constructor(variables, isTyped) {
@@ -58,6 +60,7 @@ class Journal {
   async during(run) {
     const outcome = new Promise((resolve, reject) => {
       this.#leave = () => resolve(SUSPENDED);
+      this.fail = reject;
       Promise.resolve(run()).then(resolve, reject);
     });
     const hasReturned = await outcome.then(
@@ -135,14 +138,18 @@ class Journal {
     return this.#send(operations.saveStep(this.taskId, { name, value, run_ms: Math.round(runMs) }));
   }
 
-  /** Resolves to the outcome, or suspends and never settles. @param {BeginWaitRequest} wait */
-  async wait(wait) {
+  /**
+   * Resolves to the outcome, or suspends and never settles.
+   * @param {BeginWaitRequest} wait @param {() => void} check Throws if the wait must not begin.
+   */
+  async wait(wait, check) {
     do {
       await Promise.allSettled([...this.#running, this.#waiting]);
       // Lets a finished step start the next one, or fail the function.
       await setImmediate();
     } while (this.#running.size > 0 || this.#waiting);
     if (this.#hasEnded) return never();
+    check();
     const request = this.#send(operations.beginWait(this.taskId, wait)).then((row) => {
       if (row.state === "open") this.#suspend(wait.name);
       return row;

@@ -1,7 +1,6 @@
 // Arguments and messages as JSON. A value that would not arrive unchanged is refused.
 
 const { isPacked, pack, unpack } = require("./codec.js");
-const { attemptVariables } = require("./context.js");
 const { PermanentError } = require("./errors.js");
 
 /**
@@ -90,32 +89,32 @@ function decodeArguments(payload, mayBeTyped) {
   return Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
 }
 
-// The runner's loader does the same for events, and cannot import the SDK.
-/** Logs the first number of a JSON text that a double cannot hold. @param {string} json */
-function noteRounding(json) {
-  if (!/\d[\d.]{15}|\d[eE][+-]?\d{3}/.test(json)) return;
-  const digits = (/** @type {string} */ text) =>
-    text.replace(/e.*|\D/gi, "").match(/[1-9](\d*[1-9])?/)?.[0] ?? "";
-  for (const [token] of json.replace(/\\./g, "").matchAll(/"[^"]*"|-?\d[\d.e+-]*/gi)) {
-    if (token[0] === '"') continue;
-    const [given, kept] = [token, String(Number(token))].map(digits);
-    // Other languages print a double with up to 17 digits.
-    if (given === kept || (kept && /[.e]/i.test(token) && given.length <= 17)) continue;
-    console.error(
-      `[bessemer] The number ${token.slice(0, 64)} was rounded to ${Number(token)}. Send it as a string.`,
-    );
-    return;
-  }
+/** As `JSON.parse`, but an integer that a double would change is a bigint. @param {string} json */
+function parseJson(json) {
+  const value = JSON.parse(json);
+  if (!/(?:^|[\s:,[-])\d{16}/.test(json)) return value;
+  const mark = `${require("node:crypto").randomUUID()}:`;
+  let isInString = false;
+  const marked = json.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    if (isInString || !/^-?\d{16,}$/.test(token) || String(Number(token)) === token) return token;
+    return `"${mark}${token}"`;
+  });
+  if (marked === json) return value;
+  return JSON.parse(marked, (_, one) =>
+    typeof one === "string" && one.startsWith(mark) ? BigInt(one.slice(mark.length)) : one,
+  );
 }
 
-/** Parsed JSON, or else text, or else bytes. @type {(data: string | Uint8Array) => any} */
-function decode(data) {
+/**
+ * Parsed JSON, or else text, or else bytes.
+ * @type {(data: string | Uint8Array, parse?: (json: string) => unknown) => any}
+ */
+function decode(data, parse = parseJson) {
   let text = data;
   try {
     if (typeof text !== "string") text = new TextDecoder("utf-8", { fatal: true }).decode(text);
-    const value = JSON.parse(text.replace(/^\uFEFF/, ""));
-    if (attemptVariables()) noteRounding(text);
-    return value;
+    return parse(text.replace(/^\uFEFF/, ""));
   } catch {
     return text;
   }

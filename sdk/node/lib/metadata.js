@@ -43,19 +43,18 @@ function headerMembers(headers) {
 }
 
 /**
- * A remote caller can inflate tracing headers, so their size must not fail a submit.
+ * Throws if the headers do not fit. Foreign members of `state` make room.
  * @type {(state: string | undefined, headers: Record<string, string>, isTyped: boolean) => string}
  */
 function writeState(state, headers, isTyped) {
-  const kept = Object.entries(headers).sort((a, b) => a.join().length - b.join().length);
-  for (const [name, value] of kept) expect(`The header ${name}`, value, TEXT);
-  const marker = isTyped ? [TYPED] : [];
-  let own = [...marker, ...headerMembers(kept)];
-  while (own.join().length > STATE_BYTES_MAX) {
-    console.warn(
-      `The header ${kept.pop()?.[0]} does not fit, and was not sent. Pass large values as arguments.`,
+  const bySize = Object.entries(headers).sort((a, b) => a.join().length - b.join().length);
+  for (const [name, value] of bySize) expect(`The header ${name}`, value, TEXT);
+  const own = [...(isTyped ? [TYPED] : []), ...headerMembers(bySize)];
+  if (own.join().length > STATE_BYTES_MAX) {
+    throw new TypeError(
+      "The headers of the submit hooks have more than 350 bytes after compression, and the " +
+        `largest is ${bySize.at(-1)?.[0]}. Pass large values as arguments.`,
     );
-    own = [...marker, ...headerMembers(kept)];
   }
   const members = [...own, ...foreignMembers(state)].slice(0, MEMBERS_MAX);
   while (members.join().length > STATE_BYTES_MAX) members.pop();

@@ -4,7 +4,7 @@
 
 const { setTimeout } = require("node:timers/promises");
 const { attemptVariables, isWorker } = require("./context.js");
-const { isRejected } = require("./errors.js");
+const { Unavailable, isRejected } = require("./errors.js");
 const { defined } = require("./task.js");
 
 /** @typedef {() => Promise<unknown>} Change */
@@ -25,7 +25,8 @@ async function repeat(change, deadline) {
     try {
       return await change();
     } catch (error) {
-      if (!isRejected(error, "CodeMissing") || performance.now() > deadline) throw error;
+      const mayRegister = isRejected(error, "CodeMissing") && performance.now() <= deadline;
+      if (!mayRegister && !(error instanceof Unavailable)) throw error;
     }
     await setTimeout(pauseMs, undefined, { ref: false });
   }

@@ -18,10 +18,12 @@ const { GroupFailed, StepError, TaskFailed, WaitTimeout } = require("./errors.js
 const { journals } = require("./journal.js");
 const { decodeField, isJson } = require("./json.js");
 const { DELAY, FLAG, FUNCTION, check, expect } = require("./options.js");
+const { watchRaces } = require("./races.js");
 const { packResult } = require("./results.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Journal } from "./journal.js" */
+/** @import { Race } from "./races.js" */
 
 const NAME_BYTES_MAX = 255;
 const VALUE_BYTES_MAX = 65_536;
@@ -69,8 +71,8 @@ function orStepError(validate) {
 function encode(name, result, isTyped) {
   const what = `The result of step ${name}`;
   const text = orStepError(() => {
-    // Only the function itself reads a step, so a Date can stay a Date with either codec.
-    const packed = packResult(what, result, isTyped || !isJson(result));
+    // Only the function itself reads a step, so a Date or a Set survives with either codec.
+    const packed = packResult(what, result, isTyped || !isJson(result), "step");
     return JSON.stringify(
       packed.types.length > 0 || isPacked(packed.value) ? packed : packed.value,
     );
@@ -104,14 +106,28 @@ function stepKey() {
   return running.key;
 }
 
+/** @param {Journal} journal @param {string} name @param {Race} race */
+function refuseRace(journal, name, { combinator }) {
+  if (!combinator) return;
+  const error = new StepError(
+    `Promise.${combinator} cannot race the wait ${name}, because the task would be suspended ` +
+      "until that wait ends. Give the wait the option timeoutMs, or wait for one signal, and let " +
+      "its value say which event happened.",
+  );
+  // `Promise.any` ignores a rejection.
+  if (combinator === "any") journal.fail(error);
+  throw error;
+}
+
 /**
+ * @param {Race} race
  * @param {string} name
  * @param {"sleep" | "signal" | "tasks"} kind
  * @param {number} [timeout_ms]
  * @param {api.Call[]} [calls]
  * @returns {Promise<Partial<api.schemas.Step>>}
  */
-async function wait(name, kind, timeout_ms, calls = []) {
+async function wait(race, name, kind, timeout_ms, calls = []) {
   const journal = journalFor(name);
   if (!journal) {
     throw new StepError(`Only a task can wait for ${name}. In a test, submit it in testing.eager.`);
@@ -119,48 +135,50 @@ async function wait(name, kind, timeout_ms, calls = []) {
   if ((timeout_ms ?? 0) > WAIT_MS_MAX) {
     throw new StepError(`The wait ${name} is longer than 366 days. Shorten it.`);
   }
-  const { stored, group } = await journal.use(name, kind, async (stored) => ({
-    stored,
-    group: stored ? stored.group : await submitChildren(journal, name, calls),
-  }));
+  const checkRace = () => refuseRace(journal, name, race);
+  const { stored, group } = await journal.use(name, kind, async (stored) => {
+    if (!stored && calls.length > 0) checkRace();
+    return { stored, group: stored ? stored.group : await submitChildren(journal, name, calls) };
+  });
   if (kind === "tasks" && !group) return {};
   const row =
     stored && stored.state !== "open"
       ? stored
-      : await journal.wait({ name, kind, timeout_ms, group });
+      : await journal.wait({ name, kind, timeout_ms, group }, checkRace);
   if (row.state === "timed_out") throw new WaitTimeout(`The wait ${name} timed out.`);
   return row;
 }
 
-/** @param {string} name @param {number} ms */
-async function sleep(name, ms) {
+/** @param {Race} race @param {string} name @param {number} ms */
+async function sleep(race, name, ms) {
   orStepError(() => expect("The second argument of sleep(name, ms)", ms, DELAY));
-  await wait(name, "sleep", Math.max(0, Math.ceil(ms)));
+  await wait(race, name, "sleep", Math.max(0, Math.ceil(ms)));
 }
 
-/** @param {string} name @param {{ timeoutMs?: number }} options */
-async function waitSignal(name, options = {}) {
+/** @param {Race} race @param {string} name @param {{ timeoutMs?: number }} options */
+async function waitSignal(race, name, options = {}) {
   const { timeoutMs } = orStepError(() => check("waitSignal", options, { timeoutMs: DELAY }));
-  return decodeField((await wait(name, "signal", timeoutMs)).value);
+  return decodeField((await wait(race, name, "signal", timeoutMs)).value);
 }
 
 /** A retry would read the same outcome. @param {Error} error */
 const permanent = (error) => Object.assign(error, { bessemerRetry: false });
 
 /**
+ * @param {Race} race
  * @param {string} name
  * @param {Iterable<api.Call>} given
  * @param {{ timeoutMs?: number, returnErrors?: boolean }} options
  * @returns {Promise<any[]>}
  */
-async function waitTasks(name, given, options = {}) {
+async function waitTasks(race, name, given, options = {}) {
   const { timeoutMs } = orStepError(() =>
     check("waitTasks", options, { timeoutMs: DELAY, returnErrors: FLAG }),
   );
   const { calls, client } = collect("waitTasks", given);
   if (client)
     throw new StepError(`The calls of ${name} use the task's token. Remove their client.`);
-  const { group } = await wait(name, "tasks", timeoutMs, calls);
+  const { group } = await wait(race, name, "tasks", timeoutMs, calls);
   if (!group) return [];
   /** @type {unknown[]} */
   const results = await readChildren(name, calls, group).catch((error) => {
@@ -171,7 +189,13 @@ async function waitTasks(name, given, options = {}) {
   return results;
 }
 
-const FUNCTIONS = { sleep, step, stepKey, waitSignal, waitTasks };
+const FUNCTIONS = {
+  sleep: watchRaces(sleep),
+  step,
+  stepKey,
+  waitSignal: watchRaces(waitSignal),
+  waitTasks: watchRaces(waitTasks),
+};
 
 /** @param {(call: Function, args: any[]) => unknown} around @returns {typeof FUNCTIONS} */
 function wrapSteps(around) {

@@ -101,12 +101,12 @@ eagerly("typed values arrive as themselves", async () => {
 
 eagerly("hooks pass on headers, see errors, and are not nested in a batch", async (calls, t) => {
   const [events, depth] = [[], new AsyncLocalStorage()];
-  const warn = t.mock.method(console, "warn", () => {});
   const added = [
     hooks.onStart(async () => events.push(await setTimeout(1, "start"))),
     hooks.aroundSubmit(({ args, headers }, next) => {
       if (args[0] === "refused") throw new RangeError();
-      Object.assign(headers, { depth: depth.getStore() ?? "0", huge: randomBytes(999).join() });
+      if (args[0] === "huge") headers.huge = randomBytes(999).join();
+      headers.depth = depth.getStore() ?? "0";
       return depth.run("1", next);
     }),
     hooks.aroundCall((info, next) => next().catch(() => events.push(info.headers))),
@@ -114,7 +114,7 @@ eagerly("hooks pass on headers, see errors, and are not nested in a batch", asyn
   t.after(() => added.forEach(hooks.remove));
   const [handle] = await submitAll([parse.prepare("{"), parse.prepare("[")]);
   assert.deepEqual(events, ["start", { depth: "0" }, { depth: "0" }]);
-  assert.match(warn.mock.calls[0].arguments[0], /The header huge does not fit/);
+  await assert.rejects(parse.submit("huge"), /350 bytes .* the largest is huge/);
   await assert.rejects(handle.result(), /SyntaxError/);
   await assert.rejects(submitAll([parse.prepare("1"), parse.prepare("refused")]), RangeError);
   added.push(hooks.aroundSubmit(() => {}));

@@ -42,6 +42,23 @@ test("a retry repeats only the step that failed, with the same key", async () =>
   assert.notEqual(keys.slow[0], keys.flaky[0]);
 });
 
+test("a wait cannot be raced", async () => {
+  const signals = { yes: 1, no: 2 };
+  const pending = new Promise(() => {});
+  const child = task("child", () => assert.fail("it was submitted"));
+  for (const run of [
+    () => Promise.race([waitSignal("yes"), waitSignal("no")]),
+    () => Promise.race([current().sleep("nap", 1), pending]),
+    () => Promise.race([waitSignal("yes").then(String).finally(Number), pending]),
+    () => Promise.race([waitTasks("children", [child.prepare()]), pending]),
+    () => Promise.any([waitSignal("yes"), pending]),
+  ]) {
+    await assert.rejects(eager(run, { signals }), { name: "StepError", message: /cannot race/ });
+  }
+  const race = () => Promise.all([waitSignal("yes"), Promise.race([step("a", () => 3), pending])]);
+  assert.deepEqual(await eager(race, { signals }), [1, 3]);
+});
+
 /** Runs two tasks that pass `save` to one queue, and returns the step names of each journal. */
 async function journalsAfterSharedQueue(save) {
   const queue = [];

@@ -69,6 +69,16 @@ class Committing(unittest.TestCase):
 
         self.assertEqual(run(job), 1)
 
+    def test_a_wait_is_refused_until_the_step_is_committed(self):
+        def job():
+            with transaction.atomic():
+                step("insert", insert)
+                with self.assertRaisesRegex(bessemer.StepError, "'early' .* 'insert'"):
+                    bessemer.sleep("early", 1)
+            bessemer.sleep("late", 1)
+
+        run(job)
+
     def test_only_the_written_databases_decide(self):
         def job():
             with transaction.atomic("other"):

@@ -11,6 +11,7 @@ import re
 import sys
 import threading
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, NoReturn
 
 from . import _operations as operations
@@ -31,6 +32,8 @@ NAME_BYTES_MAX = 255
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.001, 0.05
 BUSY_SECONDS = 0.5
+# Set in the task's function, but not in its hooks, or around an eager submit.
+FUNCTION: ContextVar[Journal | None] = ContextVar("bessemer_function", default=None)
 
 
 class Suspended(BaseException):
@@ -97,8 +100,10 @@ class Journal:
         self.open_wait, self.attempt.is_suspended = self.open_wait or name, True
         asyncio = sys.modules.get("asyncio")
         if asyncio and asyncio._get_running_loop() and (task := asyncio.current_task()):
-            # If nothing awaits it, asyncio would log the suspension as an error in a later task.
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())
+            from . import _races  # It imports asyncio.
+
+            _races.ignore_outcome(task)
+            _races.unwind(self)
         raise self.unwind from None
 
     async def until(self, io: Io, proceed: Callable[[], bool]) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import json
-import logging
 import os
 import zlib
 from collections.abc import Mapping
@@ -18,6 +17,10 @@ HEADER_KEYS = ("bessemer-0", "bessemer-1")
 # A tracestate needs a traceparent. This parent id, "bessemer" in ASCII, marks one that is no trace.
 PLACEHOLDER = "-62657373656d6572-00"
 STATE_BYTES_MAX, MEMBERS_MAX, VALUE_BYTES_MAX = 512, 32, 256
+
+
+class Expendable(str):
+    """A header's value that is left out if it does not fit, because a remote caller chose it."""
 
 
 def real_parent(traceparent: str | None) -> str | None:
@@ -47,16 +50,19 @@ def header_members(headers: Mapping[str, str]) -> list[str]:
 
 
 def write_state(state: str | None, headers: Mapping[str, str], is_typed: bool) -> str:
-    """A remote caller can inflate tracing headers, so their size must not fail a submit."""
+    """Raises ValueError if the headers do not fit. Foreign members of `state` make room."""
     if not all(isinstance(one, str) for pair in headers.items() for one in pair):
         raise TypeError("The names and values of a task's headers must be strings.")
     kept, marker = dict(headers), [TYPED] if is_typed else []
     while len(",".join(own := marker + header_members(kept))) > STATE_BYTES_MAX:
-        largest = max(kept, key=lambda name: len(name) + len(kept[name]))
+        expendable = [name for name in kept if isinstance(kept[name], Expendable)]
+        largest = max(expendable or kept, key=lambda name: len(name) + len(kept[name]))
+        if not expendable:
+            raise ValueError(
+                "The headers of the submit hooks have more than 350 bytes after compression, and "
+                f"the largest is {largest!r}. Pass large values as arguments."
+            )
         del kept[largest]
-        logging.getLogger("bessemer").warning(
-            "The header %s does not fit, and was not sent. Pass large values as arguments.", largest
-        )
     members = (own + foreign_members(state))[:MEMBERS_MAX]
     while len(",".join(members)) > STATE_BYTES_MAX:
         members.pop()

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 from . import _operations as operations
 from . import _schemas as schemas
 from ._children import read_children, submit_children
-from ._client import LOG
 from ._codec import check_flat, is_packed, pack, unpack
 from ._config import is_in_task
 from ._context import ATTEMPT, Attempt, current
@@ -139,10 +138,7 @@ def save_at_commit(
     """Returns False if the step did not write in a transaction, so that it is saved now."""
 
     def save() -> None:
-        if journal.attempt.is_suspended:
-            LOG.warning("Step %r was committed after a wait began, so it will run again.", name)
-        else:
-            run(journal.write(BLOCKING, request))
+        run(journal.write(BLOCKING, request))
 
     async def finish_eager() -> None:
         transactions.finish_eager()
@@ -241,6 +237,17 @@ def wait_milliseconds(name: str, duration: Delay) -> int:
     return ms
 
 
+def refuse_in_transaction(journal: Journal, name: str) -> None:
+    """A suspended task cannot save a step, so a commit after the wait would repeat that step."""
+    for unsaved, transactions in journal.deferred.items():
+        is_open = any(map(transactions.is_open, transactions.callbacks))
+        if is_open and not transactions.is_rolled_back():
+            raise StepError(
+                f"The wait {name!r} is inside the transaction in which step {unsaved!r} wrote. "
+                "Move the wait after the transaction."
+            )
+
+
 async def wait(
     io: Io, name: str, kind: str, timeout: Delay | None, calls: list[Call[Any]] | None = None
 ) -> schemas.Step | None:
@@ -261,9 +268,10 @@ async def wait(
                 await io.sleep(0)
             await journal.until(io, lambda: True)  # Raises if the function has failed meanwhile.
             if io is ASYNCIO:
-                from ._races import warn_if_raced  # It imports asyncio.
+                from ._races import refuse_race  # It imports asyncio.
 
-                warn_if_raced(name)
+                refuse_race(journal, name)
+            refuse_in_transaction(journal, name)
             if calls is not None:
                 known = row and row["group"]
                 body["group"] = known or await submit_children(io, journal, name, calls)

@@ -28,7 +28,7 @@ from ._context import ATTEMPT, Attempt
 from ._errors import PermanentError, SoftTimeout
 from ._groups import read_results
 from ._io import ASYNCIO, BLOCKING, Io, run
-from ._journal import Journal, Suspended
+from ._journal import FUNCTION, Journal, Suspended
 from ._loops import LoopWait, wait_here
 from ._retry_hints import cause_of, decide_retry, retry_hint
 from ._settings import Settings
@@ -224,6 +224,7 @@ class Handler:
     async def run_durable(self, attempt: Attempt, arguments: Arguments) -> Any:
         """Returns normally from an open wait, so that no hook sees an error."""
         journal = attempt._journal = Journal(attempt, is_typed=self.is_typed)
+        previous = FUNCTION.set(journal)
         try:
             result = await self.run_plain(attempt, arguments)
             if not attempt.is_suspended:
@@ -238,6 +239,7 @@ class Handler:
                 raise
         finally:
             journal.is_closed, attempt._journal = True, None
+            FUNCTION.reset(previous)
         # The cluster discards this result. `bessemer worker` prints it.
         return {"$bessemer": "suspended", "name": journal.open_wait}
 

@@ -31,7 +31,7 @@ class SubmitInfo:
     options: dict[str, Any]
     """As for `Function.options`, with durations in seconds."""
     headers: dict[str, str] = field(default_factory=dict)
-    """For `CallInfo.headers`: up to 350 bytes after compression."""
+    """For `CallInfo.headers`: up to 350 bytes after compression, or the submit raises."""
     id: str = ""
     """The task's id, once the submit has succeeded. A group's callback has none."""
 

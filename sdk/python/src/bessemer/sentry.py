@@ -11,6 +11,7 @@ from sentry_sdk.utils import event_from_exception
 
 from . import Attempt, Retry, hooks
 from ._functions import DEFINED
+from ._metadata import Expendable
 from ._retry_hints import REQUESTED_RETRIES_MAX, cause_of
 
 FLUSH_SECONDS_MAX = 2
@@ -47,7 +48,8 @@ def _set(span: Any, key: str, value: object) -> None:
 
 def _add_headers(submit: hooks.SubmitInfo) -> None:
     if sentry_sdk.is_initialized():
-        submit.headers.update(sentry_sdk.get_current_scope().iter_trace_propagation_headers())
+        headers = sentry_sdk.get_current_scope().iter_trace_propagation_headers()
+        submit.headers.update((name, Expendable(value)) for name, value in headers)
 
 
 def _propagate(submit: hooks.SubmitInfo) -> Iterator[None]:
