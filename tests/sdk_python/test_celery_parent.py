@@ -118,6 +118,23 @@ billiard.util.register_after_fork(app, lambda _: note("billiard"))
 app.on_after_fork.connect(lambda **_: note("on_after_fork"), weak=False)
 signals.worker_process_init.connect(lambda **_: note("worker_process_init"), weak=False)
 """
+THREAD = """
+@signals.worker_process_init.connect
+def start_thread(**_):
+    threading.Thread(target=time.sleep, args=[600]).start()
+
+signals.worker_process_shutdown.connect(lambda **_: note("shutdown"), weak=False)
+
+@signals.worker_before_create_process.connect
+def create_another_app(**_):
+    Celery("other")
+
+@app.task
+def current():
+    from celery import current_app
+
+    return [os.getpid(), current_app.main]
+"""
 GEVENT = "from gevent import monkey\nmonkey.patch_all()\n"
 
 
@@ -205,6 +222,12 @@ class CeleryParent(WorkerTest):
         expected = ["multiprocessing", "billiard", "on_after_fork", "worker_process_init"]
         for pid in self.evaluate("[where.delay().get(60)[0] for _ in range(2)]"):
             self.assertEqual(self.events_of(pid), expected)
+
+    def test_a_process_has_the_application_and_does_not_wait_for_its_threads(self) -> None:
+        self.write(APP + THREAD)
+        worker = self.start("-A", "shop").ready()
+        pid, name = self.evaluate("current.delay().get(60)")
+        self.assertEqual((worker.stop(), name, self.events_of(pid)), (0, "shop", ["shutdown"]))
 
     @pytest.mark.slow
     def test_gevents_patches_work_with_processes_and_are_refused_with_threads(self) -> None:

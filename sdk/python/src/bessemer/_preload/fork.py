@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 
 from .. import hooks
 from .._runtime import loader
+from . import connections, engines
 
 PR_SET_PDEATHSIG = 1
 REQUEST_SECONDS_MAX = 5
@@ -36,6 +37,9 @@ TELEMETRY_PROVIDERS = {
 
 class Lifecycle:
     """What an integration does in the life of a worker. All but the last run in the parent."""
+
+    joins_threads = True
+    """Whether an exiting task process waits for its threads, as Python does."""
 
     def start(self) -> None:
         """The functions are registered, and no process has been forked yet."""
@@ -67,6 +71,7 @@ class Forker:
     """The application's own."""
     listener: socket.socket
     worker: int
+    inheritance: connections.Inheritance
 
     def __post_init__(self) -> None:
         # Some builds of Python lack ctypes, and every Celery worker imports this module.
@@ -87,11 +92,12 @@ class Forker:
             output, program = descriptors
             self.lifecycle.before_fork()
             close_django_connections()
+            engines.find()
             flush_streams()
             # A supervisor's SIGTERM must wait until each fork has its own handler.
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
             stack.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
-            if init := os.fork():
+            if init := self.inheritance.fork():
                 return init
             try:
                 self.become_init(guard, output, program)
@@ -115,7 +121,7 @@ class Forker:
             os.close(program)
             os.close(release)
             atexit._clear()
-            exit_after(lambda: self.run_tasks(variables), joins_threads=True)
+            exit_after(lambda: self.run_tasks(variables), joins_threads=self.lifecycle.joins_threads)
         os.setpgid(process, process)
         os.set_blocking(guard.fileno(), True)
         os.dup2(guard.fileno(), 0)
@@ -136,12 +142,22 @@ class Forker:
         given = json.loads(line).items()
         os.environ.update(one for one in given if self.environment.get(one[0]) != one[1])
         signal.signal(signal.SIGTERM, self.sigterm_handler or signal.SIG_DFL)
+        leave_connections(self.inheritance.sockets)
         renew_inherited_state()
         flush_telemetry_at_exit()
         adopt_multiprocessing()
         hooks._started.clear()
         hooks._starts.insert(0, self.lifecycle.start_process)
         loader.main(is_forked=True)
+
+
+def leave_connections(inherited: connections.Sockets) -> None:
+    connections.disconnect(inherited)
+    engines.renew()
+    # SQLAlchemy has replaced those that it has just used, so they explain no later error.
+    connections.resets[:] = [one for one in connections.resets if not one.is_used()]
+    if connections.resets:
+        hooks._calls.insert(0, connections.explaining)
 
 
 def close_django_connections() -> None:

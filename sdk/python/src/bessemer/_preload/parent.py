@@ -16,6 +16,8 @@ import traceback
 from typing import NoReturn
 
 from .._runtime.patches import make_sleep_interruptible
+from . import engines
+from .connections import Inheritance
 from .fork import Forker, Lifecycle, exit_after
 
 __all__ = ["Lifecycle", "Parent"]
@@ -33,6 +35,7 @@ class Parent:
             os.dup2(nothing.fileno(), 0)
         self.lifecycle = Lifecycle()
         self.environment = dict(os.environ)
+        self.inheritance = Inheritance()
         self.inits: set[int] = set()
         # A module may keep its own reference to `time.sleep`.
         make_sleep_interruptible(contextlib.ExitStack())
@@ -48,12 +51,20 @@ class Parent:
         sigterm_handler = signal.signal(signal.SIGTERM, lambda *_: None)
         listener = socket.socket(fileno=self.guards)
         forker = Forker(
-            self.lifecycle, self.environment, outputs, sigterm_handler, listener, self.worker
+            self.lifecycle,
+            self.environment,
+            outputs,
+            sigterm_handler,
+            listener,
+            self.worker,
+            self.inheritance,
         )
         os.write(self.worker, b"described\n")
         if self.next_order() != ["start"]:
             return
         self.lifecycle.start()
+        gc.unfreeze()  # The application may have frozen its objects.
+        engines.find()
         # A collection in any process would otherwise copy the pages of all shared objects.
         gc.freeze()
         os.write(self.worker, b"started\n")

@@ -27,6 +27,7 @@ from celery.exceptions import (
 from celery.utils.imports import symbol_by_name
 
 from .._context import ATTEMPT, Attempt
+from .._preload.connections import explaining
 from .._soft_timeout import alarm
 from . import _internals, _message, _names, _replacement, _state, _submit, _successor
 from ._process import Worker
@@ -86,10 +87,11 @@ class Pool:
         seconds, context = self.soft_seconds, task.request
         try:
             try:
-                if seconds:
-                    with alarm(float(seconds), self.exceeded, SoftTimeLimitExceeded):
-                        result = body(task, *args, **kwargs)
-                else:
+                with contextlib.ExitStack() as stack:
+                    stack.enter_context(explaining())
+                    if seconds:
+                        limit = alarm(float(seconds), self.exceeded, SoftTimeLimitExceeded)
+                        stack.enter_context(limit)
                     result = body(task, *args, **kwargs)
             finally:
                 # A body that caught it must not store an outcome, or start its successors.
@@ -159,7 +161,9 @@ def receive(
         call.offer = variables if _successor.is_offered(variables) else None
         if variables["TASK_ATTEMPT"] != "1":
             delivery["redelivered"] = True
-    if call.has_ended or task_id != original_id or delivery.get("redelivered"):
+    is_repeated = task_id != original_id or delivery.get("redelivered")
+    call.is_first_run = not (call.has_ended or is_repeated)
+    if not call.is_first_run:
         call.is_replaced = None
     # Celery counts the nesting only for some of the tasks of a replacement.
     call.is_in_replacement = bool(

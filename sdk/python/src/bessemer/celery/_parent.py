@@ -32,6 +32,8 @@ def is_wanted(app: Any, flags: dict[str, Any]) -> bool:
 class ParentWorker(Worker, Lifecycle):
     """The sender of signals, and the `parent` of bootsteps."""
 
+    # As in Celery, a thread must not delay `worker_process_shutdown`, whose receiver may stop it.
+    joins_threads = False
     # Celery's bootstep Timer reads these, and sets `timer`.
     use_eventloop = False
     timer_cls = "celery.utils.timer2:Timer"
@@ -106,6 +108,8 @@ class ParentWorker(Worker, Lifecycle):
         current_process().index = self.claim_index()
         _internals.forbid_waiting()
         self.app.loader.init_worker_process()
+        self.app.set_current()
+        self.app.set_default()
         signals.worker_process_init.send(self.hostname)
         atexit.register(self.stop_process, os.getpid())
 

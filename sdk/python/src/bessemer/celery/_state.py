@@ -59,6 +59,8 @@ class Call:
     """Its `key`, `unique` and `label`, which a retry keeps."""
     result: Any = None
     """The task's result in the cluster, as bytes or a JSON value. The backend sets it."""
+    is_first_run: bool = False
+    """Whether it is neither a retry nor a further attempt, so it has had no outcome before."""
     is_superseded: bool = False
     """Whether it has published a retry or a replacement with the same `id`."""
     is_replaced: bool | None = False
