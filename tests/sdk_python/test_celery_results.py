@@ -12,6 +12,7 @@ import pytest
 
 import bessemer.celery
 from bessemer import _operations
+from bessemer.celery import _chords, _references
 from celery import Celery, chord, exceptions, group, uuid
 from testkit import temporary_directory, wait_until
 from testkit.celery import CeleryTest
@@ -200,6 +201,17 @@ class Failures:
         self.assertEqual(result.state, "REVOKED")
         self.failed_chord(member)
         self.assertEqual(self.recorded(result.id), ["terminated=False expired=False"])
+
+    def test_a_chord_whose_count_has_expired_fails(self):
+        self.enterContext(mock.patch.object(_chords, "lifetime", return_value=1))
+        gate, name = uuid(), uuid()
+        body = self.tasks.record.s(name).on_error(self.tasks.record_error.s(name))
+        result = chord([self.tasks.steps.s(gate), self.tasks.steps.s(gate)])(body)
+        count = _chords.name(result.parent.id)
+        wait_until("the count expires", SECONDS, lambda: not _references.get(count)["version"])
+        self.tasks.path(gate).touch()
+        self.assertIn("result_chord_expires", str(self.outcome(result)))
+        self.assertEqual(self.recorded(name), ["ChordError"])
 
     def rerun_last_member(self, when):
         runs, bodies = uuid(), uuid()

@@ -14,7 +14,7 @@ from bessemer.celery import _beat
 from celery import Celery
 from celery.schedules import crontab
 from testkit import spawn, wait_until
-from worker_command_support import WorkerTest
+from worker_command_support import Worker, WorkerTest
 
 APP = """
 import os, pathlib, time
@@ -77,6 +77,19 @@ class Lunar(crontab):
 app.steps["worker"].add(Probe)
 app.conf.update(task_protocol=1, worker_pool="gevent", beat_scheduler="redbeat.RedBeatScheduler")
 app.task(name="typo", bessemer={"rates": "1/s"})(add.run)
+app.conf.beat_cron_starting_deadline = 3600
+
+class Locked(app.Task):
+    def apply_async(self, *args, **options): ...
+
+@signals.beat_init.connect
+def add_entries(**_): ...
+
+@signals.beat_init.connect
+@signals.celeryd_init.connect
+def start_tracing(**_): ...
+
+app.task(name="locked", base=Locked)(add.run)
 app.task(name="daily", rate_limit="1/day")(add.run)
 entries = {
     "fast": {"schedule": 2},
@@ -84,6 +97,7 @@ entries = {
     "lunar": {"schedule": Lunar()},
     "clock": {"schedule": crontab(nowfun=app.now)},
     "lazy": {"args": [BeatLazyFunc(time.time), 1]},
+    "locked": {"task": "locked"},
     "short": {"args": [1]},
     "fixed": {"options": {"task_id": "a"}},
 }
@@ -116,6 +130,22 @@ def configure(instance, conf, **_):
 @signals.worker_process_init.connect
 def identify(**_):
     pathlib.Path(f"{sys.argv[0]}-{sys.argv[-1]}-{billiard.current_process().index}").touch()
+"""
+USER_OPTIONS = """
+from click import Option
+
+app.user_options["preload"].add(Option(["--profile"], default="small"))
+app.user_options["worker"].add(Option(["--zone"], envvar="ZONE", required=True))
+
+@signals.user_preload_options.connect
+def configure(app, options, **_):
+    app.conf.task_default_queue = options["profile"]
+
+class Announce(bootsteps.Step):
+    def __init__(self, worker, zone, **_):
+        pathlib.Path(zone).touch()
+
+app.steps["worker"].add(Announce)
 """
 YEARLY = """
 app.conf.timezone = "Asia/Tokyo"
@@ -202,11 +232,22 @@ class CeleryWorker(WorkerTest):
         text = self.refusal("-A shop --beat")
         for name in "shop.Probe", "task_protocol", "gevent", "beat_scheduler", "'rates'", "1/day":
             self.assertIn(name, text)
-        for name in "fast", "rounded", "lunar", "clock", "lazy", "short", "fixed":
+        for name in "fast", "rounded", "lunar", "clock", "lazy", "locked", "short", "fixed":
             self.assertIn(f"beat_schedule['{name}']: ", text)
+        self.assertIn("beat_cron_starting_deadline = 3600", text)
+        self.assertEqual(("shop.add_entries" in text, "start_tracing" in text), (True, False))
         self.assertIn("Set task_time_limit", self.refusal("-A shop --time-limit 5"))
         self.assertIn("--celery", self.refusal("tasks -Q mail"))
         self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes"))["codes"], [])
+
+    @pytest.mark.slow
+    def test_the_applications_own_flags_have_their_defaults(self) -> None:
+        self.write(USER_OPTIONS)
+        self.assertIn("Missing option '--zone'", self.refusal("-A shop"))
+        output = self.start("-A", "shop", ZONE="north").ready().output()
+        self.assertRegex(output, r"pools? small")
+        self.assertNotIn("warning", output)
+        self.assertTrue((self.work / "north").exists())
 
     def test_celerys_log_file_is_not_taken_for_a_manifest(self) -> None:
         self.write()
@@ -217,9 +258,7 @@ class CeleryWorker(WorkerTest):
 
     @pytest.mark.slow
     def test_a_worker_refuses_the_broker_of_a_test_suite(self) -> None:
-        self.write(
-            'bessemer.celery.install(app)\napp.conf.broker_url = "memory://"'
-        )
+        self.write('app.conf.broker_url = "memory://"')
         self.assertIn("memory:// keeps tasks in the process", self.refusal("-A shop"))
 
     @pytest.mark.slow
@@ -299,8 +338,15 @@ class CeleryWorker(WorkerTest):
         names = "shop", "blog", "wiki"
         for name in names:
             self.write(library, name)
-        for worker in [self.start("-A", name, "--app", name, "-Q", name) for name in names]:
-            self.assertNotIn("warning", worker.ready().output())
+        workers = [self.start("-A", name, "--app", name, "-Q", name) for name in names]
+
+        def has_started(worker: Worker) -> bool:
+            return worker.process.poll() is not None or " is ready: " in worker.output()
+
+        wait_until("the workers start", 120, lambda: all(map(has_started, workers)))
+        for worker in workers:
+            self.assertIsNone(worker.process.poll(), worker.output())
+            self.assertNotIn("warning", worker.output())
         sums = "[app.send_task('library.7', (1, 2), queue=name).get(120) for name in {}]"
         self.assertEqual(self.evaluate(sums.format(names)), [3, 3, 3])
 

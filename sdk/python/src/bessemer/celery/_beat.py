@@ -18,6 +18,8 @@ from . import _checks, _internals, _message, _names, _options
 REMEDY = "Change it, or run `celery beat` instead of --beat."
 NAME_LENGTH_MAX = 64
 INTERVAL_SECONDS_MIN = 10
+# The cluster counts a run as missed when it is this late.
+DEADLINE_SECONDS_MAX = 30
 CLEANUP = "celery.backend_cleanup"
 STANDARD_SCHEDULERS = ("celery.beat.PersistentScheduler", "celery.beat.Scheduler")
 ENTRY_KEYS = {"task", "schedule", "args", "kwargs", "options", "relative"}
@@ -60,8 +62,11 @@ def manifests(app: Any, report: _checks.Report) -> dict[str, Any]:
     """A part of a manifest for each entry, by the place that its errors name."""
     if _checks.name_of(app.conf.beat_scheduler).replace(":", ".") not in STANDARD_SCHEDULERS:
         report.errors.append(str(unsupported(f"beat_scheduler = {app.conf.beat_scheduler!r}")))
-    if app.conf.beat_cron_starting_deadline is not None:
-        report.warnings.append("With --beat, beat_cron_starting_deadline is always 30 seconds.")
+    if (deadline := app.conf.beat_cron_starting_deadline or 0) > DEADLINE_SECONDS_MAX:
+        what = f"beat_cron_starting_deadline = {deadline!r}, above {DEADLINE_SECONDS_MAX} seconds,"
+        report.errors.append(str(unsupported(what)))
+    for receiver in beat_only_receivers():
+        report.errors.append(str(unsupported(f"The beat_init receiver {receiver}")))
     entries = dict(app.conf.beat_schedule)
     if app.conf.result_expires and not app.backend.supports_autoexpire:
         daily = {"schedule": schedules.crontab(0, 4), "options": {"expires": 12 * 3600}}
@@ -73,10 +78,21 @@ def manifests(app: Any, report: _checks.Report) -> dict[str, Any]:
                 raise ValueError(f"Unknown or missing keys: {', '.join(sorted(wrong))}.")
             name = start + slug(str(key), r"[^A-Za-z0-9._-]+", NAME_LENGTH_MAX - len(start))
             found[place] = {"schedules": {name: {**timetable(app, entry), **call(app, entry)}}}
-            task = app.tasks.get(entry["task"])
-            if task and not task.apply_async.__module__.startswith("celery."):
-                report.warnings.append(f"{place}: --beat does not call the task's own apply_async.")
     return found
+
+
+def beat_only_receivers() -> list[str]:
+    """They may add entries or send tasks. One that also initializes a worker is still called."""
+    starts = "celeryd_init", "celeryd_after_setup", "worker_init", "worker_process_init"
+    called = _checks.receivers(*starts, "worker_ready")
+    own = _checks.receivers("beat_init", "beat_embedded_init")
+    return sorted({_checks.name_of(one) for one in own if one not in called})
+
+
+def has_own_apply_async(task: Any) -> bool:
+    """Tracing libraries patch Celery's own class, and do not count."""
+    classes = [one for one in type(task).__mro__ if not one.__module__.startswith("celery.")]
+    return any("apply_async" in vars(one) for one in (task, *classes))
 
 
 def timetable(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
@@ -132,6 +148,8 @@ def duration(seconds: Any, option: str) -> str:
 def call(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
     """Routes and serializes the entry's task, without the side effects of sending it."""
     name, task = entry["task"], app.tasks.get(entry["task"])
+    if task and has_own_apply_async(_internals.unwrap(task)):
+        raise unsupported("A task with its own apply_async")
     args, kwargs = list(entry.get("args") or ()), dict(entry.get("kwargs") or {})
     if any(isinstance(value, BeatLazyFunc) for value in [*args, *kwargs.values()]):
         raise unsupported("BeatLazyFunc")

@@ -53,10 +53,8 @@ REGISTERED_SETTINGS = (
 UNSENT_SIGNALS = {
     "heartbeat_sent": "For a health check, use `bessemer worker --check`",
     "worker_before_create_process": "Use worker_process_init",
-    "task_unknown": "The sender of an unknown task gets an error instead",
-    "user_preload_options": "Use an environment variable",
+    "task_unknown": "An unknown task waits for a worker, and `bessemer attention` lists it",
 }
-BEAT_SIGNALS = dict.fromkeys(("beat_init", "beat_embedded_init"), "Run `celery beat` if it must be")
 
 
 class Report:
@@ -118,6 +116,13 @@ def name_of(thing: Any) -> str:
     # The qualified name of a bootstep already has its module.
     is_named = hasattr(thing, "__qualname__") and not isinstance(thing, StepType)
     return f"{thing.__module__}.{thing.__qualname__}" if is_named else str(thing)
+
+
+def receivers(*names: str) -> list[Any]:
+    """The receivers of these signals, except Celery's own."""
+    connected = [one for name in names for _, one in getattr(signals, name).receivers]
+    found = [one() if isinstance(one, weakref.ref) else one for one in connected]
+    return [one for one in found if one and not name_of(one).startswith("celery.")]
 
 
 def check(app: Any, flags: dict[str, Any]) -> Report:
@@ -192,15 +197,11 @@ def warnings(app: Any, flags: dict[str, Any]) -> Iterator[str]:
     for setting, reason in NEEDLESS_SETTINGS.items():
         if is_changed(app, setting):
             yield f"{setting} has no effect: {reason}."
-    for signal, remedy in {**UNSENT_SIGNALS, **(BEAT_SIGNALS if flags["beat"] else {})}.items():
+    for signal, remedy in UNSENT_SIGNALS.items():
         if signal == "worker_before_create_process" and flags.get("has_parent"):
             continue
-        for _, receiver in getattr(signals, signal).receivers:
-            name = name_of(receiver() if isinstance(receiver, weakref.ref) else receiver)
-            if not name.startswith("celery."):
-                yield f"The signal {signal} is not sent, so {name} is not called. {remedy}."
-    if app.user_options["worker"] or app.user_options["preload"]:
-        yield "The flags in app.user_options cannot be given. Use environment variables."
+        for name in map(name_of, receivers(signal)):
+            yield f"The signal {signal} is not sent, so {name} is not called. {remedy}."
     limited = sorted(name for name, task in app.tasks.items() if task.rate_limit)
     if limited and not app.conf.worker_disable_rate_limits:
         others = f" and {len(limited) - 3} more" if limited[3:] else ""

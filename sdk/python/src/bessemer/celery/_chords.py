@@ -138,7 +138,7 @@ def on_chord_part_return(backend: Any, request: Any, state: str, result: Any, **
     position, value = _references.add_part(name(group_id), request.id, part, lifetime(backend))
     plan = json.loads(value or "{}")
     if not plan:
-        LOG.warning("Chord %s has ended or expired, and ignores %s.", group_id, request.id)
+        return report_late_member(backend, request)
     if position < plan.get("size", math.inf):
         return
     # A member adds others before its own part, so this count is final for the last part.
@@ -156,6 +156,32 @@ def on_chord_part_return(backend: Any, request: Any, state: str, result: Any, **
             _references.delete(name(group_id, kind))
 
 
+def report_late_member(backend: Any, request: Any) -> None:
+    """A chord cannot have ended before a member's first outcome, so its count has then expired."""
+    call, body = _state.CURRENT.get(), maybe_signature(request.chord, app=backend.app)
+    is_first_outcome = call and call.id == request.id and call.is_first_run
+    if not is_first_outcome or not body.id or "task" in _references.get(body.id):
+        LOG.warning("Chord %s is over, and ignores the rerun of %s.", request.group, request.id)
+        return
+    expired = name(request.group, "expired")
+    if _references.add_part(expired, request.id, b"", LIFETIME_SECONDS_MIN)[0] == 1:
+        try:
+            raise ChordError(
+                f"Chord {request.group} expired before its member {request.id} ended. "
+                "Raise result_chord_expires."
+            )
+        except ChordError as error:
+            fail(backend, request, body, error)
+
+
+def fail(backend: Any, request: Any, body: Any, error: ChordError) -> None:
+    """Call it while the cause is being handled, because Celery stores the current traceback."""
+    LOG.exception("Chord %s failed: %r", request.group, error)
+    # Celery 5.6 revokes a body that is a group first, and callers would miss the error.
+    with _references.cancelling_afterwards():
+        backend.chord_error_from_stack(body, error)
+
+
 def finish(backend: Any, request: Any, parts: list[bytes], shape: Any) -> None:
     """Publishes the body, or fails it and calls its error callbacks."""
     body = maybe_signature(request.chord, app=backend.app)
@@ -165,14 +191,11 @@ def finish(backend: Any, request: Any, parts: list[bytes], shape: Any) -> None:
         step = "Callback"
         body.delay(values)
     except Exception as cause:
-        LOG.exception("Chord %s failed: %r", request.group, cause)
         error = cause
         if not isinstance(cause, ChordError):
             error = ChordError(f"{step} error: {cause!r}")
             error.__cause__ = cause
-        # Celery 5.6 revokes a body that is a group first, and callers would miss the error.
-        with _references.cancelling_afterwards():
-            backend.chord_error_from_stack(body, error)
+        fail(backend, request, body, error)
 
 
 def collect(backend: Any, parts: list[bytes], shape: Any) -> list[Any]:

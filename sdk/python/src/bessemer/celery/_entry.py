@@ -9,7 +9,8 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from celery import Celery
+import click
+from celery import Celery, signals
 from celery.app.utils import find_app
 from celery.exceptions import ImproperlyConfigured, NotRegistered
 from celery.utils.nodenames import default_nodename, host_format, worker_direct
@@ -22,8 +23,8 @@ FLAGS: dict[str, Any] = json.loads(os.environ["_BESSEMER_CELERY"])
 HOSTNAME: str = host_format(default_nodename(FLAGS["hostname"]))
 
 
-def load() -> Any:
-    """Follows the order of `celery worker`."""
+def load() -> tuple[Any, dict[str, Any]]:
+    """Follows the order of `celery worker`. Returns the application and its own options."""
     # Settings modules read the command line to tell a worker from a web server.
     sys.argv = ["celery", "-A", FLAGS["app"], "worker"]
     try:
@@ -37,13 +38,28 @@ def load() -> Any:
         )
     app.set_current()
     app.set_default()
+    preload, worker = user_options(app, "preload"), user_options(app, "worker")
+    if preload:
+        signals.user_preload_options.send(load, app=app, options=preload)
     app.loader.init_worker()
     for module in FLAGS["include"]:
         app.loader.import_task_module(module)
     app.finalize()
     _checks.require_installed(app)
     select_queues(app)
-    return app
+    return app, {**preload, **worker}
+
+
+def user_options(app: Any, kind: str) -> dict[str, Any]:
+    """The values that Celery gives the application's own flags when they are omitted."""
+    command = click.Command("worker", params=list(app.user_options[kind]))
+    try:
+        return dict(command.make_context("worker", []).params)
+    except click.UsageError as error:
+        raise ImproperlyConfigured(
+            f"{error.format_message()} `bessemer worker` does not take the flags of "
+            "app.user_options, so give the option a valid default or envvar."
+        ) from None
 
 
 def select_queues(app: Any) -> None:
@@ -66,6 +82,7 @@ def describe() -> dict[str, Any]:
 def start() -> dict[str, Callable[[Any, Any], Any]]:
     """Returns the handlers by code package."""
     options = {
+        **USER_OPTIONS,
         "directory": FLAGS["directory"],
         "hostname": HOSTNAME,
         "loglevel": getattr(logging, (FLAGS["loglevel"] or "warning").upper()),
@@ -92,6 +109,6 @@ def handle(event: Any, context: Any) -> Any:
     return HANDLERS[context.function_name](event, context)
 
 
-APP = load()
+APP, USER_OPTIONS = load()
 FLAGS["has_parent"] = _parent.is_wanted(APP, FLAGS)
 HANDLERS = start() if FLAGS["has_parent"] or not os.environ.get(DESCRIBING) else {}
