@@ -148,7 +148,7 @@ class Forker:
         adopt_multiprocessing()
         hooks._started.clear()
         hooks._starts.insert(0, self.lifecycle.start_process)
-        loader.main(is_forked=True)
+        loader.main(is_forked=True, around_start=connections.explaining)
 
 
 def leave_connections(inherited: connections.Sockets) -> None:
