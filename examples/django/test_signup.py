@@ -25,7 +25,8 @@ def sign_up(name):
 
 
 def tasks(cluster):
-    return [task["id"] for task in json.loads(cluster.run("task", "list", "--json"))["tasks"]]
+    listed = cluster.run("task", "list", "--code=welcome", "--json")
+    return [task["id"] for task in json.loads(listed)["tasks"]]
 
 
 def test_the_task_starts_after_the_commit_and_sees_the_row(bessemer_app):

@@ -20,13 +20,16 @@ from django.db import connection, transaction
 import bessemer
 import driver
 import testkit as clusters
-from bessemer.django import outbox, submit_on_commit
+from bessemer.django import outbox
 from loads import connect, create_project, new_cluster
 from testkit.databases import Postgres
 from testkit.processes import signal_all
 
 job = bessemer.function("job")
-WAYS: dict[str, Callable[[Any], object]] = {"on_commit": submit_on_commit, "outbox": outbox.submit}
+WAYS: dict[str, Callable[[Any], object]] = {
+    "on_commit": lambda call: transaction.on_commit(call.submit),
+    "outbox": lambda call: call.submit(),
+}
 
 
 def set_up(database: Postgres) -> None:

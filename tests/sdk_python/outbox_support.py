@@ -11,8 +11,8 @@ from unittest import mock
 import bessemer
 
 
-def submitted() -> list[dict]:
-    """The tasks of the project in the environment, oldest first, read without the SDK."""
+def submitted(skipped: int = 0) -> list[dict]:
+    """The project's tasks after the first `skipped`, oldest first, read without the SDK."""
     url = f"{os.environ['BESSEMER_URL']}/v1/projects/{os.environ['BESSEMER_PROJECT']}/tasks"
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     opener.addheaders = [("Authorization", f"Bearer {os.environ['BESSEMER_TOKEN']}")]
@@ -22,8 +22,11 @@ def submitted() -> list[dict]:
             return load(response)
 
     page = get("?per_page=100")
-    assert not page.get("next"), "too many tasks"
-    return [get(f"/{task['id']}") for task in reversed(page["tasks"])]
+    tasks = page["tasks"]
+    while previous := page.get("next"):
+        page = get(f"?per_page=100&previous={previous}")
+        tasks += page["tasks"]
+    return [get(f"/{task['id']}") for task in reversed(tasks[: len(tasks) - skipped])]
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""How a worker sets Django up: what may come before that, and what it says about `manage.py`."""
+"""How a worker sets Django up: what may come before that, and how it runs `manage.py`."""
 
 import json
 import os
@@ -31,7 +31,6 @@ if __name__ == "__main__":
 FILES = {
     "manage.py": MANAGE,
     "settings.py": 'import os\nSHOP = os.environ.get("SHOP", "unset")\n',
-    ".env": "# The shop.\nexport SHOP=anvils\n",
     "jobs.py": """
 import bessemer
 from django.apps import apps
@@ -44,40 +43,43 @@ shop = bessemer.task(name=f"sell-{SHOP}")(lambda: SHOP)
     "environment.py": 'import os\nos.environ["SHOP"] = "anvils"\n',
     "boot.py": "import environment\nfrom django import setup\nsetup()\nfrom jobs import shop\n",
 }
-DOTENV = "import dotenv; dotenv.load_dotenv()"
+PREPARE = "import environment"
 
 
-def describe(directory, *modules, more="", **variables):
-    """Returns the function's name, which shows the setting, and the warnings."""
+def describe(directory, *modules, more="", status=0, **variables):
+    """Returns the function's name, which shows the setting, or else the error."""
     write_files(directory, FILES | {"manage.py": MANAGE.replace("# MORE", more)})
     command = [sys.executable, "-m", "bessemer.describe", "bessemer.django.setup", *modules]
-    done = execute(*command, cwd=directory, env=SDK | variables)
-    return json.loads(done.stdout)["functions"][0]["name"], done.stderr
+    done = execute(*command, cwd=directory, env=SDK | variables, status=status)
+    return done.stderr if status else json.loads(done.stdout)["functions"][0]["name"]
 
 
-def test_what_only_manage_py_does_is_named(tmp_path):
-    more = f'{DOTENV}; os.environ["MODE"] = "a"; os.environ.setdefault("SET", "b"); import patches'
-    name, warning = describe(tmp_path, "jobs", more=more, SET="c")
-    assert name == "sell-unset"
-    for text in "manage.py:12", "load_dotenv", "MODE", "import patches", "bessemer_serve":
-        assert text in warning
-    assert "'SET'" not in warning
+def test_manage_py_prepares_the_settings(tmp_path):
+    assert describe(tmp_path, "jobs", more=PREPARE) == "sell-anvils"
 
 
 @pytest.mark.slow
-def test_an_environment_file_that_is_applied_gets_no_warning(tmp_path):
-    assert describe(tmp_path, "jobs", more=DOTENV, SHOP="nails") == ("sell-nails", "")
+def test_the_variable_selects_the_settings(tmp_path):
+    more = 'os.environ["DJANGO_SETTINGS_MODULE"] = "absent"'
+    assert describe(tmp_path, "jobs", more=more, DJANGO_SETTINGS_MODULE="settings") == "sell-unset"
+
+
+@pytest.mark.slow
+def test_a_manage_py_that_does_not_start_django_is_refused(tmp_path):
+    assert "execute_from_command_line" in describe(tmp_path, "jobs", more="return", status=1)
+    assert "no .env" in describe(tmp_path, "jobs", more='sys.exit("no .env")', status=1)
 
 
 @pytest.mark.slow
 def test_a_module_that_sets_django_up_comes_first(tmp_path):
-    assert describe(tmp_path, "jobs", "boot.py", more=DOTENV) == ("sell-anvils", "")
+    assert describe(tmp_path, "jobs", "boot.py", more="return") == "sell-anvils"
+    assert describe(tmp_path, "jobs", "boot.py") == "sell-anvils"
 
 
 @pytest.mark.slow
 def test_modules_may_be_listed_before_the_setup(tmp_path):
     found = describe(tmp_path, "environment", "bessemer.django.setup", "jobs")
-    assert found == ("sell-anvils", "")
+    assert found == "sell-anvils"
 
 
 @pytest.mark.slow
@@ -91,6 +93,7 @@ class OnAWorker(WorkerTest):
         self.start("boot", "--app=shop").ready()
         self.assertEqual(self.result(self.submit("sell-anvils")), "anvils")
 
-    def test_the_worker_prints_the_warning(self):
-        write_files(self.work, FILES | {"manage.py": MANAGE.replace("# MORE", DOTENV)})
-        self.start("jobs", "--app=shop").prints("manage.py:12").ready()
+    def test_tasks_have_the_settings_of_manage_py(self):
+        write_files(self.work, FILES | {"manage.py": MANAGE.replace("# MORE", PREPARE)})
+        self.start("jobs", "--app=shop").ready()
+        self.assertEqual(self.result(self.submit("sell-anvils")), "anvils")

@@ -16,6 +16,7 @@ import bessemer.testing
 from alembic.autogenerate import compare_metadata, produce_migrations, render_python_code
 from alembic.migration import MigrationContext
 from bessemer import hooks
+from bessemer._functions import DEFINED, IMPORTED
 from bessemer.outbox import _sending, _writer
 from bessemer.sqlalchemy import Outbox, outbox_table
 from outbox_cases import OutboxTest
@@ -132,10 +133,20 @@ class OnEachDatabase:
         self.assertEqual((self.outbox.sweep(), self.arguments(), self.rows()), (0, [], before))
         self.assertEqual(self.attention(), {"outbox_waiting": 2})
 
+    def test_a_batch_is_bounded_by_the_size_of_its_rows(self):
+        for number in range(3):
+            self.leave(job.call(number))
+        size = len(next(self.outbox.rows()).body)
+        with mock.patch("bessemer.outbox._table.BATCH_BYTES_MAX", 2 * size):
+            with self.outbox._open() as table:
+                self.assertEqual(len(table.due(self.project, 2**62)), 2)
+
     def test_a_missing_table_is_explained(self):
+        self.leave(job.call(1))
         TABLE.drop(self.engine)
-        with self.assertRaisesRegex(bessemer.ConfigurationError, "outbox_table"):
-            self.leave(job.call(1))
+        # The first submit learns it from its statement's error, and the second from the catalog.
+        for action in *[lambda: self.leave(job.call(1))] * 2, self.outbox.sweep:
+            self.assertRaisesRegex(bessemer.ConfigurationError, "outbox_table", action)
 
     def test_alembic_generates_the_table(self):
         with self.engine.connect() as connection:
@@ -202,14 +213,14 @@ class Sqlite(OnEachDatabase, WithTable):
     def test_unsafe_options_are_refused_by_name(self):
         for name, work in {
             "replace": job.options(unique="u", replace=True).call(),
-            "delay_max": job.options(delay_max=1).call(),
+            "immediate": job.options(immediate=True).call(),
             "idempotency_key": job.options(idempotency_key="k").call(),
             "client": bessemer.group([]).then(job.options(client=bessemer.Client())),
             "expires": bessemer.group([job.options(expires=1).call()]),
         }.items():
             self.assertRaisesRegex(ValueError, f"'{name}'", self.leave, work)
         self.assertRaisesRegex(TypeError, "function.call", self.leave, job)
-        self.assertRaisesRegex(ValueError, "no call", self.leave, [])
+        self.assertEqual(self.leave([]), "")
         self.assertEqual(self.rows(), {})
 
     def test_a_row_can_only_submit(self):
@@ -306,6 +317,29 @@ class Sqlite(OnEachDatabase, WithTable):
             self.assertRaisesRegex(ValueError, "model=", self.outbox.submit, session, job.call(1))
             self.outbox.submit(session, job.call(2), model=Order)
         self.assertEqual(self.arguments(), [2])
+
+    def test_a_group_that_was_rolled_back_frees_its_name(self):
+        @bessemer.task(name="outbox.parent")
+        def parent():
+            pair = bessemer.group([job.call(1)])
+            with orm.Session(self.engine) as session:
+                self.outbox.submit(session, pair)
+                session.rollback()
+                self.outbox.submit(session, pair)
+                with session.begin_nested() as outer:
+                    with session.begin_nested():
+                        self.outbox.submit(session, pair)
+                    outer.rollback()
+                self.outbox.submit(session, pair)
+                session.commit()
+
+        bessemer.task(name="job")(lambda number: None)
+        self.addCleanup(DEFINED.pop, "job")
+        self.addCleanup(IMPORTED.discard, "job")
+        with bessemer.testing.eager(propagate=True) as calls:
+            parent.submit()
+        first, second = sorted(call.group for call in calls[1:])
+        self.assertEqual(second, f"{first}-2")
 
     def test_eager_tasks_run_at_the_commit(self):
         @bessemer.task(name="outbox.fail")

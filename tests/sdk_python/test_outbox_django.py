@@ -25,9 +25,9 @@ from bessemer.sqlalchemy import Outbox
 
 outbox = Outbox(sqlalchemy.create_engine(%r))
 
-@bessemer.task(allow=["invoke:*"])
-def sweep():
-    return ["bessemer-outbox" in [one.name for one in threading.enumerate()], outbox.sweep()]
+@bessemer.task
+def has_sweeper():
+    return "bessemer-outbox" in [one.name for one in threading.enumerate()]
 """
 
 
@@ -46,7 +46,7 @@ class AppTest(OutboxTest):
         return self.execute(sys.executable, *arguments, env=env).stdout
 
     def check_django(self, **env):
-        self.python("-m", "unittest", "check_django", OUTBOX_ALIASES="default second", **env)
+        self.python("-m", "unittest", "check_django", **env)
 
 
 class Django(AppTest):
@@ -55,7 +55,8 @@ class Django(AppTest):
 
     @pytest.mark.slow
     def test_postgres(self):
-        self.check_django(OUTBOX_DATABASE=self.enterContext(Postgres()).url())
+        url = self.enterContext(Postgres()).url()
+        self.check_django(OUTBOX_DATABASE=url, OUTBOX_HAS_SCHEMAS="1")
 
     @pytest.mark.slow
     def test_pgbouncer(self):
@@ -126,7 +127,7 @@ class Sweepers(AppTest):
         outbox_table(sa.MetaData()).create(self.engine)
         self.assert_sweeps()
 
-    def test_deployed_code_has_no_sweeper_but_can_sweep(self):
+    def test_deployed_code_is_swept_by_a_schedule(self):
         outbox_table(sa.MetaData()).create(self.engine)
         database = self.environment["OUTBOX_DATABASE"]
         app = self.work / "deployed"
@@ -134,7 +135,16 @@ class Sweepers(AppTest):
         self.bessemer("deploy", cwd=app)
         with self.engine.begin() as connection:
             Outbox(self.engine, sweep=False).submit(connection, bessemer.function("job").call(1))
-        self.assertEqual(bessemer.function("sweep").call().invoke(120), [False, 1])
+        self.assertIn("sweeping.outbox", self.output("schedule", "list"))
+        bessemer.function("sweeping.outbox").call().invoke(120)
+        self.assertEqual([task["code"] for task in submitted()].count("job"), 1)
+        self.assertFalse(bessemer.function("has_sweeper").call().invoke(120))
+
+    def test_a_step_may_not_write_in_the_transaction_of_a_hook(self):
+        self.migrate()
+        self.worker("hooked")
+        with self.assertRaisesRegex(bessemer.TaskFailed, "StepError.*began before"):
+            bessemer.function("place").call().invoke(120)
 
     def test_a_closed_pipe_ends_the_list_without_a_traceback(self):
         self.migrate()

@@ -1,10 +1,13 @@
 """Each committed transaction has one task, and no other has any, whatever is killed.
 
-PostgreSQL and MariaDB each have three producers and a worker. The orders are counted in the
-databases, and the tasks in a file that they write. `./dev nightly outbox` runs the long form.
+PostgreSQL and MariaDB each have three producers and a worker. Django's producers use both databases
+and a plain `submit`. The workers connect through proxies, whose connections go silent once.
+The orders are counted in the databases, and the tasks in a file that they write.
+`./dev nightly outbox` runs the long form.
 """
 
 import collections
+import contextlib
 import json
 import os
 import shutil
@@ -17,6 +20,7 @@ import sqlalchemy as sa
 
 from frameworks_support import start
 from testkit import ROOT, ProjectTest, binary, until_applied, wait_until
+from testkit.balancer import Balancer
 from testkit.databases import MariaDb, Postgres
 from testkit.processes import family, signal_all
 
@@ -45,12 +49,16 @@ class Faults(ProjectTest):
             "token"
         ]
         self.databases = [self.enterContext(kind()) for kind in DRIVERS]
-        self.workers, self.producers, self.starts = {}, [], 0
+        self.proxies = {
+            one: self.enterContext(contextlib.closing(Balancer(f"{one.host}:{one.port}")))
+            for one in self.databases
+        }
+        self.workers, self.producers, self.logs, self.starts = {}, [], {}, 0
         for database in self.databases:
             env = {"OUTBOX_DATABASE": database.url()}
             self.execute(sys.executable, "manage.py", "migrate", "--run-syncdb", env=env)
-            self.start_worker(database)
         for database in self.databases:
+            self.start_worker(database)
             plain, asynchronous = DRIVERS[type(database)]
             for style, driver in {
                 "django": plain,
@@ -58,19 +66,31 @@ class Faults(ProjectTest):
                 "asyncio": asynchronous,
             }.items():
                 command = [sys.executable, "producer.py", style, str(PAUSE_SECONDS)]
-                self.producers.append(self.start("", command, OUTBOX_DATABASE=database.url(driver)))
+                urls = {"OUTBOX_DATABASE": database.url(driver)}
+                urls["OUTBOX_SECOND"] = self.other(database).url()
+                self.producers.append(self.start("", command, **urls))
+
+    def other(self, database):
+        return self.databases[1 - self.databases.index(database)]
+
+    def proxied(self, database):
+        port = self.proxies[database].url.rpartition(":")[2]
+        return database.url().replace(f":{database.port}/", f":{port}/")
 
     def start(self, ready, command, **env):
         self.starts += 1
         log = self.work / f"{self.starts}.log"
-        return start(self, log, ready, command, self.environment | env, cwd=self.work)
+        process = start(self, log, ready, command, self.environment | env, cwd=self.work)
+        self.logs[process] = log
+        return process
 
     def start_worker(self, database):
         self.workers[database] = self.start(
             " is ready: ",
             [binary(), "worker", "recorder", "--processes=2"],
             BESSEMER_TOKEN=self.worker_token,
-            OUTBOX_DATABASE=database.url(),
+            OUTBOX_DATABASE=self.proxied(database),
+            OUTBOX_SECOND=self.proxied(self.other(database)),
         )
 
     def lines(self, name):
@@ -111,17 +131,24 @@ class Faults(ProjectTest):
         self.wait_ready()
 
     def interrupt_the_cluster(self):
-        """It hangs for the first half of the outage, and is down for the second."""
+        """It hangs for the first half of the outage, and is down for the second.
+
+        Only a sweeper that has replaced its silent connection can send the rows of that time.
+        """
         for number in signal.SIGSTOP, signal.SIGKILL:
             signal_all([node.process.pid for node in self.nodes], number)
             time.sleep(OUTAGE_SECONDS / 2)
         self.continue_ordering()
+        for proxy in self.proxies.values():
+            proxy.silence(0)
         waiting = self.count("bessemer_outbox")
         self.assertTrue(all(waiting), waiting)
         for node in self.nodes:
             node.kill()
             node.start()
         self.wait_ready()
+        logs = [self.logs[worker] for worker in self.workers.values()]
+        wait_until("warnings", 120, lambda: all("did not respond" in it.read_text() for it in logs))
         return sum(waiting)
 
     def tasks(self, state):

@@ -108,21 +108,23 @@ def test_the_runners_nodes_apply_only_to_the_runners_url(node):
             notify.submit(7)
 
 
-def test_groups_that_differ_only_in_options_get_a_warning(node, caplog):
+def test_the_name_of_a_group_counts_repeats(node):
     os.environ.update(IN_TASK)
     node.script(f"{V1}/task-groups", CREATED)
 
-    def submit(delay, numbers=(1, 2), name=None):
+    def submit(delay, numbers=(1, 2), key=None):
         calls = map(notify.options(delay=delay).call, numbers)
-        return bessemer.group(calls, name=name).submit().name
+        return bessemer.group(calls).submit(idempotency_key=key).name
 
     first = submit(1)
-    assert submit(1, (2, 1)) == first != submit(2, (3,))
-    assert submit(2, name="own") == "own"
-    os.environ["TASK_ATTEMPT"] = "2"
-    assert (submit(3), caplog.text) == (first, "")
-    assert submit(4) == first
-    assert first in caplog.text and "name=" in caplog.text
+    names = [submit(2, (2, 1)), submit(1, key="k"), submit(1, key="k")]
+    assert names == [f"{first}-2", f"{first}-3", f"{first}-3"]
+    assert not submit(2, (3,)).startswith(first)
+    # A submit that has raised may have been applied, so its repetition must be the same group.
+    os.environ.update(TASK_ATTEMPT="2", TASK_EARLY_ID="ea" + "0" * 22)
+    with mock.patch("bessemer._groups.send_batches", side_effect=bessemer.OutcomeUnknown("lost")):
+        pytest.raises(bessemer.OutcomeUnknown, submit, 3)
+    assert [submit(3), submit(4)] == [first, f"{first}-2"]
 
 
 def test_computed_delays(node):

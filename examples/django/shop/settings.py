@@ -2,7 +2,12 @@
 
 import os
 
-INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "shop"]
+INSTALLED_APPS = [
+    "django.contrib.auth",
+    "django.contrib.contenttypes",
+    "bessemer.django.outbox",
+    "shop",
+]
 DATABASES = {
     "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["SHOP_DATABASE"]},
 }

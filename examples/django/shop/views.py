@@ -2,12 +2,11 @@ from django.contrib.auth.models import User
 from django.db import transaction
 from django.http import HttpRequest, JsonResponse
 
-from bessemer.django import submit_on_commit
 from shop.tasks import welcome
 
 
 def signup(request: HttpRequest) -> JsonResponse:
     with transaction.atomic():
         user = User.objects.create_user(request.POST["username"], request.POST["email"])
-        submit_on_commit(welcome.call(user.pk))
+        welcome.submit(user.pk)
     return JsonResponse({"id": user.pk}, status=201)

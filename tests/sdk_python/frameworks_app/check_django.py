@@ -66,15 +66,15 @@ class Anywhere:
         self.assertEqual(result.return_value, {"2024": {"7": "a"}, "null": result.id})
 
     def test_an_id_that_is_read_before_the_commit_stays(self):
-        backend = bessemer.django.Backend("default", {"ENQUEUE_ON_COMMIT": True})
+        backend = default_task_backend
         with transaction.atomic():
             result = backend.enqueue(tasks.by_year, [1], {})
             retried = backend.enqueue(tasks.second_try, ["word"], {})
             ids = [result.id, retried.id]
             self.assertRaises(exceptions.TaskResultDoesNotExist, backend.get_result, ids[0])
         self.assertEqual([result.id, retried.id], ids)
-        self.assertEqual(bessemer.TaskHandle.find(ids[0]).result(60)["null"], ids[0])
-        self.assertEqual(bessemer.TaskHandle.find(ids[1]).result(60), [2, ids[1], "word"])
+        self.assertEqual(bessemer.TaskHandle(ids[0]).result(60)["null"], ids[0])
+        self.assertEqual(bessemer.TaskHandle(ids[1]).result(60), [2, ids[1], "word"])
         retried.refresh()
         self.assertEqual((retried.status, len(retried.errors)), ("SUCCESSFUL", 1))
         self.assertEqual(backend.get_result(ids[1]), retried)
@@ -89,28 +89,27 @@ class Eager(Anywhere, unittest.TestCase):
     def setUp(self):
         self.enterContext(bessemer.testing.eager(propagate=False))
 
-    def test_enqueue_on_commit(self):
-        backend = bessemer.django.Backend("default", {"ENQUEUE_ON_COMMIT": True})
+    def test_enqueue_waits_for_the_commit(self):
+        backend = default_task_backend
         with transaction.atomic():
             kept = backend.enqueue(tasks.add, [1, 2], {})
             with transaction.atomic():
                 dropped = backend.enqueue(tasks.add, [3, 4], {})
                 transaction.set_rollback(True)
             self.assertRaises(TypeError, backend.enqueue, tasks.add, [1], {})
-            self.assertTrue(tasks.add.enqueue(1, 1).id)
+            self.assertNotIn([kept.id, "READY"], tasks.SIGNALS)
+        self.assertIn([kept.id, "READY"], tasks.SIGNALS)
         self.assertEqual(finished(kept).return_value, 3)
         self.assertRaises(exceptions.TaskResultDoesNotExist, dropped.refresh)
         self.assertTrue(backend.enqueue(tasks.add, [1, 2], {}).id)
 
-    def test_a_queue_that_no_worker_knows_gets_a_warning(self):
+    def test_a_queue_that_no_worker_knows_is_refused(self):
         backend = bessemer.django.Backend("default", {"QUEUES": []})
         with mock.patch.object(type(tasks.add), "get_backend", return_value=backend):
-            with self.assertNoLogs("bessemer"):
-                tasks.add.enqueue(1, 1)
-                tasks.add.using(queue_name="mail").enqueue(1, 1)
-            with self.assertLogs("bessemer") as logs:
+            tasks.add.enqueue(1, 1)
+            tasks.add.using(queue_name="mail").enqueue(1, 1)
+            with self.assertRaisesRegex(exceptions.TaskException, "'unlisted'.*QUEUES"):
                 tasks.add.using(queue_name="unlisted").enqueue(1, 1)
-        self.assertRegex(logs.output[0], "'unlisted'.*QUEUES")
 
     @unittest.skipIf(sys.version_info < (3, 14), "Older releases evaluate annotations at once.")
     def test_annotations_are_not_evaluated(self):
@@ -173,9 +172,10 @@ class Cluster(Anywhere, unittest.TestCase):
     def test_a_step_follows_its_transaction(self):
         self.assertEqual(finished(tasks.order.enqueue()).return_value, ["rolled back", "kept"])
 
-    def test_a_task_without_the_permission_for_an_early_id_still_enqueues(self):
+    def test_a_task_enqueues_in_its_own_transaction(self):
         outer = finished(tasks.enqueue_in_a_transaction.enqueue())
-        self.assertRegex(outer.return_value, "^django-")
+        inner = finished(tasks.add.get_result(outer.return_value))
+        self.assertEqual((inner.return_value, status(inner)["started_by"]), (3, outer.id))
 
     def test_other_ids(self):
         other = bessemer.function("beside_the_views").submit()

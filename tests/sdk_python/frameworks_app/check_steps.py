@@ -101,7 +101,7 @@ class Committing(unittest.TestCase):
         run(job)
         self.assertEqual(register.call_count, 2)
 
-    def test_a_step_without_writes_is_saved_with_a_warning(self):
+    def test_a_step_without_writes_is_saved_at_once(self):
         charge = mock.Mock(side_effect=count)
 
         def job():
@@ -109,12 +109,10 @@ class Committing(unittest.TestCase):
                 step("charge", charge)
                 fail_once()
 
-        with self.assertLogs("bessemer") as logs:
-            run(job)
+        run(job)
         self.assertEqual(charge.call_count, 1)
-        self.assertRegex(logs.output[0], "'charge' .* transaction .* 'default'")
 
-    def test_a_transaction_inside_a_step_gets_no_warning(self):
+    def test_a_transaction_inside_a_step(self):
         def job():
             step("insert", transaction.atomic(insert))
             step("count", count)
@@ -134,12 +132,20 @@ class InsideTheTestsTransaction(Committing):
 
 
 class WithoutAutocommit(unittest.TestCase):
-    def test_the_step_is_saved_with_a_warning(self):
+    setUp = Committing.setUp
+
+    def test_the_step_is_saved_at_the_commit(self):
         def job():
             transaction.set_autocommit(False)
-            self.addCleanup(transaction.set_autocommit, True)
-            step("nothing", list)
+            try:
+                step("kept", insert)
+                transaction.commit()
+                step("rolled back", insert)
+                fail_once()
+                transaction.commit()
+            finally:
+                transaction.rollback()
+                transaction.set_autocommit(True)
+            return count()
 
-        with self.assertLogs("bessemer") as logs:
-            run(job)
-        self.assertIn("transaction", logs.output[0])
+        self.assertEqual(run(job), 2)

@@ -1,22 +1,24 @@
 """Uses the outbox as a Django project does. No worker runs, so the tasks stay as submitted."""
 
+import asyncio
 import contextlib
 import io
 import json
 import os
 import unittest
+from unittest import mock
 
 import django
 import django.test
 from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
-from django.db import DatabaseError, connection, transaction
+from django.db import DatabaseError, connection, connections, transaction
 
 import bessemer
 import bessemer.django.setup
 import bessemer.testing
-from bessemer.django import outbox
+from bessemer.django import outbox, submit_on_commit
 from orders import tasks
 from orders.models import Order
 from outbox_support import offline, patient_writer, submitted
@@ -42,15 +44,17 @@ def rolled_back(using="default"):
 
 
 class WithCluster(unittest.TestCase):
+    earlier = 0
+
     def setUp(self):
         self.enterContext(patient_writer())
         self.addCleanup(command, "discard", "--all")
         self.addCleanup(Order.objects.all().delete)
-        self.earlier = len(submitted())
+        WithCluster.earlier += len(submitted(self.earlier))
 
     def new(self):
         """The arguments of this test's tasks."""
-        return sorted(json.loads(task["payload"])["args"] for task in submitted()[self.earlier :])
+        return sorted(json.loads(task["payload"])["args"] for task in submitted(self.earlier))
 
 
 class Transactions(WithCluster):
@@ -91,21 +95,25 @@ class Transactions(WithCluster):
             async_to_sync(outbox.asubmit)(confirm.call(2))
         self.assertEqual(self.new(), [[2]])
 
-    def test_a_manual_transaction_is_left_to_the_sweeper(self):
-        transaction.set_autocommit(False)
-        self.addCleanup(transaction.set_autocommit, True)
-        outbox.submit(confirm.call(1))
-        self.assertEqual(outbox.get().sweep(), 0)
-        transaction.commit()
-        self.assertEqual((outbox.get().sweep(), self.new()), (1, [[1]]))
-
-    def test_each_database_has_its_own_outbox(self):
+    def test_using_selects_one_of_several_transactions(self):
         with rolled_back(), transaction.atomic("second"):
             outbox.submit(confirm.call(1))
             outbox.submit(confirm.call(2), using="second")
-        self.assertEqual(self.new(), [[2]])
-        with self.assertRaisesRegex(ImproperlyConfigured, "BESSEMER_OUTBOX_DATABASES"):
-            outbox.submit(confirm.call(3), using="unlisted")
+            submit_on_commit(confirm.call(3), using="second")
+        self.assertEqual(self.new(), [[2], [3]])
+        with django.test.override_settings(BESSEMER_OUTBOX_DATABASES=["default"]):
+            with self.assertRaisesRegex(ImproperlyConfigured, "BESSEMER_OUTBOX_DATABASES"):
+                outbox.submit(confirm.call(3), using="second")
+
+    def test_what_the_cluster_can_never_accept_raises_before_the_commit(self):
+        long = confirm.options(unique="u" * 321).call(2)
+        for alias in "default", "bare":
+            with transaction.atomic(alias):
+                self.assertRaisesRegex(ValueError, "key", confirm.options(key="acme\n").submit, 1)
+                for submit in outbox.submit, bessemer.submit_all:
+                    self.assertRaisesRegex(ValueError, "unique", submit, [confirm.call(1), long])
+                    self.assertFalse(submit([]))
+        self.assertEqual((self.new(), command("list")), ([], ""))
 
     def test_a_missing_table_or_app_is_explained(self):
         with self.assertRaisesRegex(ImproperlyConfigured, "INSTALLED_APPS"):
@@ -115,6 +123,9 @@ class Transactions(WithCluster):
         self.addCleanup(call_command, "migrate", "bessemer_outbox", verbosity=0)
         with self.assertRaisesRegex(bessemer.ConfigurationError, "manage.py migrate"):
             outbox.submit(confirm.call(1))
+        with transaction.atomic():
+            confirm.submit(2)
+        self.assertEqual(self.new(), [[2]])
         with self.assertRaisesRegex(CommandError, "bessemer_outbox is missing"):
             command("send")
 
@@ -140,13 +151,200 @@ class Transactions(WithCluster):
             lost = tasks.ship.enqueue(1)
         with self.assertRaises(tasks.ship.get_backend().api.exceptions.TaskResultDoesNotExist):
             lost.refresh()
-        with offline(), self.assertLogs("bessemer", "WARNING"), transaction.atomic():
-            result = tasks.ship.enqueue(2)
+        with offline():
+            with self.assertLogs("bessemer", "WARNING"), transaction.atomic("second"):
+                result = tasks.ship.enqueue(2)
+                self.assertEqual(tasks.ship.get_result(result.id).args, [2])
             found = tasks.ship.get_result(result.id)
         self.assertEqual((found.status, found.args), ("READY", [2]))
         command("retry", "--all")
         self.assertEqual(self.new(), [[2]])
         self.assertEqual(tasks.ship.get_result(result.id).args, [2])
+
+    def test_a_result_from_the_sdk_of_0_5_stays_readable(self):
+        id = "django-" + os.urandom(16).hex()
+        bessemer.function("orders.tasks.ship").options(reference=id).submit(1)
+        self.assertEqual(tasks.ship.get_result(id).args, [1])
+
+
+def in_a_coroutine(submit):
+    async def call(number):
+        result = submit(number)
+        return await result if asyncio.iscoroutine(result) else result
+
+    return call
+
+
+def enqueue_with(**options):
+    backend = bessemer.django.Backend("default", {"OPTIONS": options})
+    return lambda number: backend.enqueue(tasks.ship, [number], {})
+
+
+def pair(number):
+    return bessemer.group([confirm.call(number)])
+
+
+PLAIN_FORMS = [
+    confirm.submit,
+    lambda number: bessemer.submit_all([confirm.call(number)]),
+    lambda number: pair(number).submit(),
+    lambda number: submit_on_commit(confirm.call(number)),
+    tasks.ship.enqueue,
+    async_to_sync(tasks.ship.aenqueue),
+    async_to_sync(in_a_coroutine(confirm.asubmit)),
+    async_to_sync(in_a_coroutine(confirm.submit)),
+    async_to_sync(in_a_coroutine(lambda number: pair(number).asubmit())),
+    lambda number: asyncio.run(bessemer.asubmit_all([confirm.call(number)])),
+]
+OUTBOX_FORMS = [lambda number: outbox.submit(confirm.call(number)), enqueue_with(outbox=True)]
+
+
+class PlainSubmits(WithCluster):
+    def test_every_form_follows_the_open_transaction(self):
+        expected = []
+        for alias in "default", "second", "bare":
+            forms = PLAIN_FORMS if alias == "bare" else PLAIN_FORMS + OUTBOX_FORMS
+            with rolled_back(alias):
+                for form in forms:
+                    form(0)
+            with transaction.atomic(alias):
+                for index, form in enumerate(forms):
+                    form(f"{alias} {index:02}")
+                    with rolled_back(alias):
+                        form(0)
+                self.assertEqual(len(self.new()), len(expected))
+            expected += [[f"{alias} {index:02}"] for index in range(len(forms))]
+        self.assertEqual((self.new(), command("list")), (sorted(expected), ""))
+
+    def test_a_crash_at_the_commit_loses_nothing(self):
+        for alias in "default", "second":
+            with transaction.atomic(alias):
+                for form in PLAIN_FORMS:
+                    form(1)
+                connections[alias].run_on_commit.clear()
+        command("retry", "--all")
+        self.assertEqual(self.new(), [[1]] * 2 * len(PLAIN_FORMS))
+
+    def test_several_transactions_must_all_commit(self):
+        for outer, inner in ("default", "second"), ("second", "default"), ("bare", "default"):
+            with rolled_back(outer), transaction.atomic(inner):
+                confirm.submit(0)
+            with transaction.atomic(outer):
+                with rolled_back(inner):
+                    confirm.submit(0)
+                with rolled_back(outer), transaction.atomic(inner):
+                    confirm.submit(0)
+                with transaction.atomic(inner):
+                    handle = confirm.submit(outer)
+                self.assertRaisesRegex(bessemer.Error, "not committed", handle.status)
+                if outer != "bare":
+                    connections[outer].run_on_commit.clear()
+        command("retry", "--all")
+        self.assertEqual(self.new(), [["bare"], ["default"], ["second"]])
+
+    def test_a_manual_transaction(self):
+        for alias in "default", "bare":
+            transaction.set_autocommit(False, alias)
+            try:
+                confirm.submit(0)
+                transaction.rollback(alias)
+                handle = confirm.submit(alias)
+                self.assertRaisesRegex(bessemer.Error, "not committed", handle.status)
+                transaction.commit(alias)
+            finally:
+                transaction.set_autocommit(True, alias)
+        self.assertEqual((self.new(), command("list")), ([["bare"], ["default"]], ""))
+
+    def test_an_option_that_a_row_cannot_hold_is_sent_at_the_commit(self):
+        name = os.urandom(8).hex()
+        forms = [
+            confirm.options(unique=name, replace=True).submit,
+            confirm.options(idempotency_key=name).submit,
+            confirm.options(client=bessemer.Client()).submit,
+            lambda number: bessemer.group([confirm.options(expires="1h").call(number)]).submit(),
+        ]
+        with rolled_back():
+            for form in forms:
+                form(0)
+        with transaction.atomic():
+            handles = [form(index) for index, form in enumerate(forms)]
+            self.assertEqual(self.new(), [])
+        with transaction.atomic():
+            self.assertEqual(forms[1](1).id, handles[1].id)
+        self.assertEqual(forms[1](1).id, handles[1].status()["id"])
+        self.assertEqual(self.new(), [[0], [1], [2], [3]])
+
+    def test_an_immediate_job_survives_a_rollback(self):
+        immediate = confirm.options(immediate=True)
+        with rolled_back():
+            immediate.submit(1)
+            bessemer.group([immediate.call(2)]).submit()
+            enqueue_with(immediate=True)(3)
+            self.assertRaises(bessemer.ResultTimeout, confirm.call(4).invoke, 0)
+            mixed = [immediate.call(0), confirm.call(0)]
+            self.assertRaisesRegex(ValueError, "immediate", bessemer.submit_all, mixed)
+        self.assertEqual(self.new(), [[1], [2], [3], [4]])
+
+    def test_a_handle_waits_for_its_row(self):
+        with rolled_back():
+            lost = confirm.submit(0)
+        self.assertRaisesRegex(bessemer.Rejected, lost.id, lost.result)
+        unique = confirm.options(unique=os.urandom(8).hex(), reference="free")
+        with transaction.atomic():
+            first, second, group = unique.submit(1), unique.submit(1), pair(2).submit()
+            for read in first.result, group.result, lambda: first.existed:
+                self.assertRaisesRegex(bessemer.Error, "not committed", read)
+            self.enterContext(mock.patch.object(outbox.get()._writer, "paused_until", 1e18))
+        self.assertRaisesRegex(bessemer.ResultTimeout, "still waits", first.result, 0)
+        for row in sorted(outbox.get().rows(), key=lambda row: row.reference != first.id):
+            command("retry", row.id)
+        self.assertEqual((first.existed, second.existed, group.status()["total"]), (False, True, 1))
+        task = bessemer.TaskHandle(second.id).status()
+        self.assertEqual((task["early_id"], task["reference"]), (first.id, "free"))
+
+    def test_a_handle_reports_a_refusal(self):
+        with self.assertLogs("bessemer", "ERROR"), transaction.atomic():
+            handle = bessemer.function("misspelled").submit()
+        with self.assertRaises(bessemer.Rejected) as caught:
+            handle.result()
+        self.assertEqual(caught.exception.code, "CodeMissing")
+
+
+@unittest.skipUnless(os.environ.get("OUTBOX_HAS_SCHEMAS"), "It needs a session of PostgreSQL.")
+class Postgres(WithCluster):
+    def setUp(self):
+        super().setUp()
+        self.execute = self.enterContext(connection.cursor()).execute
+        self.execute("CREATE SCHEMA acme; CREATE TABLE acme.bessemer_outbox (LIKE bessemer_outbox)")
+        self.addCleanup(self.execute, "DROP SCHEMA acme CASCADE")
+        outbox.get()._schema = None  # As in a new process.
+
+    def test_a_tenant_writes_where_the_sweeper_reads(self):
+        with transaction.atomic():
+            self.execute("SET LOCAL search_path = acme, public")
+            confirm.submit(1)
+            connection.run_on_commit.clear()
+        command("retry", "--all")
+        self.assertEqual(self.new(), [[1]])
+
+    def test_a_table_that_only_a_tenant_has_is_refused(self):
+        self.execute("ALTER TABLE bessemer_outbox RENAME TO hidden")
+        self.addCleanup(self.execute, "ALTER TABLE hidden RENAME TO bessemer_outbox")
+        with transaction.atomic():
+            self.execute("SET LOCAL search_path = acme, public")
+            with self.assertRaisesRegex(bessemer.ConfigurationError, "acme.*TENANT_APPS"):
+                confirm.submit(1)
+
+    def test_a_read_only_transaction_submits_at_its_commit(self):
+        with transaction.atomic():
+            self.execute("SET TRANSACTION READ ONLY")
+            confirm.submit(1)
+        self.assertEqual(self.new(), [[1]])
+
+    def test_the_sweeper_does_not_use_the_pool(self):
+        options = connections.settings["default"]["OPTIONS"]
+        with mock.patch.dict(options, pool={"max_size": "invalid"}):
+            self.assertEqual(outbox.get().sweep(), 0)
 
 
 class Eager(django.test.TestCase):
@@ -154,7 +352,9 @@ class Eager(django.test.TestCase):
         with bessemer.testing.eager(propagate=True) as calls:
             with self.captureOnCommitCallbacks(execute=True):
                 outbox.submit(tasks.confirm.options(delay=60).call(1))
-                results = [tasks.ship.enqueue(1), tasks.count.enqueue()]
+                backend = bessemer.django.Backend("default", {"OPTIONS": {"outbox": True}})
+                results = [backend.enqueue(tasks.ship, [1], {})]
+                results.append(backend.enqueue(tasks.count, [], {}))
                 with rolled_back():
                     outbox.submit(tasks.confirm.call(2))
                 Order.objects.create(number=1)
@@ -163,6 +363,43 @@ class Eager(django.test.TestCase):
                 result.refresh()
             self.assertEqual([result.return_value for result in results], [True, 1])
         self.assertEqual((len(calls), calls[0].args, calls[0].options), (3, (1,), {"delay": 60}))
+
+    def test_the_tests_own_transaction_does_not_count(self):
+        with bessemer.testing.eager(propagate=True) as calls:
+            self.assertFalse(tasks.confirm.submit(1).result())
+            with rolled_back():
+                tasks.confirm.submit(0)
+            with transaction.atomic():
+                with transaction.atomic():
+                    handle, result = tasks.confirm.submit(1), tasks.count.enqueue()
+                Order.objects.create(number=1)
+                self.assertEqual(len(calls), 1)
+            result.refresh()
+            self.assertEqual((handle.result(), result.return_value, len(calls)), (True, 1, 3))
+        self.assertEqual((calls[1].id, calls[1].options), (handle.id, {}))
+
+    def test_submit_on_commit_waits_for_the_tests_callbacks(self):
+        with bessemer.testing.record() as calls, self.captureOnCommitCallbacks() as callbacks:
+            submit_on_commit(tasks.confirm.call(1))
+        self.assertEqual((calls, len(callbacks)), ([], 1))
+
+    def test_a_job_is_not_in_the_transaction_of_its_caller(self):
+        parent = bessemer.task(name="parent")(lambda: tasks.confirm.submit(1).result())
+        with bessemer.testing.eager(propagate=True), transaction.atomic():
+            self.assertFalse(parent.invoke())
+
+    def test_each_commit_of_a_job_has_its_own_group(self):
+        @bessemer.task
+        def parent():
+            names = []
+            for block in rolled_back, transaction.atomic, transaction.atomic:
+                with block():
+                    names.append(pair(1).submit().name)
+            return names
+
+        with bessemer.testing.eager(propagate=True) as calls:
+            first, *others = parent.invoke()
+        self.assertEqual((others, len(calls)), ([first, f"{first}-2"], 3))
 
     def test_a_sweep_stands_for_the_commit(self):
         with bessemer.testing.record() as calls:

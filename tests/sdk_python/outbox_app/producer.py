@@ -5,6 +5,7 @@ A tenth of the orders is rolled back, and another tenth is in a savepoint that i
 """
 
 import asyncio
+import contextlib
 import os
 import random
 import signal
@@ -17,8 +18,7 @@ from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession
 
 import alchemy_orders
-import bessemer.django.outbox
-import bessemer.django.setup
+import bessemer.django.setup  # noqa: F401
 from orders.models import Order
 from recorder import append, record
 
@@ -37,13 +37,16 @@ def orders():
 
 
 def with_django():
+    """The order is in either database. Sometimes the other has an inner transaction."""
     for number, fate in orders():
-        with transaction.atomic():
-            with transaction.atomic():
-                Order.objects.create(number=number)
-                bessemer.django.outbox.submit(record.call(number))
-                transaction.set_rollback(fate == "savepoint")
-            transaction.set_rollback(fate == "rollback")
+        own, other = random.sample(["default", "second"], 2)
+        with transaction.atomic(own):
+            with transaction.atomic(own):
+                Order.objects.using(own).create(number=number)
+                with transaction.atomic(other) if number % 4 == 0 else contextlib.nullcontext():
+                    record.submit(number)
+                transaction.set_rollback(fate == "savepoint", own)
+            transaction.set_rollback(fate == "rollback", own)
 
 
 def with_sqlalchemy():

@@ -3,6 +3,9 @@
 import os
 
 import bessemer
+from bessemer.outbox import _connection
+
+_connection.STATEMENT_SECONDS_MAX = 5
 
 
 def append(name, line):
@@ -13,4 +16,5 @@ def append(name, line):
 
 @bessemer.task(disconnect_grace=0, retries=10, retry_delay=0)
 def record(number):
-    append("runs", f"{number} {bessemer.current().original_id}")
+    # Two tasks of one row would have the same early id.
+    append("runs", f"{number} {bessemer.current()._job_id}")

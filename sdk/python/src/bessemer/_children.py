@@ -79,7 +79,7 @@ async def earlier_children(io: Io, journal: Journal, group_name: str) -> list[Ta
 
 
 async def submit_children(io: Io, journal: Journal, name: str, calls: list[Call[Any]]) -> str:
-    """Returns the name of their group."""
+    """Returns the name of their group. They follow no transaction, because the wait ends it."""
     group_name = f"steps-{journal.run}-{journal.key(name)}"
     saved = await earlier_children(io, journal, group_name)
     members, names = [copy.copy(call) for call in calls], child_names(calls, saved)
@@ -88,7 +88,7 @@ async def submit_children(io: Io, journal: Journal, name: str, calls: list[Call[
     for member, member_name in zip(members, names):
         member._member = member_name
     try:
-        await group(members, name=group_name)._submit(io, None)
+        await group(members, name=group_name)._send(io, None)
     except Rejected as error:
         # It was cancelled, or sealed with fewer calls. Reading the results reports either.
         if error.code != "TaskGroupClosed":

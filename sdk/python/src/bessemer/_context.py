@@ -21,6 +21,7 @@ from ._metadata import real_parent
 from ._values import Delay, delay_milliseconds
 
 if TYPE_CHECKING:
+    from ._group_names import Claim
     from ._journal import Journal
     from ._loops import LoopWait
 
@@ -43,14 +44,21 @@ class Attempt:
         # Set if the function is called outside the event loop.
         self._wait: LoopWait | None = None
         self._has_ended = False
+        self._group_claims: dict[str, Claim] = {}
         self.is_suspended = False
         """Whether it has reached an open wait, so that the task continues in a later attempt."""
-        self.task_id = variables.get("TASK_ID", "")
+        # The cluster's own id, which requests with the task's token need.
+        self._id = variables.get("TASK_ID", "")
+        self.task_id = self._id
         self.original_id = variables.get("TASK_ORIGINAL_ID", self.task_id)
         """The same in every retry of a task, and in every delivery of a message."""
+        self.is_retry = self.original_id != self.task_id
+        # A job that was submitted in a transaction is known by the id of the submit's handle.
+        if early_id := variables.get("TASK_EARLY_ID"):
+            self.original_id = early_id
+            self.task_id = self.task_id if self.is_retry else early_id
         self.attempt = int(variables.get("TASK_ATTEMPT", 1))
         """1, or higher after a lost runner, a wait or `back_off`. A retry starts at 1 again."""
-        self.is_retry = self.original_id != self.task_id
         self.retry = int(variables.get("TASK_RETRY", 0))
         """The number of earlier tries, or of earlier deliveries of a message."""
         self.retries_left: int | None = int(variables.get("TASK_RETRIES_LEFT", 0))
@@ -63,7 +71,15 @@ class Attempt:
         self.reference = variables.get("TASK_REFERENCE")
 
     def __getstate__(self) -> dict[str, Any]:
-        return {**vars(self), "_shared": None, "_cleanups": [], "_journal": None, "_wait": None}
+        local = dict.fromkeys(("_shared", "_journal", "_wait"))
+        return {**vars(self), **local, "_cleanups": [], "_group_claims": {}}
+
+    @property
+    def _job_id(self) -> str:
+        """As `original_id`, but never an early id, which older SDKs do not know."""
+        if "TASK_EARLY_ID" not in self._variables:
+            return self.original_id
+        return self._variables.get("TASK_ORIGINAL_ID", self._id)
 
     @property
     def client(self) -> Client:
@@ -116,7 +132,7 @@ class Attempt:
             LOG.warning("Retry-After %r is invalid, so the pause lasts 5 seconds.", retry_after)
         if ms and self._can_report():
             request = operations.back_off(
-                self.task_id, {"duration_ms": min(ms, BACKOFF_MS_MAX), "only_key": bool(only_key)}
+                self._id, {"duration_ms": min(ms, BACKOFF_MS_MAX), "only_key": bool(only_key)}
             )
             try:
                 await self.client._call(io, request, time.monotonic() + REPORT_SECONDS_MAX)
@@ -139,7 +155,7 @@ class Attempt:
             message = text[:PROGRESS_BYTES_MAX].decode(errors="ignore")
             # In this order, NaN becomes 0.
             whole = int(min(100, max(0, float(percent))))
-            request = operations.set_progress(self.task_id, {"percent": whole, "message": message})
+            request = operations.set_progress(self._id, {"percent": whole, "message": message})
             await self.client._call(io, request, time.monotonic() + REPORT_SECONDS_MAX)
         except (Error, TypeError, ValueError, OverflowError) as error:
             LOG.warning("Cannot report progress: %s", error)

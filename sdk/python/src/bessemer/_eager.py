@@ -90,6 +90,8 @@ class EagerClient(Client):
         self.schedules: dict[str, Json] = {}
         self.responses: dict[str, Json] = {}
         self.unique: dict[tuple[str, str], Submitted] = {}
+        # The early ids of submits that were merged into another task.
+        self.aliases: dict[str, str] = {}
         self.once: dict[tuple[str, str], str] = {}
         # Their rows stay in `tasks`, because groups and unique values refer to them.
         self.deleted: set[str] = set()
@@ -97,6 +99,7 @@ class EagerClient(Client):
     async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
         kind, name, action, *_ = *map(unquote, request.path.split("/")[1:]), "", ""
         key = request.idempotency_key
+        name = self.aliases.get(name, name) if kind == "tasks" else name
         if key in self.responses:
             value: Any = self.responses[key]
         elif action == "retry":
@@ -142,10 +145,11 @@ class EagerClient(Client):
         if self.runs and code not in DEFINED:
             raise Rejected(f"No function {code} is defined. Import its module.", "CodeMissing", 404)
         args, kwargs = envelope(decode(fields.pop("payload")), True) or ((), {})
+        id = fields.pop("early_id", None) or os.urandom(12).hex()
         fields.update(name=None, inherited_key=None)
         fields["traceparent"] = metadata.real_parent(fields.get("traceparent"))
         options, headers = given_options(fields), metadata.read_headers(state)
-        return Submitted(code, tuple(args), kwargs, options, headers, os.urandom(12).hex(), group)
+        return Submitted(code, tuple(args), kwargs, options, headers, id, group)
 
     def create(self, new: Json, call: Submitted) -> Json:
         self.calls.append(call)
@@ -170,13 +174,17 @@ class EagerClient(Client):
             if holder and existed[-1]:
                 call.id = holder.id
                 if new.get("replace"):
-                    self.tasks[call.id].update(new)
+                    changes = {name: value for name, value in new.items() if name != "early_id"}
+                    self.tasks[call.id].update(changes)
                     vars(holder).update(vars(call))
             elif "unique" in self.create(new, call):
                 self.unique[call.name, new["unique"]] = call
             if new.get("once"):
                 self.once[call.name, new["once"]] = call.id
             ids.append(call.id)
+        for new, id in zip(request.body["tasks"], ids):
+            if "early_id" in new:
+                self.aliases[new["early_id"]] = id
         for id in ids:
             await self.execute(io, self.tasks[id])
         return {"ids": ids, "existed": existed}
@@ -323,8 +331,8 @@ class EagerClient(Client):
     async def group(self, io: Io, name: str, action: str, request: Request[Any]) -> Json:
         body = request.body or {}
         if not name:
-            name = body["name"]
-            new = {"head": body, "trace": request.trace, "members": {}, "status": {"state": "open"}}
+            name, status = body["name"], {"state": "open", "created_at_ms": now_ms()}
+            new = {"head": body, "trace": request.trace, "members": {}, "status": status}
             self.groups.setdefault(name, new)
         group = find(self.groups, name, "TaskGroup")
         status, members = group["status"], group["members"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import hashlib
 import json
 from collections import Counter
@@ -13,9 +12,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from . import _operations as operations
 from . import _schemas as schemas
 from ._batches import send_batches, split
-from ._client import LOG, Client, generate_key
+from ._client import Client, generate_key
 from ._context import current, default_client
 from ._errors import GroupFailed, Rejected, TaskFailed
+from ._group_names import Claim, claim_name
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._request import Request
 from ._tasks import (
@@ -25,6 +25,7 @@ from ._tasks import (
     common_client,
     decode_result,
     default_parent,
+    in_transaction,
     read_errors,
     report_ids,
     submitting,
@@ -62,26 +63,6 @@ def named_members(calls: list[Call[M]]) -> list[schemas.NewTaskGroupMember]:
         name = call._member or f"{identity}-{seen[identity]}"
         members.append(cast("schemas.NewTaskGroupMember", {**call._task(), "name": name}))
     return members
-
-
-@functools.lru_cache(maxsize=1)
-def submitted_groups(_task_id: str, _attempt: int) -> dict[str, str]:
-    """The derived names that this attempt has used, each with a digest of all its options."""
-    return {}
-
-
-def warn_if_merged(name: str, calls: list[Call[M]]) -> None:
-    """A derived name omits options such as `delay`, which a second run may compute anew."""
-    attempt = current()
-    if not attempt.task_id:
-        return
-    options = digest(sorted(digest([content(call), call._fields]) for call in calls))
-    if submitted_groups(attempt.task_id, attempt.attempt).setdefault(name, options) != options:
-        LOG.warning(
-            "This task has already submitted group %s with other options, so no second group was "
-            "created. Give each its own name: bessemer.group(calls, name=...).",
-            name,
-        )
 
 
 async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
@@ -265,19 +246,24 @@ class Group(Generic[M, V]):
         return group
 
     def submit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
-        """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
+        """Creates and seals the group. One that needs several requests may raise PartlyApplied.
+
+        Inside a Django transaction, the group is created only if that commits.
+        """
         return run(self._submit(BLOCKING, idempotency_key))
 
     async def asubmit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
         """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
         return await self._submit(ASYNCIO, idempotency_key)
 
-    def _default_name(self, members: list[schemas.NewTaskGroupMember], key: str) -> str:
-        if not (parent := current().original_id):
-            return digest(key)
-        identities = sorted((member["code"], member["name"]) for member in members)
+    async def _claim(self, io: Io, client: Client, key: str | None) -> Claim:
+        attempt, key = current(), key or generate_key()
+        if self._name or not attempt.original_id:
+            return Claim(self._name or digest(key), key)
+        identities = sorted((one["code"], one["name"]) for one in named_members(self._calls))
         parts = [identities, self._callback and content(self._callback)]
-        return f"{parent}-{digest([*parts, 'on_success'] if self._needs_success else parts)}"
+        content_digest = digest([*parts, "on_success"] if self._needs_success else parts)
+        return await claim_name(io, client, attempt, f"{attempt._job_id}-{content_digest}", key)
 
     def _requests(
         self, name: str, names: list[str | None], calls: list[Call[Any]], client: Client
@@ -307,25 +293,31 @@ class Group(Generic[M, V]):
 
     @contextlib.contextmanager
     def _submitting(
-        self, members: list[schemas.NewTaskGroupMember], client: Client, key: str
-    ) -> Iterator[tuple[str, list[Call[Any]], list[Request[Any]]]]:
-        """Enters the submit hooks, and yields the group's name, final calls and requests."""
-        name = self._name or self._default_name(members, key)
-        with submitting(self._all_calls(), client) as outgoing:
-            names = [one["name"] for one in members]
-            yield name, outgoing, self._requests(name, names, outgoing, client)
-        if not self._name:
-            warn_if_merged(name, self._calls)
+        self, claim: Claim, client: Client
+    ) -> Iterator[tuple[list[Call[Any]], list[Request[Any]]]]:
+        """Enters the submit hooks, and yields the final calls and the requests."""
+        try:
+            names = [one["name"] for one in named_members(self._calls)]
+            with submitting(self._all_calls(), client) as outgoing:
+                yield outgoing, self._requests(claim.name, names, outgoing, client)
+        except BaseException:
+            claim.is_undone = lambda: True  # The caller may repeat a submit that was applied.
+            raise
 
     async def _submit(self, io: Io, key: str | None) -> GroupHandle[M, V]:
-        members, client = named_members(self._calls), common_client(self._all_calls())
-        key = key or generate_key()
-        with self._submitting(members, client, key) as (name, outgoing, requests):
-            responses = await send_batches(io, client, requests, key)
+        if handles := await in_transaction(io, self, self._calls, key):
+            return cast("GroupHandle[M, V]", handles[0])
+        return await self._send(io, key)
+
+    async def _send(self, io: Io, key: str | None) -> GroupHandle[M, V]:
+        client = common_client(self._all_calls())
+        claim = await self._claim(io, client, key)
+        with self._submitting(claim, client) as (outgoing, requests):
+            responses = await send_batches(io, client, requests, claim.key)
             report_ids(outgoing, (id for response in responses for id in response["ids"]))
-        return GroupHandle(name, client=client)
+        return GroupHandle(claim.name, client=client)
 
 
 def group(calls: Iterable[Call[M]], *, name: str | None = None) -> Group[M, list[M]]:
-    """Groups calls. A group with a `name`, or that a task submits, is created only once."""
+    """Groups calls. A group with a `name` is created once, as is one that a second run repeats."""
     return Group(collect(calls), name, None)

@@ -140,7 +140,7 @@ class Journal:
         try:
             await self.until(io, lambda: bool(self.run) or self.acquire(owner))
             if not self.run:
-                found = await read_steps(io, self.attempt.client, self.attempt.task_id)
+                found = await read_steps(io, self.attempt.client, self.attempt._id)
                 self.rows = {step["name"]: step for step in found["steps"]}
                 with self.lock:
                     self.run, self.exclusive = found["run"], None

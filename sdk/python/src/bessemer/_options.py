@@ -60,6 +60,9 @@ class CallOptions(TypedDict, total=False):
     idempotency_key: str | None
     """For 24 hours, the same submit with this key returns the first task. Default: a generated key,
     which lasts 5 minutes."""
+    immediate: bool
+    """Submits at once inside a Django transaction, so that the job survives a rollback. Default:
+    False."""
     client: Client | None
     """The client that submits. Default: the running task's, or the configured one."""
 
@@ -97,6 +100,7 @@ OPTION_KINDS: dict[str, str | list[str]] = {
     "traceparent": "string",
     "tracestate": "string",
     "replace": "flag",
+    "immediate": "flag",
     "accept_unknown": "flag",
     "client": "client",
     "attributes": "dict",

@@ -18,7 +18,7 @@ from ._codec import envelope, unpack
 from ._context import default_client
 from ._errors import Error, Rejected, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
-from ._journal import read_steps
+from ._journal import read_steps, uses_django
 from ._options import CallOptions, api_fields, given_options
 from ._values import Duration, check_json, decode, encode
 from ._wait import Wait
@@ -293,6 +293,7 @@ class Call(Generic[V]):
         self._client: Client | None = self._fields.pop("client", None)
         self._key: str | None = self._fields.pop("idempotency_key", None)
         self._member: str | None = self._fields.pop("member", None)
+        self._is_immediate: bool = self._fields.pop("immediate", False)
         self._is_typed: bool = self._fields.pop("is_typed", False)
         # What the submit hooks were given, if they have seen this call.
         self._info: hooks.SubmitInfo | None = None
@@ -301,11 +302,11 @@ class Call(Generic[V]):
         return f"<Call of {self._code}>"
 
     def submit(self) -> TaskHandle[V]:
-        """Creates a task, and returns when it is committed."""
+        """Creates a task: at once, or with the commit of an open Django transaction."""
         return run(self._submit(BLOCKING))
 
     async def asubmit(self) -> TaskHandle[V]:
-        """Creates a task, and returns when it is committed."""
+        """Creates a task: at once, or with the commit of an open Django transaction."""
         return await self._submit(ASYNCIO)
 
     def invoke(self, timeout: Duration | None = None) -> V:
@@ -321,6 +322,8 @@ class Call(Generic[V]):
         return cast("schemas.NewTask", fields)
 
     async def _submit(self, io: Io) -> TaskHandle[V]:
+        if deferred := await in_transaction(io, [self], [self], None):
+            return cast("TaskHandle[V]", deferred[0])
         client = common_client([self])
         with submitting([self], client) as (call,):
             return await call._send(io, client)
@@ -370,16 +373,35 @@ class Call(Generic[V]):
             for hook in tuple(hooks._submits):
                 hooks._enter(stack, hook, info, *context)
             fields, headers = api_fields(info.options, CallOptions), info.headers
-            if fields.keys() & {"client", "member"} or (
+            if fields.keys() & {"client", "member", "immediate"} or (
                 "idempotency_key" in fields and not is_alone
             ):
-                raise ValueError("A hook cannot set client, member, or a batch's idempotency_key.")
+                raise ValueError(
+                    "A hook cannot set client, member, immediate, or a batch's idempotency_key."
+                )
         if state := metadata.write_state(fields.pop("tracestate", None), headers, self._is_typed):
             parent = fields.get("traceparent") or default_parent(client)
             fields.update(traceparent=parent, tracestate=state)
         outgoing: Call[V] = Call(self._code, self._payload, fields)
         outgoing._info = info
         return outgoing
+
+
+async def in_transaction(
+    io: Io, batch: Any, calls: Sequence[Call[Any]], key: str | None
+) -> list[Any] | None:
+    """Adds a list of calls or a group to the open Django transaction, and returns the handles.
+
+    Returns None if the caller must submit at once.
+    """
+    immediate = {call._is_immediate for call in calls}
+    if len(immediate) > 1:
+        raise ValueError("Either all calls of a batch or a group have immediate, or none has.")
+    if True in immediate or not uses_django():
+        return None
+    from .django._submits import join_transaction
+
+    return await join_transaction(io, batch, key)
 
 
 def report_ids(calls: Iterable[Call[Any]], ids: Iterable[str]) -> None:
@@ -439,6 +461,8 @@ async def asubmit_all(
 async def submit_batches(io: Io, calls: list[Call[V]], key: str | None) -> list[TaskHandle[V]]:
     if not calls:
         return []
+    if deferred := await in_transaction(io, calls, calls, key):
+        return deferred
     client = common_client(calls)
     with submitting(calls, client) as outgoing:
         batches = split([call._task() for call in outgoing])

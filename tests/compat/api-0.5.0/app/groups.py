@@ -29,6 +29,7 @@ submit("named group", group(pair, name="given"))
 submit("callback", group(pair).then(done))
 submit("callback with arguments", group(pair).then(done.options(pool="p"), 1, a=2))
 submit("callback on success", group(pair).on_success(done, 1))
+os.environ.update(TASK_ATTEMPT="2")  # In one attempt, it would be a repeat of "other options".
 submit("expiry", group([work.options(expires=60).call(1)]))
 typed = function("work", codec="typed")
 submit("typed values", group([typed.call({"b": b"\0", "a": datetime.date(2027, 1, 4)})]))

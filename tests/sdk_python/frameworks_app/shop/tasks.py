@@ -88,9 +88,8 @@ def order():
 
 @task
 def enqueue_in_a_transaction():
-    backend = bessemer.django.Backend("default", {"ENQUEUE_ON_COMMIT": True})
     with transaction.atomic():
-        return backend.enqueue(add, [1, 2], {}).id
+        return add.enqueue(1, 2).id
 
 
 @task

@@ -1,29 +1,31 @@
-"""OUTBOX_DATABASE is a URL as for SQLAlchemy. The other two databases are SQLite files."""
+"""OUTBOX_DATABASE and OUTBOX_SECOND are URLs as for SQLAlchemy. `bare` has no outbox."""
 
 import os
 from urllib.parse import urlsplit
 
-url = urlsplit(os.environ["OUTBOX_DATABASE"])
-engine = url.scheme.partition("+")[0]
-if engine == "mysql":
-    import pymysql
 
-    pymysql.install_as_MySQLdb()
+def database(text):
+    url = urlsplit(text)
+    engine = url.scheme.partition("+")[0]
+    if engine == "mysql":
+        import pymysql
 
-SQLITE = "django.db.backends.sqlite3"
-DATABASES = {
-    "default": {
-        "ENGINE": SQLITE if engine == "sqlite" else f"django.db.backends.{engine}",
+        pymysql.install_as_MySQLdb()
+    return {
+        "ENGINE": f"django.db.backends.{engine.replace('sqlite', 'sqlite3')}",
         "NAME": url.path[1:],
         "HOST": url.hostname,
         "PORT": url.port,
         "USER": url.username,
         "OPTIONS": {"timeout": 60} if engine == "sqlite" else {},
-    },
-    "second": {"ENGINE": SQLITE, "NAME": "second.db"},
-    "unlisted": {"ENGINE": SQLITE, "NAME": "unlisted.db"},
+    }
+
+
+DATABASES = {
+    "default": database(os.environ["OUTBOX_DATABASE"]),
+    "second": database(os.environ.get("OUTBOX_SECOND", "sqlite:///second.db")),
+    "bare": database("sqlite:///bare.db"),
 }
-BESSEMER_OUTBOX_DATABASES = os.environ.get("OUTBOX_ALIASES", "default").split()
 INSTALLED_APPS = ["bessemer.django", "bessemer.django.outbox", "orders"]
-TASKS = {"default": {"BACKEND": "bessemer.django.Backend", "OPTIONS": {"outbox": True}}}
+TASKS = {"default": {"BACKEND": "bessemer.django.Backend"}}
 SECRET_KEY = "test"

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from .._context import running_attempt
+from .._context import default_client, running_attempt
 from .._request import Request
 from . import _state
 
@@ -49,8 +49,11 @@ def takes(app: Any, tasks: list[Any]) -> bool:
         return ON_COMMIT.get()
     from django.db import connection
 
+    from ..django._commits import open_connections
+
     # Outside a transaction, a task outlasts outages by itself, and an event loop has no database.
-    return bool(connection.in_atomic_block) or not (running_attempt() or is_in_event_loop())
+    is_in_transaction = connection.in_atomic_block or open_connections()
+    return bool(is_in_transaction) or not (running_attempt() or is_in_event_loop())
 
 
 def is_in_event_loop() -> bool:
@@ -61,11 +64,13 @@ def is_in_event_loop() -> bool:
 
 
 def write(request: Request[Any]) -> None:
-    from ..django.outbox._database import outbox_of
+    from ..django._submits import write_row
+    from ..outbox._limits import check_limits
+    from ..outbox._work import Prepared
 
     for task in request.tasks():
         # A sender would drop an expired task, but its result and its chord must become revoked.
         # The worker checks the expiry too.
         task.pop("expires_ms", None)
-    outbox = outbox_of()
-    outbox.send_on_commit(outbox.write([request]))
+    check_limits([request])
+    write_row(Prepared([request], None, False), default_client(), None)

@@ -16,10 +16,17 @@ if TYPE_CHECKING:
 
 
 def submit_on_commit(work: Call[Any] | Group[Any, Any], *, using: str | None = None) -> None:
-    """Submits when the transaction of database `using` commits, or at once outside of one."""
+    """As `work.submit()`, but `using` selects one of several open transactions."""
+    from ..outbox._work import batch_of
+    from . import _commits, _submits
+
     if not isinstance(work, (Call, Group)):
         raise TypeError(f"Expected function.call(...) or a group, not {type(work).__name__}.")
-    transaction.on_commit(work.submit, using=using)
+    batch, among = batch_of(work), _submits.followed(using)
+    if _commits.is_open(among[0]):
+        _submits.submit(batch, among)
+    else:  # At once, or when a test runs the callbacks of its own transaction.
+        transaction.on_commit(work.submit, using=using)
 
 
 def __getattr__(name: str) -> Any:

@@ -16,12 +16,11 @@ from typing import Any, cast
 
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connection, transaction
+from django.db import DEFAULT_DB_ALIAS
 from django.utils import timezone
-from django.utils.module_loading import import_string
+from django.utils.module_loading import autodiscover_modules, import_string
 
-from .. import Call, Function, PermanentError, Rejected, _callables, current
-from .._client import LOG
+from .. import Call, Function, PermanentError, _callables, current
 from .._codec import envelope
 from .._context import default_client
 from .._eager import EagerClient
@@ -29,30 +28,15 @@ from .._functions import EXTRA_POOLS
 from .._options import Priority, code_settings
 from .._settings import Settings
 from .._values import decode
-from . import _in_outbox
+from . import _submits
 from ._api import BaseTaskBackend, api_of, calling_api
-from ._results import (
-    EARLY_ID_PREFIX,
-    apply_tries,
-    new_early_id,
-    new_result,
-    postpone_id,
-    read_tries,
-    take_early_id,
-    update,
-)
+from ._commits import open_connections
+from ._in_outbox import find_tries
+from ._results import REFERENCE_PREFIX, apply_tries, new_result, read_tries, update
 
 # By name: the task as its decorator declared it, and its function. Django creates a backend for
 # each thread.
 DECLARED: dict[str, tuple[Any, Function[..., Any, Any]]] = {}
-QUEUE_NOT_SERVED = (
-    "No task is declared with the queue %r, and the backend's QUEUES is empty, so a worker serves "
-    "that queue only if --pools names it. List it in QUEUES."
-)
-ID_NOT_STORED = (
-    "get_result will not find the id %s, which was read before the commit; the task's id is %s. "
-    "Give the token the permission reference:%s*."
-)
 
 
 def priority_of(task: Any) -> Priority:
@@ -72,19 +56,8 @@ def submit_call(function: Function[..., Any, Any], call: Call[Any]) -> str:
     return call.submit().id
 
 
-def submit_with_reference(function: Function[..., Any, Any], call: Call[Any], id: str) -> None:
-    """The transaction has committed, so a token without that permission must not lose the task."""
-    try:
-        submit_call(function, Call(call._code, call._payload, {**call._fields, "reference": id}))
-    except Rejected as error:
-        if error.code != "Forbidden":
-            raise
-        task = submit_call(function, call)
-        LOG.warning(ID_NOT_STORED, id, task, EARLY_ID_PREFIX)
-
-
 class Backend(BaseTaskBackend):
-    """`OPTIONS` are `outbox`, and settings of `bessemer.task` for all tasks."""
+    """`OPTIONS` are `outbox`, `immediate`, and settings of `bessemer.task` for all tasks."""
 
     options: Any
     supports_async_task = supports_defer = supports_get_result = supports_priority = True
@@ -94,15 +67,16 @@ class Backend(BaseTaskBackend):
         self.api = calling_api()
         if self.task_class is BaseTaskBackend.task_class:
             self.task_class: type = self.api.base.Task
-        self.unserved_queues: set[str] = set()
-        self.waits_for_commit = bool(params.get("ENQUEUE_ON_COMMIT"))
         self.options = dict(self.options)
         self.options.pop("accept_unknown", None)  # Every task waits for its function.
         outbox = self.options.pop("outbox", False)
+        self.is_immediate = self.options.pop("immediate", False)
         self.outbox_alias = DEFAULT_DB_ALIAS if outbox is True else outbox
         try:
             if not isinstance(outbox, (bool, str)):
                 raise ValueError(f"outbox must be True or a database's alias, not {outbox!r}")
+            if not isinstance(self.is_immediate, bool) or (self.is_immediate and outbox):
+                raise ValueError("immediate must be True or False, and excludes outbox")
             if fixed := sorted({"name", "pool", "priority", "codec"}.intersection(self.options)):
                 raise ValueError(f"django.tasks decides {' and '.join(fixed)}. Remove the option.")
             code_settings(self.options)
@@ -128,15 +102,21 @@ class Backend(BaseTaskBackend):
         attribute = "_bessemer_" + task.func.__qualname__.replace(".", "_")
         setattr(sys.modules[task.func.__module__], attribute, function)
 
-    def warn_if_unserved(self, queue: str) -> None:
+    def check_served(self, task: Any) -> None:
         """An empty `QUEUES` allows any name, but a worker must know its queues when it starts."""
-        if not self.queues and queue not in {"default", *EXTRA_POOLS, *self.unserved_queues}:
-            self.unserved_queues.add(queue)
-            LOG.warning(QUEUE_NOT_SERVED, queue)
+        if self.queues or task.queue_name in {"default", *EXTRA_POOLS}:
+            return
+        autodiscover_modules("tasks")  # As a worker does.
+        if task.queue_name not in EXTRA_POOLS:
+            exceptions = api_of(task).exceptions
+            raise (getattr(exceptions, "InvalidTaskError", None) or exceptions.InvalidTask)(
+                f"No worker would serve the queue {task.queue_name!r}, because no task is declared "
+                f"with it. List it in TASKS[{self.alias!r}]['QUEUES']."
+            )
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         self.validate_task(task)
-        self.warn_if_unserved(task.queue_name)
+        self.check_served(task)
         declared, function = DECLARED[task.module_path]
         result = new_result(task, "", args, kwargs)
         # What the caller did not change is left to the function's settings, and so the manifest.
@@ -144,39 +124,29 @@ class Backend(BaseTaskBackend):
             priority=priority_of(task) if task.priority != declared.priority else None,
             pool=task.queue_name if task.queue_name != declared.queue_name else None,
             delay=task.run_after.timestamp() - time.time() if task.run_after else None,
+            immediate=self.is_immediate,
         )
         call = function.call(*with_string_keys(result.args), **with_string_keys(result.kwargs))
 
-        def submit() -> None:
-            if id := take_early_id(result):
-                submit_with_reference(function, call, id)
-            else:
-                id = submit_call(function, call)
-            update(result, "READY", id=id, enqueued_at=timezone.now())
+        def announce(id: str) -> None:
+            update(result, "READY", id=id, enqueued_at=result.enqueued_at or timezone.now())
             api_of(task).signals.task_enqueued.send(type(self), task_result=result)
 
-        if self.outbox_alias:
-            self.enqueue_in_outbox(call, result)
-        elif self.waits_for_commit and connection.in_atomic_block:
-            postpone_id(result)
-            transaction.on_commit(submit)
-        else:
-            submit()
+        among = _submits.followed(self.outbox_alias) if self.outbox_alias else open_connections()
+        if self.is_immediate or not among:
+            announce(submit_call(function, call))
+            return result
+        (handle,) = _submits.submit(
+            [call],
+            among,
+            needs_outbox=bool(self.outbox_alias),
+            on_commit=lambda handles: announce(handles[0].id),
+        )
+        update(result, "READY", id=handle.id, enqueued_at=result.enqueued_at or timezone.now())
         return result
 
-    def enqueue_in_outbox(self, call: Call[Any], result: Any) -> None:
-        id = new_early_id()
-        _in_outbox.write(self.outbox_alias, call, id)
-        update(result, "READY", id=id, enqueued_at=timezone.now())
-        enqueued = api_of(result.task).signals.task_enqueued
-        transaction.on_commit(
-            lambda: enqueued.send(type(self), task_result=result), self.outbox_alias
-        )
-
     def get_result(self, result_id: str) -> Any:
-        # In this order, a row that is being sent is found in one of the two places.
-        unsent = _in_outbox.find(self.outbox_alias, str(result_id)) if self.outbox_alias else []
-        tries = unsent or read_tries(self.api, str(result_id))
+        tries = find_tries(self.api, str(result_id), self.outbox_alias)
         name = tries[0]["code"]
         if name not in DECLARED:
             with contextlib.suppress(ImportError):
@@ -197,7 +167,7 @@ class Run:
         self.sender = type(task.get_backend())
         self.api = api = api_of(task)
         reference = current().reference or ""
-        id = reference if reference.startswith(EARLY_ID_PREFIX) else current().original_id
+        id = reference if reference.startswith(REFERENCE_PREFIX) else current().original_id
         self.result = result = new_result(task, id, args, kwargs)
         self.args = args
         # The history costs requests, so only a task that asks for it gets it.

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
-import functools
-import os
 import re
 from datetime import datetime, timezone
 from typing import Any
@@ -17,10 +14,11 @@ from .. import _schemas as schemas
 from .._context import default_client
 from .._io import BLOCKING, run
 from .._tasks import next_try
+from ..outbox._work import EARLY_ID_PREFIX
 from ._api import Api, api_of
 
-# An id with this prefix was chosen before the submit, and is the reference of the task.
-EARLY_ID_PREFIX = "django-"
+# A result from the SDK of 0.5.0 may have an id with this prefix, which is its task's reference.
+REFERENCE_PREFIX = "django-"
 # The cluster truncates long messages.
 MESSAGE_COMPARED_LENGTH = 1000
 
@@ -31,12 +29,10 @@ STATUSES = {
 }
 
 
-def new_early_id() -> str:
-    return EARLY_ID_PREFIX + os.urandom(16).hex()
-
-
 def is_early_id(id: str) -> bool:
-    return bool(re.fullmatch(EARLY_ID_PREFIX + "[0-9a-f]{32}", id))
+    """Whether the id was chosen before the submit, so that its task may not exist yet."""
+    pattern = f"{EARLY_ID_PREFIX}[0-9a-f]{{22}}|{REFERENCE_PREFIX}[0-9a-f]{{32}}"
+    return bool(re.fullmatch(pattern, id))
 
 
 def new_result(task: Any, id: str, args: Any, kwargs: Any) -> Any:
@@ -62,51 +58,12 @@ def update(result: Any, status: str, **fields: object) -> None:
         object.__setattr__(result, name, value)
 
 
-@functools.cache
-def unsubmitted_class(cls: type) -> type:
-    def choose_id(result: Any, name: str) -> str:
-        if name != "id":
-            raise AttributeError(f"{cls.__name__!r} object has no attribute {name!r}")
-        object.__setattr__(result, "id", new_early_id())
-        return str(result.id)
-
-    def reduce(result: Any, protocol: int) -> Any:
-        values = {one.name: getattr(result, one.name) for one in dataclasses.fields(result)}
-        return restore_result, (cls, values)
-
-    members = {"__slots__": (), "__getattr__": choose_id, "__reduce_ex__": reduce}
-    return type(cls.__name__, (cls,), members)
-
-
-def restore_result(cls: type, values: dict[str, Any]) -> Any:
-    result: Any = object.__new__(cls)
-    for name, value in values.items():
-        object.__setattr__(result, name, value)
-    return result
-
-
-def postpone_id(result: Any) -> None:
-    """Makes the result choose an id if that is read before `take_early_id`.
-
-    Any other result gets its task's id, which needs no permission and works with `TaskHandle`.
-    """
-    object.__delattr__(result, "id")
-    object.__setattr__(result, "__class__", unsubmitted_class(result.__class__))
-
-
-def take_early_id(result: Any) -> str:
-    """Ends a `postpone_id`. Returns the id that was chosen, or an empty string."""
-    object.__setattr__(result, "__class__", api_of(result.task).base.TaskResult)
-    object.__setattr__(result, "id", getattr(result, "id", ""))
-    return str(result.id)
-
-
 def read_tries(api: Api, id: str) -> list[schemas.Task]:
     """Oldest first. Raises TaskResultDoesNotExist."""
     client, tries = default_client(), list[schemas.Task]()
     following = id if id.isascii() and id.isalnum() else None
     try:
-        if is_early_id(id):
+        if id.startswith(REFERENCE_PREFIX) and is_early_id(id):
             newest = run(client._call(BLOCKING, operations.get_reference(id))).get("task")
             following = newest.get("original", newest["id"]) if newest else None
         while following:

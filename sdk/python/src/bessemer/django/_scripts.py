@@ -1,13 +1,16 @@
-"""Reads what a project's scripts do to prepare Django, without running them."""
+"""Finds out how a project prepares Django: runs its `manage.py`, and reads its other modules."""
 
 from __future__ import annotations
 
 import ast
 import os
-import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+
+from django.core.management import ManagementUtility
+
+from .._errors import ConfigurationError
 
 SETUP_CALLS = (
     "django.setup",
@@ -16,11 +19,14 @@ SETUP_CALLS = (
     "django.core.asgi.get_asgi_application",
     "django.core.wsgi.get_wsgi_application",
 )
-# Neither these modules nor their functions prepare anything. `os` and `sys` are checked further.
-PLAIN_MODULES = ("__future__", "django", "os", "sys", "pathlib", "typing")
-PREPARING_CALLS = ("sys.path.", "os.environ.", "os.putenv", "os.chdir")
-LOADS_ENV_FILE = re.compile(r"dotenv|\bread_env\b|^(?:import|from) environ\b")
-ENV_FILE_NAME = re.compile(r"^\s*(?:export\s+)?(\w+)\s*=", re.MULTILINE)
+
+
+class NoCommand(ConfigurationError):
+    """`manage.py` has returned without giving control to Django."""
+
+
+class Prepared(BaseException):
+    """Ends `manage.py` where it would run a command."""
 
 
 def parse(path: Path) -> ast.Module:
@@ -72,46 +78,25 @@ def sets_django_up(module: str) -> bool:
     return any(full_path(call.func, names) in SETUP_CALLS for call in calls_at_import(tree))
 
 
-def is_env_file_applied() -> bool:
+def run_script(script: Path, set_up: Callable[[], None]) -> None:
+    """Runs `manage.py bessemer_serve`, with `set_up` in the place of that command."""
+
+    def execute(_utility: object) -> None:
+        set_up()
+        raise Prepared
+
+    path = str(script.absolute())
+    plain, arguments = ManagementUtility.execute, sys.argv
+    ManagementUtility.execute, sys.argv = execute, [str(script), "bessemer_serve"]
     try:
-        names = ENV_FILE_NAME.findall(Path(".env").read_text("utf-8", "replace"))
-    except OSError:
-        return False
-    return all(name in os.environ for name in names)
-
-
-def is_unset(variable: ast.expr) -> bool:
-    return not (isinstance(variable, ast.Constant) and str(variable.value) in os.environ)
-
-
-def is_unapplied(statement: ast.stmt, names: dict[str, str]) -> bool:
-    """Whether the statement prepares something that this process may lack."""
-    if isinstance(statement, (ast.Import, ast.ImportFrom)):
-        paths = [getattr(statement, "module", None) or one.name for one in statement.names]
-        harmless = {*PLAIN_MODULES, *getattr(sys, "stdlib_module_names", ())}
-        return any(one.split(".")[0] not in harmless and one not in sys.modules for one in paths)
-    if not isinstance(statement, (ast.Assign, ast.Expr)):
-        return False
-    for target in getattr(statement, "targets", ()):
-        if isinstance(target, ast.Subscript) and full_path(target.value, names) == "os.environ":
-            return is_unset(target.slice)
-    if not (isinstance(statement, ast.Expr) and isinstance(call := statement.value, ast.Call)):
-        return False
-    path = full_path(call.func, names)
-    if path == "os.environ.setdefault" and call.args:
-        return is_unset(call.args[0])
-    is_foreign = bool(path) and path.partition(".")[0] not in PLAIN_MODULES
-    return is_foreign or path.startswith(PREPARING_CALLS) or "read_env" in ast.unparse(call.func)
-
-
-def unapplied_statements(script: Path) -> list[str]:
-    """The statements of `manage.py` that this process may need, each with its file and line."""
-    tree = parse(script)
-    names = imported_names(tree)
-    statements = [one for one in ast.walk(tree) if isinstance(one, ast.stmt)]
-    found = [(one.lineno, ast.unparse(one)) for one in statements if is_unapplied(one, names)]
-    return [
-        f"{script}:{line}: {text}"
-        for line, text in sorted(found)
-        if not (LOADS_ENV_FILE.search(text) and is_env_file_applied())
-    ]
+        exec(compile(script.read_bytes(), path, "exec"), {"__name__": "__main__", "__file__": path})
+    except Prepared:
+        return
+    except SystemExit as exit:
+        raise ConfigurationError(f"{script} exited before it started Django: {exit}") from exit
+    finally:
+        ManagementUtility.execute, sys.argv = plain, arguments
+    raise NoCommand(
+        f"{script} did not call Django's execute_from_command_line, so the settings are unknown. "
+        "Name a module that calls django.setup() when it is imported, as in `bessemer worker boot`."
+    )

@@ -11,21 +11,10 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from django.conf import settings
-from django.db import connections
-
-from .._client import LOG
+from .._errors import StepError
+from ._commits import Callback, is_manual, thread_connections
 
 READ = re.compile(r"[\s(]*(?:SELECT|SHOW|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
-SAVED_EARLY = (
-    "Step %r is saved while a Django transaction is open on the database %r, so it does not run "
-    "again if that transaction is rolled back. Move transaction.atomic() into the step's function, "
-    "or the step out of the transaction."
-)
-
-
-def thread_connections() -> list[Any]:
-    return list(connections.all(initialized_only=True)) if settings.configured else []
 
 
 def open_blocks() -> list[object]:
@@ -41,7 +30,7 @@ class StepTransactions:
         self.enclosing, self.is_eager = enclosing, is_eager
         self.written: set[Any] = set()
         # The callback of each written connection that has not committed.
-        self.callbacks: dict[Any, Callable[[], None]] = {}
+        self.callbacks: dict[Any, Callback] = {}
 
     def is_own(self, block: Any) -> bool:
         return block not in self.enclosing and not getattr(block, "_from_testcase", False)
@@ -49,14 +38,12 @@ class StepTransactions:
     def is_open(self, connection: Any) -> bool:
         if connection.in_atomic_block:
             return not self.is_eager or any(map(self.is_own, connection.atomic_blocks))
-        return connection.connection is not None and not connection.autocommit
+        return is_manual(connection)
 
     def can_follow(self, connection: Any) -> bool:
         """After the function has ended, a suspended task can no longer save a step."""
         blocks = connection.atomic_blocks
-        return bool(blocks and connection.commit_on_exit) and (
-            self.is_eager or self.is_own(blocks[0])
-        )
+        return not blocks or self.is_eager or self.is_own(blocks[0])
 
     def observe(self, execute: Any, sql: object, params: Any, many: bool, context: Any) -> Any:
         if not READ.match(str(sql)):
@@ -67,12 +54,12 @@ class StepTransactions:
     def watching(self) -> Iterator[None]:
         """Encloses the step's function, and records the connections on which it writes."""
         watched = [one for one in thread_connections() if self.is_open(one)]
-        counts = {one: len(one.run_on_commit) for one in watched if self.can_follow(one)}
+        counts = {one: len(one.run_on_commit) for one in watched}
         with contextlib.ExitStack() as stack:
             for connection in counts:
                 stack.enter_context(connection.execute_wrapper(self.observe))
             yield
-        # A rollback also drops the step's callbacks, such as that of `submit_on_commit`.
+        # A rollback also drops the step's callbacks, such as that of a submit.
         self.written.update(one for one, count in counts.items() if len(one.run_on_commit) > count)
 
     def defer(self, name: str, save: Callable[[], None]) -> bool:
@@ -83,21 +70,21 @@ class StepTransactions:
                 if self.callbacks.pop(connection, None) and not self.callbacks:
                     save()
 
-            self.callbacks[connection] = committed
-            connection.on_commit(committed)
+            self.callbacks[connection] = Callback(connection, committed, is_literal=True)
 
-        for connection in thread_connections():
-            if connection in self.written:
-                follow(connection)
-            elif self.is_open(connection) and not (self.written and self.can_follow(connection)):
-                LOG.warning(SAVED_EARLY, name, connection.alias)
+        for connection in self.written:
+            if not self.can_follow(connection):
+                raise StepError(
+                    f"Step {name!r} has written to the database {connection.alias!r} in a "
+                    "transaction that began before the task's function, and whose rollback would "
+                    "undo a saved step. Move transaction.atomic() into the step's function."
+                )
+        for connection in self.written:
+            follow(connection)
         return bool(self.callbacks)
 
     def is_rolled_back(self) -> bool:
-        return any(
-            all(entry[1] is not callback for entry in connection.run_on_commit)
-            for connection, callback in self.callbacks.items()
-        )
+        return any(callback.is_dropped() for callback in self.callbacks.values())
 
     def finish_eager(self) -> None:
         """A test's transaction never commits, so the end of the attempt stands for the commit."""

@@ -20,60 +20,63 @@ from django.core.cache import close_caches
 
 from .. import Attempt, ConfigurationError, hooks
 from .._config import DESCRIBING
-from ._scripts import sets_django_up, unapplied_statements
+from ._scripts import NoCommand, run_script, sets_django_up
 
 SETTINGS_LINE = re.compile(
     rf"""^[^#\n]*{ENVIRONMENT_VARIABLE}["']\s*(?:,|\]\s*=)\s*["']([\w.]+)["']\s*(?:[,)#]|$)""",
     re.MULTILINE,
 )
 SCRIPT = Path("manage.py")
-UNAPPLIED = """\
-warning: Tasks do not run through manage.py, so these statements are not applied:
-{}
-If the settings depend on them, add "bessemer.django" to INSTALLED_APPS, and start the worker with \
-`bessemer worker -- python manage.py bessemer_serve`. Or move them into the settings module."""
 
 
-def preparing_modules() -> list[str]:
-    """The worker's modules that are listed before this one, or that set Django up themselves."""
+def preparing_modules() -> tuple[list[str], list[str]]:
+    """The worker's modules that are listed before this one, and those that set Django up."""
     # A worker puts this module first. The loader of its processes sets the attribute.
     paths = sys.argv[1:] if DESCRIBING in os.environ else getattr(sys, "_bessemer_modules", [])
     names = [os.path.normpath(path).removesuffix(".py").replace(os.sep, ".") for path in paths]
     if names[:1] != [__name__]:
-        return []
+        return [], []
     if __name__ in names[1:]:
-        return names[1 : names.index(__name__, 1)]
-    return list(filter(sets_django_up, names[1:]))
+        return names[1 : names.index(__name__, 1)], []
+    return [], list(filter(sets_django_up, names[1:]))
 
 
-def select_settings(*, is_required: bool) -> None:
-    if settings.configured or os.environ.get(ENVIRONMENT_VARIABLE):
-        return
+def guess_settings() -> None:
+    """For the modules that run before `manage.py` does."""
     names = set(SETTINGS_LINE.findall(SCRIPT.read_text("utf-8") if SCRIPT.is_file() else ""))
-    if len(names) == 1:
+    if len(names) == 1 and not (settings.configured or os.environ.get(ENVIRONMENT_VARIABLE)):
         os.environ[ENVIRONMENT_VARIABLE] = names.pop()
-    elif is_required:
-        raise ConfigurationError(
-            "Django's settings are unknown: this directory has no manage.py that names exactly "
-            f"one settings module. Set {ENVIRONMENT_VARIABLE}."
-        )
 
 
 def set_up() -> None:
-    select_settings(is_required=False)
     if apps.loading:  # The application's own entry point has prepared Django.
         return
-    modules = preparing_modules()
-    for module in modules:
+    given = os.environ.get(ENVIRONMENT_VARIABLE)
+    earlier, entry_points = preparing_modules()
+    for module in earlier:
+        guess_settings()
         import_module(module)
-    select_settings(is_required=True)
-    try:
+
+    def start() -> None:
+        if given:
+            os.environ[ENVIRONMENT_VARIABLE] = given
+        for module in entry_points:
+            import_module(module)
+        if not (settings.configured or os.environ.get(ENVIRONMENT_VARIABLE)):
+            raise ConfigurationError(
+                "Django's settings are unknown: this directory has no manage.py that selects "
+                f"them. Set {ENVIRONMENT_VARIABLE}."
+            )
         if not apps.loading:
             django.setup()
-    finally:
-        # The settings may have applied some statements, and a missing one may explain an error.
-        if not modules and (statements := unapplied_statements(SCRIPT)):
-            print(UNAPPLIED.format("\n".join(f"  {one}" for one in statements)), file=sys.stderr)
+
+    if SCRIPT.is_file() and not apps.loading:
+        try:
+            return run_script(SCRIPT, start)
+        except NoCommand:
+            if not entry_points:
+                raise
+    start()
 
 
 def close_old_connections(*, probe: bool) -> None:

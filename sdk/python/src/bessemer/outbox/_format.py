@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from .._client import LOG
 from .._request import Request, segment
 
-# Only a row with an inherited key has version 2, so that older sweepers still send the others.
+# Only a row with an inherited key or an early id has version 2, so older sweepers send the others.
 VERSIONS = (1, 2)
 KEY_PREFIX = "bessemer-outbox:"
 
@@ -19,7 +19,7 @@ TASK_FIELDS = {
     *("code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"),
     *("traceparent", "tracestate", "accept_unknown", "inherited_key"),
 }
-SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "once", "reference"}
+SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "once", "reference", "early_id"}
 MEMBER_FIELDS = {*TASK_FIELDS, "name"}
 GROUP_FIELDS = {
     *("name", "tasks", "seal"),
@@ -58,9 +58,13 @@ def now_ms() -> int:
     return int(time.time() * 1000)
 
 
-def not_allowed(name: str, place: str = "") -> ValueError:
+class NotCarried(ValueError):
+    """A row cannot hold this field, although a direct submit may."""
+
+
+def not_allowed(name: str, place: str = "") -> NotCarried:
     name = name.removesuffix("_ms")
-    return ValueError(f"An outbox does not take {name!r}{place}. {REASONS.get(name, '')}".strip())
+    return NotCarried(f"An outbox does not take {name!r}{place}. {REASONS.get(name, '')}".strip())
 
 
 def with_inherited_key(body: dict[str, Any], key: str) -> dict[str, Any]:
@@ -68,16 +72,13 @@ def with_inherited_key(body: dict[str, Any], key: str) -> dict[str, Any]:
     return {**body, "tasks": tasks, **({"then_inherited_key": key} if body.get("then") else {})}
 
 
-def new_row(
-    project: str,
-    requests: Sequence[Request[Any]],
-    reference: str | None,
-    wait_ms: int,
-    key: str | None = None,
-) -> Row:
-    """`key` is that of the writing task. Raises ValueError for a request that a sender refuses."""
+def new_row(project: str, requests: Sequence[Request[Any]], key: str | None = None) -> Row:
+    """`key` is that of the writing task. Raises NotCarried for a request that a sender refuses."""
     bodies = [with_inherited_key(one.body, key) if key else one.body for one in requests]
-    version = 1 if bodies == [one.body for one in requests] else 2
+    tasks = [task for request in requests for task in request.tasks()]
+    early_ids = [task["early_id"] for task in tasks if "early_id" in task]
+    version = 1 if bodies == [one.body for one in requests] and not early_ids else 2
+    reference = early_ids[0] if len(early_ids) == 1 else None
     stored = [
         {"path": one.path[1:], "body": body, **({"trace": one.trace} if one.trace else {})}
         for one, body in zip(requests, bodies)
@@ -87,7 +88,7 @@ def new_row(
     body = json.dumps({"requests": stored}, separators=(",", ":"))
     now = now_ms()
     id = os.urandom(16).hex()
-    return Row(id, version, project, reference, now, now + wait_ms, 0, False, "", body)
+    return Row(id, version, project, reference, now, now, 0, False, "", body)
 
 
 def check_fields(value: object, allowed: Collection[str], place: str = "") -> dict[str, Any]:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import logging
 import math
+import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -56,7 +58,7 @@ def read_rows(table: Table, ids: Sequence[str]) -> list[Row]:
     except Exception as error:
         if len(ids) > 1:
             return [row for id in ids for row in read_rows(table, [id])]
-        if "decode" not in str(error):
+        if not table.is_undecodable(ids[0], error):
             raise
         LOG.error("Outbox row %s is damaged, and can only be discarded.", ids[0])
         table.record_failure(ids[0], f"The row is damaged: {error}", True, now_ms() + RETRY_MS)
@@ -64,10 +66,10 @@ def read_rows(table: Table, ids: Sequence[str]) -> list[Row]:
 
 
 class Sweeper:
-    def __init__(self, name: str, client: Client) -> None:
+    def __init__(self, name: str, client: Client, *, is_continuous: bool = False) -> None:
         printable = "".join(filter(str.isprintable, name))
         self.name = printable.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
-        self.client = client
+        self.client, self.is_continuous = client, is_continuous
         self.reported_at = -math.inf
         self.warned: dict[str, float] = {}
 
@@ -92,6 +94,8 @@ class Sweeper:
         self.reported_at = time.monotonic()
         status = table.status(self.client._project)
         body: Any = {"status": {"name": self.name, **status._asdict()}}
+        if self.is_continuous:
+            body["status"]["continuous"] = True
         try:
             run(report(BLOCKING, self.client, body, REQUEST_SECONDS_MAX))
         except Error as error:
@@ -101,12 +105,23 @@ class Sweeper:
     def warn(self, problem: str, error: Exception) -> None:
         if time.monotonic() >= self.warned.get(problem, -math.inf) + STATUS_SECONDS:
             self.warned[problem] = time.monotonic()
-            LOG.warning("The outbox %s %s. %s", self.name, problem, error)
+            text = f"The outbox {self.name} {problem}. {error}"
+            if LOG.isEnabledFor(logging.WARNING):
+                LOG.warning("%s", text)
+            else:  # By default, `logging.config` disables the loggers that exist.
+                print(text, file=sys.stderr, flush=True)
 
-    def run(self, open_table: Callable[[], contextlib.AbstractContextManager[Table]]) -> NoReturn:
+    def run(
+        self,
+        open_table: Callable[[], contextlib.AbstractContextManager[Table]],
+        is_used: Callable[[], bool],
+    ) -> NoReturn:
         """Outlasts outages of the cluster, and opens the table again after a database error."""
         while True:
             try:
+                if not is_used():
+                    time.sleep(STATUS_SECONDS)
+                    continue
                 with open_table() as table:
                     while True:
                         try:

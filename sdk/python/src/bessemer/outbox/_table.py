@@ -1,11 +1,11 @@
-"""The SQL for the table, which is the same on PostgreSQL, MySQL, MariaDB and SQLite.
+"""The SQL for the table, which is nearly the same on PostgreSQL, MySQL, MariaDB and SQLite.
 
 No statement takes an explicit lock or leaves state in its session.
 """
 
 from __future__ import annotations
 
-import re
+import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -13,7 +13,7 @@ from .._errors import ConfigurationError
 from ._format import VERSIONS, Row, now_ms
 
 Execute = Callable[[str, Sequence[Any]], Sequence[Sequence[Any]]]
-"""Runs one statement, whose parameters are written `%s`, and returns its rows."""
+"""Runs one statement, and returns its rows. A parameter is written `%s`, and `%` is doubled."""
 
 NAME = "bessemer_outbox"
 COLUMNS = ", ".join(Row._fields)
@@ -21,7 +21,38 @@ OWN = f"project = %s AND version IN {VERSIONS}"
 BATCH_ROWS_MAX, BATCH_BYTES_MAX = 500, 8 << 20
 LIST_ROWS_MAX = 100
 ERROR_LENGTH_MAX = 1000
-MISSING = re.compile(rf"no such table: \S*{NAME}|{NAME}['\"] does(n't| not) exist")
+MYSQL = ("mysql", "mariadb")
+VENDORS = ("postgresql", "sqlite", *MYSQL)
+# The SQLSTATE of PostgreSQL, and the error number of MySQL.
+UNDEFINED_TABLE = ("42P01", 1146)
+INVALID_ENCODING = ("22021", "22P05")
+LOCATE_POSTGRESQL = f"""
+SELECT
+    (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('{NAME}')),
+    EXISTS (SELECT 1 FROM pg_class WHERE relname = '{NAME}'),
+    current_user = session_user AND source NOT IN ('client', 'session'),
+    current_setting('transaction_read_only') = 'on'
+FROM pg_settings WHERE name = 'search_path'
+""".strip()
+LOCATE_MYSQL = (
+    "SELECT table_schema, table_schema = DATABASE(), @@read_only "
+    f"FROM information_schema.tables WHERE table_name = '{NAME}'"
+)
+
+
+class TableMissing(ConfigurationError):
+    def __init__(self, remedy: str) -> None:
+        super().__init__(f"The table {NAME} is missing. {remedy}")
+
+
+class Location(NamedTuple):
+    """What a connection knows about the table."""
+
+    schema: str | None
+    """Where the plain name leads, quoted for SQL. Empty without schemas, and None if nowhere."""
+    is_universal: bool
+    """Whether a new connection would certainly get the same answer."""
+    is_read_only: bool = False
 
 
 class Status(NamedTuple):
@@ -45,31 +76,83 @@ def as_row(values: Sequence[Any]) -> Row:
     return row._replace(refused=bool(row.refused))
 
 
+def causes(error: BaseException | None) -> Iterator[BaseException]:
+    """Frameworks wrap the driver's error."""
+    while error:
+        yield error
+        error = getattr(error, "orig", None) or error.__cause__
+
+
+def has_code(error: Exception, codes: Sequence[object]) -> bool:
+    """Drivers for PostgreSQL have an attribute, except pg8000. Those for MySQL have an argument."""
+    for one in causes(error):
+        first = one.args[0] if one.args else None
+        code = getattr(one, "sqlstate", None) or getattr(one, "pgcode", None)
+        if (code or (first.get("C") if isinstance(first, dict) else first)) in codes:
+            return True
+    return False
+
+
 class Table:
-    def __init__(self, execute: Execute, remedy: str) -> None:
-        """`remedy` says how to create the table."""
-        self._execute, self._remedy = execute, remedy
+    def __init__(self, execute: Execute, vendor: str, remedy: str, schema: str = "") -> None:
+        """`remedy` says how to create the table. `schema` is that of a `Location`."""
+        self._execute, self.vendor, self.remedy = execute, vendor, remedy
+        self.name = f"{schema.replace('%', '%%')}.{NAME}" if schema else NAME
 
     def execute(self, sql: str, *parameters: object) -> Sequence[Sequence[Any]]:
         try:
             return self._execute(sql, parameters)
         except Exception as error:
-            if MISSING.search(str(error)):
-                raise ConfigurationError(f"The table {NAME} is missing. {self._remedy}") from error
+            if self.is_missing(error):
+                raise TableMissing(self.remedy) from error
             raise
 
+    def is_missing(self, error: Exception) -> bool:
+        if self.vendor == "sqlite":
+            with contextlib.suppress(Exception):
+                return self.locate().schema is None
+        return has_code(error, UNDEFINED_TABLE)
+
+    def locate(self) -> Location:
+        """Asks the catalog, because a failed statement would abort PostgreSQL's transaction."""
+        if self.vendor == "postgresql":
+            ((schema, exists, has_default_path, is_read_only),) = self._execute(
+                LOCATE_POSTGRESQL, ()
+            )
+            return Location(schema, has_default_path or not exists, is_read_only)
+        if self.vendor in MYSQL:
+            found = self._execute(LOCATE_MYSQL, ())
+            for schema, is_current, is_read_only in found:
+                if is_current:
+                    return Location(f"`{schema.replace('`', '``')}`", False, bool(is_read_only))
+            return Location(None, not found)
+        if self.vendor == "sqlite":
+            found = self._execute(f"SELECT 1 FROM sqlite_master WHERE name = '{NAME}'", ())
+            return Location("" if found else None, True)
+        return Location("", True)
+
+    def is_undecodable(self, id: str, error: Exception) -> bool:
+        """Whether reading the row has failed because its text is not UTF-8."""
+        if self.vendor != "sqlite":
+            is_local = any(isinstance(one, UnicodeDecodeError) for one in causes(error))
+            return is_local or has_code(error, INVALID_ENCODING)
+        columns = ", ".join(f"CAST({column} AS BLOB)" for column in Row._fields)
+        found = self.execute(f"SELECT {columns} FROM {self.name} WHERE id = %s", id)
+        values = [value for row in found for value in row if value]
+        return any(value.decode(errors="replace").encode() != value for value in values)
+
     def select(self, condition: str, *parameters: object) -> list[Row]:
-        found = self.execute(f"SELECT {COLUMNS} FROM {NAME} WHERE {condition}", *parameters)
+        found = self.execute(f"SELECT {COLUMNS} FROM {self.name} WHERE {condition}", *parameters)
         return list(map(as_row, found))
 
     def insert(self, row: Row) -> None:
-        self.execute(f"INSERT INTO {NAME} ({COLUMNS}) VALUES ({marks(row)})", *row)
+        self.execute(f"INSERT INTO {self.name} ({COLUMNS}) VALUES ({marks(row)})", *row)
 
     def read(self, ids: Sequence[str]) -> list[Row]:
         return self.select(f"id IN ({marks(ids)}) ORDER BY created_ms", *ids)
 
     def existing(self, ids: Sequence[str]) -> list[str]:
-        found = self.execute(f"SELECT id FROM {NAME} WHERE id IN ({marks(ids)})", *ids)
+        found = self.execute(f"SELECT id FROM {self.name} WHERE id IN ({marks(ids)})", *ids)
         return [id for (id,) in found]
 
     def find(self, project: str, reference: str) -> list[Row]:
@@ -85,8 +168,10 @@ class Table:
 
     def due(self, project: str, until_ms: int) -> list[str]:
         """The ids of the next batch."""
+        # PostgreSQL loads a whole value to count its characters.
+        length = "OCTET_LENGTH" if self.vendor == "postgresql" else "LENGTH"
         found = self.execute(
-            f"SELECT id, LENGTH(body) FROM {NAME} WHERE due_ms <= %s AND {OWN} "
+            f"SELECT id, {length}(body) FROM {self.name} WHERE due_ms <= %s AND {OWN} "
             f"ORDER BY due_ms LIMIT {BATCH_ROWS_MAX}",
             until_ms,
             project,
@@ -100,7 +185,7 @@ class Table:
         return ids
 
     def set_due(self, ids: Sequence[str], due_ms: int) -> None:
-        self.execute(f"UPDATE {NAME} SET due_ms = %s WHERE id IN ({marks(ids)})", due_ms, *ids)
+        self.execute(f"UPDATE {self.name} SET due_ms = %s WHERE id IN ({marks(ids)})", due_ms, *ids)
 
     def record_failure(self, id: str, error: str, is_refusal: bool, due_ms: int) -> None:
         """An outage does not clear an earlier refusal, or hide its error."""
@@ -108,19 +193,19 @@ class Table:
         changes = "refused = TRUE, error = %s"
         if not is_refusal:
             changes = "error = CASE WHEN refused THEN error ELSE %s END"
-        sql = f"UPDATE {NAME} SET {changes}, tries = tries + 1, due_ms = %s WHERE id = %s"
+        sql = f"UPDATE {self.name} SET {changes}, tries = tries + 1, due_ms = %s WHERE id = %s"
         self.execute(sql, text[:ERROR_LENGTH_MAX], due_ms, id)
 
     def delete(self, ids: Sequence[str]) -> None:
-        self.execute(f"DELETE FROM {NAME} WHERE id IN ({marks(ids)})", *ids)
+        self.execute(f"DELETE FROM {self.name} WHERE id IN ({marks(ids)})", *ids)
 
     def status(self, project: str) -> Status:
         refused = f"refused AND {OWN}"
         ((waiting, oldest_ms),) = self.execute(
-            f"SELECT COUNT(*), MIN(created_ms) FROM {NAME} WHERE NOT ({refused})", project
+            f"SELECT COUNT(*), MIN(created_ms) FROM {self.name} WHERE NOT ({refused})", project
         )
         ((count, error),) = self.execute(
-            f"SELECT COUNT(*), MAX(error) FROM {NAME} WHERE {refused}", project
+            f"SELECT COUNT(*), MAX(error) FROM {self.name} WHERE {refused}", project
         )
         age_ms = max(0, now_ms() - oldest_ms) if isinstance(oldest_ms, int) else 0
         return Status(waiting, count, age_ms, error or "")

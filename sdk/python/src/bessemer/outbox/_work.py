@@ -3,45 +3,94 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+import hashlib
+import os
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from typing import Any, Union
 
 from .. import _operations as operations
 from .._batches import split
-from .._client import Client, generate_key
-from .._groups import Group, named_members
+from .._client import Client
+from .._group_names import Claim
+from .._groups import Group
+from .._io import BLOCKING, run
 from .._request import Request
-from .._tasks import Call, submitting
-from ._format import not_allowed
+from .._tasks import Call, report_ids, submitting
+from ._format import Row, not_allowed
+from ._limits import check_limits
+from ._writer import row_of
 
 Work = Union[Call[Any], Group[Any, Any], Iterable[Call[Any]]]
+Batch = Union[Group[Any, Any], list[Call[Any]]]
+EARLY_ID_PREFIX = "ea"
 
 
-def check_calls(calls: Iterable[object]) -> None:
-    for call in calls:
+@dataclass
+class Prepared:
+    """What is to be submitted, after the hooks and the checks."""
+
+    requests: list[Request[Any]]
+    key: str | None
+    """The caller's idempotency key."""
+    has_own_client: bool
+    group: Claim | None = None
+
+    def row(self) -> Row:
+        """Raises NotCarried."""
+        if self.key or self.has_own_client:
+            raise not_allowed("idempotency_key" if self.key else "client")
+        return row_of(self.requests)
+
+    def follow(self, is_rolled_back: Callable[[], bool]) -> None:
+        """After a rollback, an equal group gets this group's name."""
+        if self.group:
+            self.group.is_undone = is_rolled_back
+
+
+def calls_of(batch: Batch) -> list[Call[Any]]:
+    return batch._all_calls() if isinstance(batch, Group) else batch
+
+
+def batch_of(work: Work) -> Batch:
+    batch = work if isinstance(work, Group) else [*work] if isinstance(work, Iterable) else [work]
+    for call in calls_of(batch):
         if not isinstance(call, Call):
             raise TypeError(
                 "Expected function.call(...), a list of calls or a group, "
                 f"not {type(call).__name__}."
             )
-        if call._key or call._client:
-            raise not_allowed("idempotency_key" if call._key else "client")
+        if call._is_immediate:
+            raise ValueError("A call with 'immediate' follows no transaction. Use its own submit.")
+        if call._key and len(calls_of(batch)) > 1:
+            raise not_allowed("idempotency_key")
+    return batch
+
+
+def early_id(key: str | None, index: int) -> str:
+    """A submit that is repeated with its idempotency key must be the same request."""
+    seed = f"{index}:{key}".encode() if key else os.urandom(16)
+    return EARLY_ID_PREFIX + hashlib.sha256(seed).hexdigest()[:22]
 
 
 @contextlib.contextmanager
-def requests_of(work: Work, client: Client) -> Iterator[list[Request[Any]]]:
-    """The submit hooks enclose the block."""
-    if isinstance(work, Group):
-        check_calls(work._all_calls())
-        members = named_members(work._calls)
-        with work._submitting(members, client, generate_key()) as (_, _, requests):
-            yield requests
+def prepare(
+    batch: Batch, client: Client, key: str | None = None, *, has_early_ids: bool = False
+) -> Iterator[Prepared]:
+    """The submit hooks enclose the block. Raises ValueError if a fixed limit is exceeded."""
+    has_own_client = any(call._client for call in calls_of(batch))
+    if isinstance(batch, Group):
+        claim = run(batch._claim(BLOCKING, client, key))
+        with batch._submitting(claim, client) as (_, requests):
+            check_limits(requests)
+            yield Prepared(requests, key, has_own_client, claim)
         return
-    calls = list(work) if isinstance(work, Iterable) else [work]
-    check_calls(calls)
-    if not calls:
-        raise ValueError("There is no call to submit.")
-    with submitting(calls, client) as outgoing:
-        check_calls(outgoing)  # A hook can set an idempotency key.
-        batches = split([call._task() for call in outgoing])
-        yield [operations.submit_tasks({"tasks": batch}) for batch in batches]
+    with submitting(batch, client) as outgoing:
+        key = key or outgoing[0]._key  # A hook can set it.
+        tasks: list[Any] = [call._task() for call in outgoing]
+        for index, task in enumerate(tasks if has_early_ids else ()):
+            task["early_id"] = early_id(key, index)
+        requests = [operations.submit_tasks({"tasks": some}) for some in split(tasks)]
+        check_limits(requests)
+        yield Prepared(requests, key, has_own_client)
+        report_ids(outgoing, (task.get("early_id", "") for task in tasks))

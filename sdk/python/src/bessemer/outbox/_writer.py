@@ -1,9 +1,10 @@
-"""Writes rows in the application's transaction, and sends them when that has ended."""
+"""Builds the rows of a transaction, and sends them when that has ended."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
 from typing import Any
 
 from .._client import LOG, Client
@@ -19,13 +20,23 @@ Wait = Callable[[Operation], Any]
 """Runs an operation to its end, with the kind of I/O that suits the caller."""
 
 SEND_SECONDS_MAX, PAUSE_SECONDS = 1, 5
-# Sweepers leave a row to its writer for this long.
-HEAD_START_MS = 2000
 RELEASE_KEYS_MIN, RELEASE_SECONDS_MAX = 200, 60
 
 
 def wait_blocking(operation: Operation) -> Any:
     return run(operation(BLOCKING))
+
+
+def row_of(requests: Sequence[Request[Any]]) -> Row:
+    """A sweeper has another client, token and imports, so the row has what they decide."""
+    client, finished = default_client(), []
+    for request in requests:
+        if not Client._substitute:
+            request = request.with_accept_unknown(client._waits_for)
+        if client._traceparent and not request.trace:
+            request = replace(request, trace={"traceparent": client._traceparent})
+        finished.append(request)
+    return new_row(client._project, finished, current().key)
 
 
 def run_eagerly(table: Table, row: Row, wait: Wait) -> None:
@@ -51,45 +62,32 @@ class Writer:
         self.keys: list[str] = []
         self.released_at = time.monotonic()
 
-    def write(
-        self,
-        table: Table,
-        requests: Sequence[Request[Any]],
-        *,
-        will_send: bool,
-        reference: str | None = None,
-    ) -> Row:
-        """A sweeper has another client, token and imports, so the row has what they decide."""
-        client, finished = default_client(), []
-        for request in requests:
-            if not Client._substitute:
-                request = request.with_accept_unknown(client._waits_for)
-            if client._traceparent and not request.trace:
-                request.trace = {"traceparent": client._traceparent}
-            finished.append(request)
-        wait_ms = HEAD_START_MS if will_send else 0
-        row = new_row(client._project, finished, reference, wait_ms, current().key)
-        table.insert(row)
-        return row
+    def send(self, table: Table, ids: Sequence[str], wait: Wait = wait_blocking) -> list[str]:
+        """Sends those rows that were committed, and returns the ids of those that are now sent.
 
-    def send(self, table: Table, ids: Sequence[str], wait: Wait = wait_blocking) -> None:
-        """Sends those rows that were committed. It raises only in a test without a cluster."""
+        It raises only in a test without a cluster.
+        """
         if Client._substitute:
             for id in ids:
                 for row in table.read([id]):
                     run_eagerly(table, row, wait)
-        elif time.monotonic() >= self.paused_until:
+            return list(ids)
+        outcomes: list[Outcome] = []
+        if time.monotonic() >= self.paused_until:
             try:
-                error = self.try_to_send(table, ids[:BATCH_ROWS_MAX], wait)
+                error = self.try_to_send(table, ids[:BATCH_ROWS_MAX], wait, outcomes)
             except Exception as failure:
                 error = str(failure)
             if error:
                 self.paused_until = time.monotonic() + PAUSE_SECONDS
                 LOG.warning("Committed jobs wait in the outbox for a sweeper. %s", error)
+        return [one.row.id for one in outcomes if not one.error]
 
-    def try_to_send(self, table: Table, ids: Sequence[str], wait: Wait) -> str:
-        """Returns the error of an outage, or an empty string."""
-        client, deadline, outcomes = default_client(), Deadline(SEND_SECONDS_MAX), list[Outcome]()
+    def try_to_send(
+        self, table: Table, ids: Sequence[str], wait: Wait, outcomes: list[Outcome]
+    ) -> str:
+        """Fills `outcomes`. Returns the error of an outage, or an empty string."""
+        client, deadline = default_client(), Deadline(SEND_SECONDS_MAX)
         rows = [row for row in table.read(ids) if row.project == client._project]
 
         async def send(io: Io) -> str:

@@ -6,24 +6,29 @@ from asgiref.sync import sync_to_async
 
 from ..._context import default_client
 from ...outbox import Outbox
-from ...outbox._work import Work, requests_of
+from ...outbox._work import Work, batch_of, prepare
 from ._database import outbox_of
 
 __all__ = ["asubmit", "get", "submit"]
 
 
 def submit(work: Work, *, using: str | None = None) -> str:
-    """Writes a call, a list of calls or a group in the transaction of the database `using`.
+    """Writes a call, a list of calls or a group in the open transaction, and needs the table.
 
-    The tasks are created once if it commits, and not at all otherwise. Outside a transaction, the
-    row is committed at once. Returns the row's id. Raises ValueError for an option that an outbox
-    cannot take, and ConfigurationError if the table is missing.
+    `using` selects one of several open transactions. Outside a transaction, the row is committed
+    at once, in that database. Returns the row's id, which is empty for an empty list. Raises
+    ValueError for an option that an outbox or the cluster cannot take, and ConfigurationError if a
+    sweeper would find no table.
     """
-    outbox = outbox_of(using)
-    with requests_of(work, default_client()) as requests:
-        row = outbox.write(requests)
-    outbox.send_on_commit(row)
-    return row.id
+    from .._submits import write_row  # That module imports this package.
+
+    if using:
+        outbox_of(using)
+    if not (batch := batch_of(work)):
+        return ""
+    client = default_client()
+    with prepare(batch, client) as prepared:
+        return write_row(prepared, client, using)
 
 
 async def asubmit(work: Work, *, using: str | None = None) -> str:

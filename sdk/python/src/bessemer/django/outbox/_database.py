@@ -2,33 +2,30 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 import os
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
-from asgiref.sync import async_to_sync
 from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.utils import load_backend
 
 from ..._client import Client
-from ..._functions import DEFINED
-from ..._io import ASYNCIO
-from ..._request import Request
 from ...outbox import Outbox, Row
-from ...outbox._format import stored_requests
-from ...outbox._table import Table
-from ...outbox._writer import Wait, wait_blocking
+from ...outbox._connection import Driver
+from ...outbox._table import VENDORS, Execute, Table, TableMissing
 
 APP = "bessemer.django.outbox"
+SETTING = "BESSEMER_OUTBOX_DATABASES"
 
 
 def aliases() -> list[str]:
-    listed = getattr(settings, "BESSEMER_OUTBOX_DATABASES", [DEFAULT_DB_ALIAS])
+    """The databases that may have an outbox."""
+    listed = getattr(settings, SETTING, list(connections))
     if not isinstance(listed, (list, tuple)) or not all(one in connections for one in listed):
         raise ImproperlyConfigured(
             f"BESSEMER_OUTBOX_DATABASES must be a list of keys of DATABASES, not {listed!r}."
@@ -48,59 +45,78 @@ def outbox_of(alias: str | None = None) -> DjangoOutbox:
     return shared_outbox(alias)
 
 
-def table_on(connection: Any) -> Table:
+class Target(NamedTuple):
+    outbox: DjangoOutbox
+    table: Table
+    """On the application's connection, and so inside its transaction."""
+
+
+def target_of(connection: Any, *, is_required: bool = False) -> Target | None:
+    """The outbox that this connection can write, if any. Raises if no sweeper would read it."""
+    if not (is_required or (apps.ready and apps.is_installed(APP))):
+        return None
+    if not (is_required or (connection.alias in aliases() and connection.vendor in VENDORS)):
+        return None
+    outbox = outbox_of(connection.alias)
+    try:
+        return Target(outbox, outbox._swept_table(execute_on(connection)))
+    except TableMissing:
+        if is_required:
+            raise
+        return None
+
+
+def execute_on(connection: Any) -> Execute:
     def execute(sql: str, parameters: Sequence[Any]) -> Any:
         with connection.cursor() as cursor:
             cursor.execute(sql, parameters)
             return cursor.fetchall() if sql.startswith("SELECT") else ()
 
-    return Table(execute, f"Run `manage.py migrate --database {connection.alias}`.")
-
-
-def wait_for(row: Row) -> Wait:
-    """The queries of an eager `async def` must run in this thread, in the test's transaction."""
-    if Client._substitute and not asyncio._get_running_loop():
-        codes = {task["code"] for request in stored_requests(row) for task in request.tasks()}
-        if any(code in DEFINED and DEFINED[code]._handler.is_async for code in codes):
-            return lambda operation: async_to_sync(operation)(ASYNCIO)
-    return wait_blocking
+    return execute
 
 
 class DjangoOutbox(Outbox):
+    _schema_remedy = f'With django-tenants, put "{APP}" in SHARED_APPS instead of TENANT_APPS.'
+
     def __init__(self, alias: str) -> None:
         super().__init__(f"{alias}:{os.path.basename(connections.settings[alias]['NAME'] or '')}")
         self.alias = alias
+        self._remedy = f"Run `manage.py migrate --database {alias}`."
 
-    def table(self) -> Table:
-        """On this thread's connection, and so inside its transaction."""
-        return table_on(connections[self.alias])
+    @functools.cached_property
+    def _vendor(self) -> str:  # type: ignore[override]
+        return str(self.wrapper_class().vendor)
 
-    def write(self, requests: Sequence[Request[Any]], reference: str | None = None) -> Row:
-        will_send = self.sees_commit()
-        return self._writer.write(self.table(), requests, will_send=will_send, reference=reference)
+    def wrapper_class(self) -> Any:
+        return load_backend(connections.settings[self.alias]["ENGINE"]).DatabaseWrapper
 
-    def sees_commit(self) -> bool:
-        """Django does not announce the commit of a transaction that is managed manually."""
-        connection = connections[self.alias]
-        if connection.in_atomic_block:
-            return bool(connection.commit_on_exit)
-        return bool(connection.get_autocommit())
+    def unsent(self, id: str) -> Row | None:
+        with self._open() as table:
+            return next(iter(table.read([id])), None)
 
-    def send_on_commit(self, row: Row) -> None:
-        if self.sees_commit():
-            id, wait = row.id, wait_for(row)
-            transaction.on_commit(lambda: self._writer.send(self.table(), [id], wait), self.alias)
+    def _is_used(self) -> bool:
+        """Unless the setting lists them, further databases may be replicas, or lack the table."""
+        if hasattr(settings, SETTING):
+            return True
+        if self._vendor not in VENDORS or self.alias == DEFAULT_DB_ALIAS:
+            return self._vendor in VENDORS
+        location = self._locate()
+        return location.schema is not None and not location.is_read_only
+
+    def _open(self) -> contextlib.AbstractContextManager[Table]:
+        if Client._substitute:  # No other connection sees the rows of a test's transaction.
+            return contextlib.nullcontext(self._table(execute_on(connections[self.alias])))
+        return super()._open()
 
     @contextlib.contextmanager
-    def _open(self) -> Iterator[Table]:
-        if Client._substitute:  # No other connection sees the rows of a test's transaction.
-            yield self.table()
-            return
-        with contextlib.closing(connections.create_connection(self.alias)) as connection:
-            own = connection.settings_dict = {**connection.settings_dict, "AUTOCOMMIT": True}
-            if connection.vendor == "mysql":
-                own["OPTIONS"] = {**own["OPTIONS"], "isolation_level": "read committed"}
-            yield table_on(connection)
+    def _connect(self) -> Iterator[Driver]:
+        given = connections.settings[self.alias]
+        options = {name: value for name, value in given["OPTIONS"].items() if name != "pool"}
+        if self._vendor == "mysql":
+            options["isolation_level"] = "read committed"
+        own = {**given, "AUTOCOMMIT": True, "OPTIONS": options}
+        with contextlib.closing(self.wrapper_class()(own, self.alias)) as connection:
+            yield Driver(execute_on(connection), lambda: connection.connection)
 
 
 shared_outbox = functools.cache(DjangoOutbox)

@@ -3,7 +3,6 @@
 from django.apps import AppConfig
 from django.conf import settings
 
-from ... import hooks
 from ._database import APP, aliases, shared_outbox
 
 
@@ -14,4 +13,4 @@ class OutboxConfig(AppConfig):  # type: ignore[misc]
 
     def ready(self) -> None:
         for alias in aliases() if getattr(settings, "BESSEMER_OUTBOX_SWEEP", True) else ():
-            hooks.on_start(shared_outbox(alias)._sweep_in_worker)
+            shared_outbox(alias)._enable_sweeper()

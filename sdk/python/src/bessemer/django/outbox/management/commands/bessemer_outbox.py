@@ -17,7 +17,7 @@ class Command(BaseCommand):  # type: ignore[misc]
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
-            "--database", help="Alias of one database. Default: all of BESSEMER_OUTBOX_DATABASES."
+            "--database", help="Alias of one database. Default: all that have an outbox."
         )
         _command.add_arguments(parser)
 
@@ -27,8 +27,8 @@ class Command(BaseCommand):  # type: ignore[misc]
             self.stdout.flush()
 
         try:
-            _command.execute(
-                list(map(outbox_of, [database] if database else aliases())), options, write
-            )
+            outboxes = map(outbox_of, [database] if database else aliases())
+            used = [one for one in outboxes if database or one._is_used()]
+            _command.execute(used, options, write)
         except Error as error:
             raise CommandError(str(error)) from None
