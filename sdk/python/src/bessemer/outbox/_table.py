@@ -87,8 +87,9 @@ def has_code(error: Exception, codes: Sequence[object]) -> bool:
     """Drivers for PostgreSQL have an attribute, except pg8000. Those for MySQL have an argument."""
     for one in causes(error):
         first = one.args[0] if one.args else None
-        code = getattr(one, "sqlstate", None) or getattr(one, "pgcode", None)
-        if (code or (first.get("C") if isinstance(first, dict) else first)) in codes:
+        argument = first.get("C") if isinstance(first, dict) else first
+        state = getattr(one, "sqlstate", None) or getattr(one, "pgcode", None)
+        if state in codes or argument in codes:
             return True
     return False
 
