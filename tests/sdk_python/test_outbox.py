@@ -1,9 +1,8 @@
-"""The outbox's sending rules, through SQLAlchemy on each database."""
+"""The outbox through SQLAlchemy on each database. test_both_outboxes.py has the common rules."""
 
 import asyncio
 import contextlib
 import json
-import time
 from unittest import mock
 
 import pytest
@@ -21,12 +20,10 @@ from bessemer.outbox import _sending, _writer
 from bessemer.sqlalchemy import Outbox, outbox_table
 from outbox_cases import OutboxTest
 from outbox_support import offline, submitted
-from testkit import ROOT
 from testkit.databases import MariaDb, PgBouncer, Postgres
 
 job = bessemer.function("job")
 TABLE = outbox_table(sa.MetaData())
-HOUR_MS = 3_600_000
 
 
 class WithTable(OutboxTest):
@@ -160,30 +157,6 @@ class OnEachDatabase:
 
 
 class Sqlite(OnEachDatabase, WithTable):
-    def test_a_row_that_is_sent_again_creates_no_second_task(self):
-        self.leave(job.options(delay="2h").call(1))
-        self.leave(bessemer.group([job.call(2)], name="pair"))
-        rows = [row._asdict() for row in self.rows().values()]
-        self.assertEqual(self.outbox.sweep(), 2)
-        # As a slower sender does, with another remaining delay.
-        with self.engine.begin() as connection:
-            connection.execute(TABLE.insert(), [row | {"created_ms": 0} for row in rows])
-        self.assertEqual((self.outbox.sweep(), self.arguments()), (2, [1, 2]))
-
-    def test_times_count_from_the_write(self):
-        written_ms = int(time.time() * 1000) - HOUR_MS
-        self.leave(job.options(delay="3h", expires="4h").call(1), created_ms=written_ms)
-        self.leave([job.options(expires="5m").call(2), job.call(3)], created_ms=written_ms)
-        self.leave(job.options(expires="5m").call(4), created_ms=written_ms)
-        with self.assertLogs("bessemer", "WARNING") as logs:
-            self.assertEqual((self.outbox.sweep(), self.arguments()), (3, [1, 3]))
-        self.assertEqual(["has expired" in line for line in logs.output], [True, True])
-        (task,) = (task for task in submitted() if task["state"] == "delayed")
-        hours = [
-            (task[name] - written_ms) / HOUR_MS for name in ("delayed_until_ms", "expires_at_ms")
-        ]
-        self.assertEqual(list(map(round, hours)), [3, 4])
-
     def test_options_and_hooks_reach_the_task(self):
         def hook(info):
             info.options["label"] = "hooked"
@@ -223,52 +196,11 @@ class Sqlite(OnEachDatabase, WithTable):
         self.assertEqual(self.leave([]), "")
         self.assertEqual(self.rows(), {})
 
-    def test_a_row_can_only_submit(self):
-        def request(path, **body):
-            return {"path": path, "body": {"tasks": [{"code": "job"}], **body}}
-
-        rows = [
-            ("'queues/q/messages'", [request("tasks"), request("queues/q/messages")]),
-            ("'../other/tasks'", [request("../other/tasks")]),
-            ("'task-groups/g/members'", [request("task-groups/g/members")]),
-            (
-                "'task-groups/h/",
-                [request("task-groups", name="g"), request("task-groups/h/members")],
-            ),
-            ("'project'", [request("tasks", project="other")]),
-            ("'queue'", [request("task-groups", name="g", then={"queue": "q"})]),
-            ("'retry_of'", [request("tasks", tasks=[{"code": "job", "retry_of": "1"}])]),
-            ("'method'", [request("tasks") | {"method": "DELETE"}]),
-            ("'Authorization'", [request("tasks") | {"trace": {"Authorization": "x"}}]),
-            ("damaged", [request("tasks", tasks=[{"code": "job", "delay_ms": "soon"}])]),
-            ("damaged", [request("tasks", tasks=7)]),
-            ("damaged", [request("task-groups", name=7)]),
-            ("damaged", [None]),
-            ("damaged", []),
-        ]
-        ids = [self.leave(job.call(), body=json.dumps({"requests": one})) for _, one in rows]
-        with self.assertLogs("bessemer", "ERROR"):
-            self.assertEqual((self.outbox.sweep(), submitted()), (0, []))
-        for id, (expected, _) in zip(ids, rows, strict=True):
-            self.assertIn(expected, self.rows()[id].error)
-
     def test_a_row_that_is_not_text_blocks_no_other(self):
         id = self.leave(job.call(1), body=sa.text("CAST(x'ff' AS TEXT)"))
         self.leave(job.call(2))
         self.assertEqual((self.outbox.sweep(), self.outbox.status().refused), (1, 1))
         self.assertEqual(self.outbox.discard(id), [id])
-
-    def test_a_wrong_token_refuses_no_row(self):
-        id = self.leave(job.call(1))
-        with mock.patch.dict("os.environ", BESSEMER_TOKEN="wrong"):
-            self.assertRaisesRegex(bessemer.Unavailable, "Unauthorized", self.outbox.sweep)
-        self.assertFalse(self.rows()[id].refused)
-
-    def test_a_token_that_may_not_report_still_sends(self):
-        token = self.output("token", "create", "--allow", "invoke:job").strip()
-        self.leave(job.call(1))
-        with mock.patch.dict("os.environ", BESSEMER_TOKEN=token):
-            self.assertEqual(self.outbox.sweep(), 1)
 
     def test_a_row_that_was_read_long_ago_is_not_sent(self):
         self.leave(job.call(1))
@@ -357,16 +289,6 @@ class Sqlite(OnEachDatabase, WithTable):
             with contextlib.closing(session):
                 self.assertRaisesRegex(KeyError, "eager", session.commit)
         self.assertEqual((len(calls), submitted()), (1, []))
-
-    def test_the_rows_of_format_1_are_sent(self):
-        lines = (ROOT / "tests/compat/outbox-1/rows.jsonl").read_text().splitlines()
-        rows = [json.loads(line) | {"project": self.project} for line in lines]
-        with self.engine.begin() as connection:
-            connection.execute(TABLE.insert(), rows)
-        self.assertEqual([*rows[0]], TABLE.columns.keys())
-        self.put_code("idle", "true", pool="nowhere")
-        self.assertEqual((self.outbox.sweep(), self.arguments()), (4, [1, 2, 4, 5, 6]))
-        self.assertEqual(bessemer.GroupHandle("sample/1").status()["state"], "sealed")
 
 
 @pytest.mark.slow

@@ -288,7 +288,7 @@ class PlainSubmits(WithCluster):
     def test_a_handle_waits_for_its_row(self):
         with rolled_back():
             lost = confirm.submit(0)
-        self.assertRaisesRegex(bessemer.Rejected, lost.id, lost.result)
+        self.assertRaisesRegex(bessemer.Rejected, "rolled back", lost.result)
         unique = confirm.options(unique=os.urandom(8).hex(), reference="free")
         with transaction.atomic():
             first, second, group = unique.submit(1), unique.submit(1), pair(2).submit()

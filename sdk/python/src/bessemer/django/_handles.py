@@ -24,13 +24,11 @@ UNCOMMITTED = (
     "The job was submitted in a transaction that has not committed, so it does not exist yet. "
     "Use its handle after the commit. To run a job at once, use invoke or options(immediate=True)."
 )
+ROLLED_BACK = "The job does not exist, because the transaction that submitted it was rolled back."
 
 
 class WaitingClient(Client):
-    """Holds each request back until the submit has reached the cluster.
-
-    After a rollback, the cluster responds that the task or the group does not exist.
-    """
+    """Holds each request back until the submit has reached the cluster."""
 
     def __init__(self, submission: Submission) -> None:
         vars(self).update(vars(submission.client))
@@ -53,7 +51,12 @@ class WaitingClient(Client):
                 raise Unavailable(f"The job still waits in row {row.id} of {outbox.name}.")
             else:
                 await io.sleep(POLL_SECONDS)
-        return await submission.client._send(io, request, until)
+        try:
+            return await submission.client._send(io, request, until)
+        except Rejected as error:
+            if error.status == 404 and submission.is_rolled_back():
+                raise Rejected(ROLLED_BACK, error.code, error.status) from None
+            raise
 
 
 class MergeableHandle(TaskHandle[Any]):
