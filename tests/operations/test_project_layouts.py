@@ -1,20 +1,14 @@
 """`bessemer deploy` packs the code and versions that a project's own tool would install."""
 
-import base64
-import functools
 import hashlib
-import http.server
 import json
 import pathlib
 import shutil
-import sys
 import tarfile
-import threading
-import venv
 
 import pytest
 
-from package_build_support import BuildTest
+from project_layout_support import NodeLayoutTest, PythonLayoutTest, project
 
 pytestmark = pytest.mark.slow
 
@@ -36,54 +30,11 @@ def build_wheel(to, config_settings=None, metadata_directory=None):
 """
 
 
-def project(name: str, *dependencies: str) -> str:
-    return f'[project]\nname = "{name}"\nversion = "1"\ndependencies = {list(dependencies)}\n'
-
-
 def tasks(imports: str, result: str) -> str:
     return f"import bessemer, {imports}\n@bessemer.task\ndef hello():\n    return {result}\n"
 
 
-class Index(http.server.SimpleHTTPRequestHandler):
-    def send_head(self):
-        credentials = f"Basic {base64.b64encode(b'ada:secret').decode()}"
-        if self.path.startswith("/private") and self.headers["Authorization"] != credentials:
-            return self.send_error(401)
-        return super().send_head()
-
-
-class LayoutTest(BuildTest):
-    def deploy(self, *arguments: str, **options: object) -> str:
-        """Deploys a project that deserves no warning, and returns all output."""
-        done = self.bessemer("deploy", *arguments, **options)
-        self.assertNotIn("warning", done.stderr)
-        return done.stdout + done.stderr
-
-    def result(self) -> object:
-        return json.loads(self.output("code", "invoke", "hello"))
-
-    def serve(self) -> str:
-        """The URL of `outside`."""
-        handler = functools.partial(Index, directory=self.outside)
-        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler))
-        threading.Thread(target=server.serve_forever, args=[0.02]).start()
-        self.addCleanup(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}"
-
-    def member_manifest(self, directory: str, **package: object) -> None:
-        self.manifest(**package)
-        (self.work / "bessemer.app.toml").replace(self.work / directory / "bessemer.app.toml")
-
-
-class Python(LayoutTest):
-    def setUp(self) -> None:
-        super().setUp()
-        # Without pip, deploy uses uv, which is faster.
-        venv.create(self.outside / "bare", symlinks=True)
-        self.environment = {**self.environment, "VIRTUAL_ENV": str(self.outside / "bare")}
-        self.pip = {"VIRTUAL_ENV": sys.prefix, "XDG_CACHE_HOME": str(self.outside / "pip")}
-        self.wheel("gauge")
-
+class Python(PythonLayoutTest):
     def library(self, directory: str, name: str, *dependencies: str) -> None:
         text = project(name, *dependencies) + BUILD_SYSTEM
         self.write({f"{directory}/pyproject.toml": text, f"{directory}/backend.py": BACKEND})
@@ -96,9 +47,6 @@ class Python(LayoutTest):
         self.library("libs/common", "common")
         self.wheel("common", version=9)
         self.member_manifest("jobs")
-
-    def has_gauge(self, version: int) -> bool:
-        return any(f"gauge-{version}.dist-info" in name for name in self.deployed())
 
     def test_src_is_importable_after_the_top(self):
         self.library(".", "shop", "gauge")
@@ -127,7 +75,9 @@ class Python(LayoutTest):
         manifest = 'name = "app"\npackage.source = "src"\ncode.hello.handler = "main.f"'
         self.write({"src/app/main.py": "def f(*_): return 1", "requirements.txt": "gauge"})
         self.write({"bessemer.app.toml": manifest, "src/app/__init__.py": ""})
-        self.assertIn("requirements.txt is not installed", self.bessemer("deploy").stderr)
+        self.assertIn("requirements.txt is outside", self.bessemer("deploy", status=2).stderr)
+        self.write({"bessemer.app.toml": f'{manifest}\npackage.dependencies = "none"'})
+        self.deploy()
         self.assertEqual(self.result(), 1)
 
     def test_the_backend_supplies_metadata_and_other_layouts(self):
@@ -140,6 +90,8 @@ class Python(LayoutTest):
             self.deploy()
             self.assertEqual(self.result(), "1")
             self.assertNotIn("private.py", str(list(self.deployed())))
+        self.write({"backend.py": "raise RuntimeError"})
+        self.assertIn("must be built", self.bessemer("deploy", status=2).stderr)
 
     def test_a_member_gets_its_sibling_and_never_a_namesake(self):
         self.workspace("common")
@@ -154,7 +106,8 @@ class Python(LayoutTest):
         self.assertEqual(self.result(), "own")
         self.assertFalse((self.work / "libs/common/built").exists())
         self.write({"jobs/requirements.txt": "common"})
-        self.assertIn("common comes from an index", self.bessemer("deploy", "-f", "jobs").stderr)
+        report = self.bessemer("deploy", "-f", "jobs", status=2).stderr
+        self.assertIn("common would come from an index", report)
 
     def test_an_invalid_file_of_the_workspace_is_named(self) -> None:
         root = '[tool.uv.workspace]\nmembers = ["packages/*"]\n'
@@ -170,7 +123,7 @@ class Python(LayoutTest):
                 self.assertIn(f"{name}:", report)
             self.write({name: valid})
 
-    def test_the_lock_of_the_root_is_applied_or_reported(self):
+    def test_the_lock_of_the_root_is_applied(self):
         self.workspace("gauge")
         self.execute("uv", "lock")
         self.wheel("gauge", version=2)
@@ -179,11 +132,12 @@ class Python(LayoutTest):
         self.deploy("-f", "jobs")
         self.assertTrue(self.has_gauge(1))
         without_uv = {**self.pip, "PATH": str(self.outside)}
-        self.assertIn("cannot run uv", self.bessemer("deploy", "-f", "jobs", env=without_uv).stderr)
-        self.write({"jobs/requirements.txt": "gauge"})
-        self.assertIn("uv.lock is not read", self.bessemer("deploy", "-f", "jobs").stderr)
-        self.write({"jobs/requirements.txt": "gauge==1"})
-        self.deploy("-f", "jobs")
+        self.deploy("-f", "jobs", env=without_uv)
+        self.assertTrue(self.has_gauge(1))
+        self.wheel("extra")
+        self.write({"jobs/pyproject.toml": project("jobs", "gauge", "extra")})
+        report = self.bessemer("deploy", "-f", "jobs", status=2).stderr
+        self.assertIn("uv.lock: it is out of date for extra", report)
 
     def test_hashes_are_checked_beside_an_editable_project(self):
         self.library(".", "shop", "gauge")
@@ -246,18 +200,7 @@ class Python(LayoutTest):
         self.assertTrue(self.has_gauge(2))
 
 
-class Node(LayoutTest):
-    def publish(self, url: str, name: str, *versions: str, **package: object) -> None:
-        """Each version exports its number."""
-        listed = {}
-        for version in versions:
-            code = {"index.js": f"module.exports = '{version}'"}
-            self.tarball(name, code, version=version, **package)
-            (self.outside / f"{name}.tgz").rename(self.outside / f"{name}-{version}.tgz")
-            dist = {"tarball": f"{url}/{name}-{version}.tgz"}
-            listed[version] = {"name": name, "version": version, "dist": dist, **package}
-        (self.outside / name).write_text(json.dumps({"name": name, "versions": listed}))
-
+class Node(NodeLayoutTest):
     def member(self, name: str, code: str, dependencies: dict[str, str]) -> None:
         package = {"name": name, "version": "1.0.0", "dependencies": dependencies}
         directory = f"packages/{pathlib.Path(name).name}"
@@ -326,10 +269,9 @@ class Node(LayoutTest):
         self.member("jobs", "", {"gauge": "workspace:^"})
         self.member("web", "", {"unused": "catalog:"})
         self.member("gauge", "own", {"bessemer": "*", "plugin": f"{self.outside}/plugin.tgz"})
-        self.write({"pnpm-workspace.yaml": "packages:\n  - 'packages/**'\n", "pnpm-lock.yaml": ""})
+        self.write({"pnpm-workspace.yaml": "packages:\n  - 'packages/**'\n"})
         self.member_manifest("packages/jobs")
-        report = self.bessemer("deploy", "-f", "packages/jobs").stderr
-        self.assertIn("pnpm-lock.yaml is not read", report)
+        self.deploy("-f", "packages/jobs")
         files = self.deployed()
         self.assertIn(b"own", files.values())
         self.assertIn("node_modules/bessemer/lib/task.js", files)
@@ -352,7 +294,7 @@ class Node(LayoutTest):
             self.write({name: valid})
         self.deploy("-f", "packages/jobs")
 
-    def test_pnpm_catalogs_and_aliases_work_and_its_overrides_are_named(self):
+    def test_pnpm_catalogs_and_aliases_work(self):
         url = self.serve()
         env = {"npm_config_offline": "false", "npm_config_registry": url}
         self.publish(url, "leaf", "1.0.0", "2.0.0")
@@ -364,12 +306,9 @@ class Node(LayoutTest):
         self.member("common", "module.exports = 'own'", {})
         settings = "packages: ['packages/jobs', 'packages/common']\n"
         settings += "catalog: {leaf: 1}\ncatalogs:\n  new:\n    gauge: ^2.0.0\n"
-        settings += "overrides: {leaf: 2.0.0}\npatchedDependencies: {gauge: gauge.patch}\n"
-        self.write({"pnpm-workspace.yaml": settings, "package.json": '{"resolutions": {"a": "1"}}'})
+        self.write({"pnpm-workspace.yaml": settings})
         self.member_manifest("packages/jobs", modules=["index.js"])
-        report = self.bessemer("deploy", "-f", "packages/jobs", env=env).stderr
-        for setting in "yaml: overrides", "yaml: patchedDependencies", "json: resolutions":
-            self.assertIn(f"{setting} is not applied", report)
+        self.deploy("-f", "packages/jobs", env=env)
         self.assertEqual(self.result(), ["1.0.0", "2.0.0", "own"])
 
     def test_scripts_that_did_not_run_are_reported_on_every_deploy(self):
@@ -386,8 +325,11 @@ class Node(LayoutTest):
         self.manifest()
         self.write({"package.json": json.dumps(package)})
         for _ in range(2):
-            report = self.bessemer("deploy", env=env).stderr
-            self.assertRegex(report, "(?s)blocked.*top@1.0.0.*postinstall script did not run")
+            report = self.bessemer("deploy", env=env, status=2).stderr
+            self.assertRegex(report, "(?s)blocked.*top@1.0.0.*cannot run the postinstall script")
+        denied = package | {"allowScripts": {"application": False}}
+        self.write({"package.json": json.dumps(denied)})
+        self.bessemer("deploy", env=env)
         package |= {"allowScripts": {"top": True}, "scripts": {"prepare": "husky || true"}}
         self.write({"package.json": json.dumps(package)})
         self.deploy(env=env)

@@ -90,8 +90,8 @@ fn has_private_key(text: &str) -> bool {
 }
 
 /// Why the handler or the file of a `[code]` table would fail to start.
-pub fn start_warnings(source: &Source, files: &Files, start: &CodeSettings) -> Vec<String> {
-    let mut warnings = Vec::new();
+pub fn start_faults(source: &Source, files: &Files, start: &CodeSettings) -> Vec<String> {
+    let mut faults = Vec::new();
     let mut program = start.program.file_name.to_string();
     if start.program.uses_loader()
         && let Some((name, path, function)) = find_handler(files, start)
@@ -102,14 +102,13 @@ pub fn start_warnings(source: &Source, files: &Files, start: &CodeSettings) -> V
                 .then(|| format!("does not export {function}")),
         };
         let handler = &start.program.handler;
-        warnings
-            .extend(fault.map(|why| format!("the handler {handler} cannot start: {name} {why}")));
+        faults.extend(fault.map(|why| format!("the handler {handler} cannot start: {name} {why}")));
         program = name;
     }
     if source.installs() {
-        warnings.extend(uninstalled(source, files, Path::new(program.trim_start_matches("./"))));
+        faults.extend(uninstalled(source, files, Path::new(program.trim_start_matches("./"))));
     }
-    warnings
+    faults
 }
 
 /// The module's name in the package, its path on this machine, and what it must define.
@@ -168,7 +167,7 @@ fn may_export(text: &str, name: &str) -> bool {
         || (code.contains("export") && words.any(|word| word == name))
 }
 
-/// A warning if the dependency file nearest to `program` lists something that the package lacks.
+/// A fault if the dependency file nearest to `program` lists something that the package lacks.
 fn uninstalled(source: &Source, files: &Files, program: &Path) -> Option<String> {
     let is_node = NODE_EXTENSIONS.iter().any(|extension| has_extension(program, extension));
     let usual: &[&str] = if is_node { &[NODE_FILE] } else { &PYTHON_FILES };

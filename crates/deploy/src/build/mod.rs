@@ -12,13 +12,16 @@ mod imports;
 mod listing;
 mod locks;
 pub mod node;
+mod node_locks;
 mod node_workspace;
+mod pins;
 mod platform;
 mod pnpm;
 mod project;
 pub mod python;
 mod requirements;
 pub mod select;
+mod tables;
 mod wheels;
 mod workspace;
 
@@ -97,18 +100,22 @@ pub fn build(source: &Source) -> anyhow::Result<Built> {
     let (mut files, described) = match source.parent_dependency_file(language, &own) {
         // With more files at the top, that folder would no longer be the task's directory.
         Some(parent) if list.is_none() && source.modules.is_empty() && is_one_folder(&own) => {
-            let parent = shown(&parent);
-            warn(&format!("{parent} is not installed; set `dependencies` to it, or to \"none\""));
+            if lists_something(&parent) {
+                return Err(invalid(format!(
+                    "{} is outside the package's source. Set `dependencies` to it, or to \"none\"",
+                    shown(&parent)
+                )));
+            }
             assemble(None)?
         }
-        // The manifest does not ask for this file, and the application may work without it.
-        Some(parent) if list.is_none() => assemble(Some(&parent)).or_else(|error| {
-            let warning = format!("{} is not installed. {error:#}", shown(&parent));
-            assemble(None).inspect(|_| warn(&warning)).map_err(|_| error)
+        Some(parent) if list.is_none() => assemble(Some(&parent)).map_err(|error| {
+            let parent = shown(&parent);
+            invalid(format!("{error:#}\nTo deploy without {parent}, set dependencies = \"none\"."))
         })?,
         _ => assemble(list.as_deref())?,
     };
-    let _modules = imports::list_modules(&mut files, &source.modules)?;
+    let has_sweeper = described.as_ref().is_some_and(|it| it["outbox_sweeper"].is_string());
+    let _modules = imports::list_modules(&mut files, &source.modules, has_sweeper)?;
     let mut zip = tempfile::tempfile().context("cannot create a temporary file")?;
     pack_files(&files, &zip).map_err(pack_error)?;
     zip.rewind()?;
@@ -158,10 +165,10 @@ impl Source {
     }
 
     fn dependency_file(&self, language: Language) -> Option<PathBuf> {
-        let usual: &[&str] = if language == Language::Node { &[NODE_FILE] } else { &PYTHON_FILES };
-        match &self.dependencies {
-            Some(file) => self.installs().then(|| self.dir.join(file)),
-            None => usual.iter().map(|name| self.dir.join(name)).find(|path| path.is_file()),
+        match (&self.dependencies, language) {
+            (Some(file), _) => self.installs().then(|| self.dir.join(file)),
+            (None, Language::Node) => Some(self.dir.join(NODE_FILE)).filter(|path| path.is_file()),
+            (None, Language::Python) => requirements::find_list(&self.dir),
         }
     }
 
@@ -194,6 +201,13 @@ impl Source {
             (name.clone(), value.unwrap_or_else(|| "placeholder".to_owned()))
         });
         self.env.clone().into_iter().chain(secrets).collect()
+    }
+}
+
+fn lists_something(list: &Path) -> bool {
+    match list.ends_with(NODE_FILE) {
+        true => document(list)["dependencies"].as_object().is_some_and(|all| !all.is_empty()),
+        false => !requirements::Requirements::read(list).is_ok_and(|wanted| wanted.is_empty()),
     }
 }
 
@@ -255,7 +269,7 @@ fn parse_toml<T: DeserializeOwned>(path: &Path, text: &str) -> anyhow::Result<T>
 }
 
 /// A JSON or TOML file. Null if it is missing or invalid, which its own tool or `Workspace` reports.
-fn document(path: &Path) -> Value {
+pub fn document(path: &Path) -> Value {
     let parse = |text: String| serde_json::from_str(&text).or_else(|_| toml::from_str(&text)).ok();
     read(path).ok().and_then(parse).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use bessemer_package::Files;
 use serde_json::{Value, json};
 
 use super::cache::{self, Key};
+use super::node_locks::{self, OWN_INSTALL, entries};
 use super::platform::{Platform, report_assumed};
 use super::workspace::Workspace;
 use super::{
@@ -17,7 +18,7 @@ use super::{
     link, location, merged, parse_json, pnpm, read, run, select, shown,
 };
 
-const SDK: &str = "bessemer";
+pub const SDK: &str = "bessemer";
 const SDK_DIR: &str = "node_modules/bessemer";
 const SECTIONS: [&str; 2] = ["dependencies", "optionalDependencies"];
 const MEMBER_SECTIONS: [&str; 4] =
@@ -26,9 +27,9 @@ const MEMBER_SECTIONS: [&str; 4] =
 const INVENTORY: &str = "node_modules/.package-lock.json";
 /// In a cache entry, npm's report of the install scripts that it did not run.
 const BLOCKED: &str = "blocked-scripts.txt";
+const INSTALL_SCRIPTS: [&str; 3] = ["preinstall", "install", "postinstall"];
 const EMPTY_SDK: &str = "empty-bessemer-sdk";
 const LOCKS: [&str; 2] = ["npm-shrinkwrap.json", "package-lock.json"];
-const OTHER_LOCKS: [&str; 4] = ["yarn.lock", "pnpm-lock.yaml", "bun.lock", "bun.lockb"];
 
 /// A `package.json`, prepared for an installation in another directory.
 struct Project<'a> {
@@ -45,6 +46,10 @@ struct Project<'a> {
     /// The directory of a package, and its own name for the member in the second directory.
     aliases: Vec<(PathBuf, String, PathBuf)>,
     names_sdk: bool,
+    /// The lock file of the project's package manager.
+    lock: Option<PathBuf>,
+    /// That file in npm's format, if it is another package manager's.
+    translated: Option<Value>,
 }
 
 /// The package's files, and its functions if it has modules.
@@ -64,7 +69,7 @@ pub fn build(
     let mut packages = Vec::new();
     if let Some(project) = &project {
         packages = project.packages(&installed);
-        project.warn_of_skipped_steps(&packages);
+        project.refuse_skipped_steps(&packages, &installed)?;
     }
     let names_sdk = packages
         .iter()
@@ -126,14 +131,21 @@ impl Project<'_> {
         let names_sdk = names.iter().any(|name| name == SDK);
         names.retain(|name| name != SDK);
         let mut workspace = Workspace::of_node(&dir)?.filter(|workspace| {
-            let has_own_lock =
-                first_file(&dir, &LOCKS).is_some() && first_file(&workspace.root, &LOCKS).is_none();
+            let has_own_lock = lock_file(&dir).is_some() && lock_file(&workspace.root).is_none();
             !has_own_lock || names.iter().any(|name| workspace.members.contains_key(name))
         });
         if let Some(workspace) = &mut workspace {
             workspace.members.remove(SDK);
         }
-        let (wanted, local, by_path, aliases) = Default::default();
+        let lock = lock_file(workspace.as_ref().map_or(&dir, |workspace| &workspace.root));
+        if let (None, Some(own)) = (&lock, lock_file(&dir)) {
+            return Err(invalid(format!(
+                "{}: a member that uses other members needs the lock file in the root of its \
+                 workspace. Create it there, or {OWN_INSTALL}",
+                shown(&own)
+            )));
+        }
+        let (wanted, local, by_path, aliases, translated) = Default::default();
         let mut project = Project {
             path,
             text,
@@ -145,11 +157,48 @@ impl Project<'_> {
             by_path,
             aliases,
             names_sdk,
+            lock,
+            translated,
         };
         let resolved = project.resolved_dirs();
         project.add_members(&given, &resolved)?;
         project.add_root(&given, &resolved)?;
+        if project.has_dependencies() && project.npm_lock().is_none() {
+            project.translate()?;
+        }
         Ok(project)
+    }
+
+    fn npm_lock(&self) -> Option<&PathBuf> {
+        self.lock.as_ref().filter(|lock| LOCKS.iter().any(|name| lock.ends_with(name)))
+    }
+
+    fn pnpm_settings(&self) -> &Value {
+        self.workspace.as_ref().map_or(&Value::Null, |workspace| &workspace.pnpm)
+    }
+
+    /// Applies the lock file of another package manager, or else its overrides.
+    fn translate(&mut self) -> anyhow::Result<()> {
+        if let Some(lock) = &self.lock {
+            let root = self.wanted.entry(PathBuf::new()).or_default();
+            (root["overrides"], root["devDependencies"]) = (json!({SDK: "$bessemer"}), json!({}));
+            let workspace = self.workspace.as_ref();
+            self.translated = Some(node_locks::translate(lock, workspace, &mut self.wanted)?);
+            return Ok(());
+        }
+        let overrides = pnpm::overrides(self.root(), self.pnpm_settings())?;
+        for (name, range) in overrides.into_iter().filter(|(name, _)| name != SDK) {
+            // npm refuses an override that differs from a direct dependency.
+            for package in self.wanted.values_mut() {
+                for section in SECTIONS {
+                    if let Some(spec) = package.get_mut(section).and_then(|it| it.get_mut(&name)) {
+                        *spec = range.as_str().into();
+                    }
+                }
+            }
+            self.wanted.entry(PathBuf::new()).or_default()["overrides"][name] = range.into();
+        }
+        Ok(())
     }
 
     /// The directory in which npm would install.
@@ -164,7 +213,7 @@ impl Project<'_> {
     /// The packages whose dependencies npm resolves. Without its lock file, an unrelated member may
     /// have some that only another package manager accepts.
     fn resolved_dirs(&self) -> Vec<PathBuf> {
-        self.needed_dirs(first_file(self.root(), &LOCKS).is_some())
+        self.needed_dirs(self.npm_lock().is_some())
     }
 
     /// The project and the members that it uses, or the whole workspace.
@@ -317,31 +366,42 @@ impl Project<'_> {
         Ok(())
     }
 
-    fn warn_of_skipped_steps(&self, packages: &[PathBuf]) {
+    /// Fails if the project's own installation would change `node_modules` further.
+    fn refuse_skipped_steps(&self, packages: &[PathBuf], installed: &Files) -> anyhow::Result<()> {
+        if !self.has_dependencies() {
+            return Ok(());
+        }
         let root = Some(self.root()).filter(|root| *root != self.dir);
-        for path in packages.iter().map(PathBuf::as_path).chain(root).map(|it| it.join(NODE_FILE)) {
-            let package = document(&path);
-            for name in ["preinstall", "install", "postinstall", "prepare"] {
-                let has_run = name == "prepare" && self.by_path.contains(&path.with_file_name(""));
-                if !has_run && package["scripts"][name].as_str().is_some_and(may_change_package) {
-                    warn(&format!(
-                        "{}: the {name} script did not run. If tasks need its changes to \
-                         node_modules, run npm yourself, and set dependencies = \"none\"",
-                        shown(&path)
-                    ));
-                }
+        for dir in packages.iter().map(PathBuf::as_path).chain(root) {
+            let package = document(&dir.join(NODE_FILE));
+            let changes = |script: &&str| {
+                let has_run = *script == "prepare" && self.by_path.contains(dir);
+                !has_run && package["scripts"][script].as_str().is_some_and(may_change_package)
+            };
+            let name = package["name"].as_str().unwrap_or("application");
+            let script = INSTALL_SCRIPTS.into_iter().chain(["prepare"]).find(changes);
+            if let Some(script) = script.filter(|_| !self.denies_scripts(name)) {
+                return Err(invalid(format!(
+                    "{}: the deploy cannot run the {script} script. If tasks need no change that \
+                     it makes to node_modules, add \"allowScripts\": {{\"{name}\": false}} to {}. \
+                     Otherwise {OWN_INSTALL}",
+                    shown(&dir.join(NODE_FILE)),
+                    shown(&self.root().join(NODE_FILE)),
+                )));
             }
         }
-        if self.has_dependencies() {
-            pnpm::warn_of_unapplied_settings(self.root(), self.workspace.as_ref());
+        // With its own lock file, npm is the project's package manager.
+        if self.npm_lock().is_some() {
+            return Ok(());
         }
-        if self.has_dependencies() && first_file(self.root(), &LOCKS).is_none() {
-            let own = || first_file(&self.dir, &[&LOCKS[..], &OTHER_LOCKS[..]].concat());
-            if let Some(lock) = first_file(self.root(), &OTHER_LOCKS).or_else(own) {
-                let (lock, used) = (shown(&lock), shown(&self.root().join(LOCKS[1])));
-                warn(&format!("{lock} is not read; only {used} pins versions"));
-            }
-        }
+        pnpm::refuse_changes(self.root(), self.pnpm_settings(), self.lock.is_some(), |name| {
+            let file = Path::new("node_modules").join(name).join(NODE_FILE);
+            installed.0.keys().any(|path| path.ends_with(&file))
+        })
+    }
+
+    fn denies_scripts(&self, name: &str) -> bool {
+        self.wanted[Path::new("")]["allowScripts"][name] == false
     }
 
     /// `FILE:LINE` of a key, or only the file.
@@ -358,8 +418,10 @@ impl Project<'_> {
         let sdk = json!({"name": SDK, "version": env!("CARGO_PKG_VERSION")});
         let mut inputs = vec![(Path::new(EMPTY_SDK).join(NODE_FILE), sdk.to_string())];
         inputs.extend(self.wanted.iter().map(|(dir, it)| (dir.join(NODE_FILE), it.to_string())));
-        if let Some(path) = first_file(self.root(), &LOCKS) {
-            let mut lock = parse_json(&path, &read(&path)?)?;
+        if let Some(lock) = &self.translated {
+            inputs.push(("package-lock.json".into(), lock.to_string()));
+        } else if let Some(path) = self.npm_lock() {
+            let mut lock = parse_json(path, &read(path)?)?;
             // npm resolves local packages again: their paths are relative, and they may have changed.
             if let Some(packages) = lock.get_mut("packages").and_then(Value::as_object_mut) {
                 let is_copied = |dir: &str| self.wanted.contains_key(Path::new(dir));
@@ -398,29 +460,47 @@ impl Project<'_> {
                 fs::create_dir_all(root.join(name).with_file_name(""))?;
                 fs::write(root.join(name), text)?;
             }
-            let mut npm = Command::new("npm");
-            npm.args(["install", "--omit=dev", "--install-links", "--no-audit", "--no-fund"]);
-            npm.args(["--no-update-notifier", "--loglevel=warn", "--no-color"]);
-            npm.args(platform.into_iter().flat_map(Platform::npm_flags));
-            npm.args((!member.is_empty()).then(|| format!("--workspace=./{member}")));
-            let output =
-                run(npm.args((!runs_scripts).then_some("--ignore-scripts")).current_dir(&root))?;
-            let report = errors(&output);
-            let (warnings, errors): (Vec<&str>, Vec<&str>) =
-                report.lines().partition(|line| line.to_lowercase().starts_with("npm warn"));
-            if !output.status.success() {
-                return Err(self.failure(&label, &errors.join("\n")));
+            let npm = |arguments: &[&str], runs_scripts: bool| {
+                let mut npm = Command::new("npm");
+                npm.args(arguments).args(["--no-update-notifier", "--loglevel=warn", "--no-color"]);
+                // A translated lock file lists the peers that its package manager installs.
+                npm.args(self.translated.is_some().then_some("--legacy-peer-deps"));
+                npm.args(platform.into_iter().flat_map(Platform::npm_flags));
+                npm.args((!runs_scripts).then_some("--ignore-scripts"));
+                let output = run(npm.current_dir(&root))?;
+                let report = errors(&output);
+                let (warnings, errors): (Vec<&str>, Vec<&str>) =
+                    report.lines().partition(|line| line.to_lowercase().starts_with("npm warn"));
+                match output.status.success() {
+                    true => Ok(blocked_scripts(&warnings)),
+                    false => Err(self.failure(&label, &errors.join("\n"))),
+                }
+            };
+            let only = format!("--workspace=./{member}");
+            let mut install = vec!["install", "--omit=dev", "--install-links"];
+            install.extend(["--no-audit", "--no-fund"]);
+            install.extend((!member.is_empty()).then_some(&*only));
+            let mut blocked = npm(&install, runs_scripts && self.translated.is_none())?;
+            let inventory = document(&root.join(INVENTORY));
+            self.check_versions(&inventory)?;
+            if self.translated.is_some() {
+                // The lock file lacks scripts and programs. Without its inventory, npm finds them
+                // in the packages.
+                remove_unfit(&root, &inventory, platform)?;
+                fs::remove_file(root.join(INVENTORY))?;
+                blocked = npm(&["rebuild"], runs_scripts)?;
+                fs::write(root.join(INVENTORY), inventory.to_string())?;
             }
             // It may have credentials.
             fs::remove_file(root.join(".npmrc"))?;
-            fs::write(root.join(BLOCKED), blocked_scripts(&warnings))?;
+            fs::write(root.join(BLOCKED), blocked)?;
             Ok(root)
         })?;
         let mut files = select::installed(&dir, "", &[INVENTORY, SDK_DIR].map(str::to_owned))?;
         files.0.retain(|name, _| name.iter().any(|part| part == "node_modules"));
         let blocked = read(&dir.join(BLOCKED))?;
         if !runs_scripts {
-            self.check_skipped_scripts(&dir.join(INVENTORY), &files, &label)?;
+            self.check_skipped_scripts(&dir, &files, &label)?;
         } else if !blocked.is_empty() {
             warn(&format!("{}: npm reports: {blocked}", shown(self.path)));
         }
@@ -430,6 +510,26 @@ impl Project<'_> {
             files.0.insert(name.clone(), link(&name, workspace.relative(member)));
         }
         workspace.pack(source, &self.dir, files)
+    }
+
+    /// Fails if npm has chosen a version itself, because the lock file is out of date.
+    fn check_versions(&self, inventory: &Value) -> anyhow::Result<()> {
+        let Some(path) = &self.lock else { return Ok(()) };
+        let unlocked = match &self.translated {
+            Some(lock) => node_locks::unlocked(lock, inventory, |_| true),
+            // npm's own may lack peers, and the dependencies of local packages.
+            None => Some(document(path)).filter(|it| it["packages"].is_object()).and_then(|lock| {
+                let is_direct = |name: &str| {
+                    let mut packages = self.wanted.values();
+                    packages.any(|package| package["dependencies"].get(name).is_some())
+                };
+                node_locks::unlocked(&lock, inventory, is_direct)
+            }),
+        };
+        unlocked.map_or(Ok(()), |name| {
+            let why = node_locks::outdated(name);
+            Err(invalid(format!("{}: {why}, or {OWN_INSTALL}", shown(path))))
+        })
     }
 
     fn failure(&self, label: &str, errors: &str) -> anyhow::Error {
@@ -448,14 +548,9 @@ impl Project<'_> {
     }
 
     /// Fails for an addon that has to be compiled, and warns about other install scripts.
-    fn check_skipped_scripts(
-        &self,
-        inventory: &Path,
-        files: &Files,
-        label: &str,
-    ) -> anyhow::Result<()> {
-        let inventory = parse_json(inventory, &read(inventory)?)?;
-        for (path, about) in inventory["packages"].as_object().into_iter().flatten() {
+    fn check_skipped_scripts(&self, dir: &Path, files: &Files, label: &str) -> anyhow::Result<()> {
+        let inventory = parse_json(dir, &read(&dir.join(INVENTORY))?)?;
+        for (path, about) in entries(&inventory["packages"]) {
             let name = path.rsplit("node_modules/").next().unwrap_or(path);
             let has = |file: &str| has_path(files, &Path::new(path).join(file));
             let is_prebuilt = has("prebuilds") || about["optionalDependencies"].is_object();
@@ -466,7 +561,9 @@ impl Project<'_> {
                     self.origin(name)
                 )));
             }
-            if about["hasInstallScript"] == true && !is_prebuilt {
+            let scripts = &document(&dir.join(path).join(NODE_FILE))["scripts"];
+            let has_script = INSTALL_SCRIPTS.iter().any(|script| scripts[script].is_string());
+            if has_script && !is_prebuilt && !self.denies_scripts(name) {
                 warn(&format!("skipped the install script of {name}: this machine is not {label}"));
             }
         }
@@ -474,8 +571,33 @@ impl Project<'_> {
     }
 }
 
-fn first_file(dir: &Path, names: &[&str]) -> Option<PathBuf> {
-    names.iter().map(|name| dir.join(name)).find(|path| path.is_file())
+/// The lock file of the tool that `packageManager` names, or else the first that exists.
+fn lock_file(dir: &Path) -> Option<PathBuf> {
+    let package = document(&dir.join(NODE_FILE));
+    let tool = package["packageManager"].as_str().and_then(|tool| tool.split('@').next());
+    let named = node_locks::FILES.iter().filter(|name| tool.is_some_and(|it| name.starts_with(it)));
+    let names = named.chain(&LOCKS).chain(&node_locks::FILES);
+    names.map(|name| dir.join(name)).find(|path| path.is_file())
+}
+
+/// Removes the optional packages for other platforms, which Yarn 1 does not mark in its lock file.
+fn remove_unfit(root: &Path, inventory: &Value, platform: Option<Platform>) -> anyhow::Result<()> {
+    let Some(platform) = platform else { return Ok(()) };
+    for (path, _) in entries(&inventory["packages"]).filter(|(_, it)| it["optional"] == true) {
+        let package = document(&root.join(path).join(NODE_FILE));
+        let flags = platform.npm_flags();
+        let mut wanted = flags.iter().filter_map(|flag| flag[2..].split_once('='));
+        let is_fit = wanted.all(|(key, own)| {
+            let listed = package[key].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let (denied, allowed): (Vec<_>, Vec<_>) = listed.partition(|it| it.starts_with('!'));
+            denied.iter().all(|it| it[1..] != *own)
+                && (allowed.is_empty() || allowed.contains(&own) || allowed.contains(&"any"))
+        });
+        if !is_fit {
+            fs::remove_dir_all(root.join(path))?;
+        }
+    }
+    Ok(())
 }
 
 /// False for a script that only installs git hooks or checks the package manager.
@@ -497,7 +619,7 @@ fn blocked_scripts(warnings: &[&str]) -> String {
     if report.contains("not yet covered") { String::new() } else { report }
 }
 
-fn local_path(spec: &str) -> Option<&str> {
+pub fn local_path(spec: &str) -> Option<&str> {
     let is_path = spec.starts_with(['.', '/']) || (spec.ends_with(".tgz") && !spec.contains(':'));
     spec.strip_prefix("file:").or(is_path.then_some(spec))
 }

@@ -1,16 +1,15 @@
-//! Translates what pnpm and Yarn read for npm, and names the settings that npm does not apply.
+//! Translates the settings of pnpm, Yarn and Bun for npm, and refuses those that it cannot apply.
 
 use std::path::Path;
 
-use bessemer_connection::terminal::warn;
 use serde_json::Value;
 
+use super::node_locks::{OWN_INSTALL, entries, split_name, text_of};
 use super::workspace::Workspace;
 use super::{NODE_FILE, document, invalid, read, shown};
 
 const WORKSPACE_FILE: &str = "pnpm-workspace.yaml";
-/// They change which code is installed.
-const UNAPPLIED: [&str; 3] = ["overrides", "patchedDependencies", "packageExtensions"];
+const YARN_FILE: &str = ".yarnrc.yml";
 
 /// The content of `pnpm-workspace.yaml`, if `root` has one.
 pub fn settings(root: &Path) -> anyhow::Result<Option<Value>> {
@@ -22,24 +21,72 @@ pub fn settings(root: &Path) -> anyhow::Result<Option<Value>> {
     parsed.map(Some).map_err(|error| invalid(format!("{}: {error}", shown(&path))))
 }
 
-pub fn warn_of_unapplied_settings(root: &Path, workspace: Option<&Workspace>) {
+/// The overrides of a project without a lock file, as the range for each name.
+pub fn overrides(root: &Path, settings: &Value) -> anyhow::Result<Vec<(String, String)>> {
     let package = document(&root.join(NODE_FILE));
-    let workspace = workspace.map_or(&Value::Null, |workspace| &workspace.pnpm);
-    let of_pnpm = UNAPPLIED.iter().flat_map(|key| {
-        let in_package = (NODE_FILE, format!("pnpm.{key}"), &package["pnpm"][key]);
-        [(WORKSPACE_FILE, (*key).to_owned(), &workspace[key]), in_package]
-    });
-    let of_others = ["resolutions", "patchedDependencies"]
-        .map(|key| (NODE_FILE, key.to_owned(), &package[key]));
-    for (file, key, value) in of_pnpm.chain(of_others) {
-        if value.as_object().is_some_and(|entries| !entries.is_empty()) {
-            warn(&format!(
-                "{}: {key} is not applied, because npm installs the dependencies. If tasks need it, \
-                 install node_modules yourself, and set dependencies = \"none\"",
-                shown(&root.join(file))
-            ));
+    let mut all = Vec::new();
+    for (file, table) in [
+        (NODE_FILE, &package["resolutions"]),
+        (NODE_FILE, &package["pnpm"]["overrides"]),
+        (WORKSPACE_FILE, &settings["overrides"]),
+    ] {
+        for (key, value) in entries(table) {
+            let name = key.trim_start_matches("**/");
+            let is_name = split_name(name).1.is_empty()
+                && !name.contains('>')
+                && name.matches('/').count() == usize::from(name.starts_with('@'));
+            let range = text_of(value).filter(|range| {
+                is_name
+                    && range != "-"
+                    && (range.starts_with("npm:") || !range.contains([':', '$']))
+            });
+            let Some(range) = range else {
+                return Err(invalid(format!(
+                    "{}: the override {key} needs a lock file. Create it with your package \
+                     manager, or {OWN_INSTALL}",
+                    shown(&root.join(file))
+                )));
+            };
+            all.push((name.to_owned(), range));
         }
     }
+    Ok(all)
+}
+
+/// Fails if a setting changes a package that `is_installed`, in a way that npm cannot.
+/// A lock file of pnpm reflects its `packageExtensions`.
+pub fn refuse_changes(
+    root: &Path,
+    settings: &Value,
+    is_locked: bool,
+    is_installed: impl Fn(&str) -> bool,
+) -> anyhow::Result<()> {
+    let (patches, extensions) = ("patchedDependencies", "packageExtensions");
+    let package = document(&root.join(NODE_FILE));
+    let yarn = read(&root.join(YARN_FILE)).ok().and_then(|it| serde_norway::from_str(&it).ok());
+    let yarn: Value = yarn.unwrap_or_default();
+    let mut tables = vec![
+        (NODE_FILE, patches, &package),
+        (NODE_FILE, patches, &package["pnpm"]),
+        (WORKSPACE_FILE, patches, settings),
+        (YARN_FILE, extensions, &yarn),
+    ];
+    if !is_locked {
+        tables.push((NODE_FILE, extensions, &package["pnpm"]));
+        tables.push((WORKSPACE_FILE, extensions, settings));
+    }
+    for (file, key, table) in tables {
+        for (selector, change) in entries(&table[key]) {
+            let name = split_name(selector).0;
+            if (key == patches || change.get("dependencies").is_some()) && is_installed(name) {
+                return Err(invalid(format!(
+                    "{}: npm cannot apply {key} to {name}. Remove that entry, or {OWN_INSTALL}",
+                    shown(&root.join(file))
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Workspace {
@@ -52,12 +99,7 @@ impl Workspace {
             let named = &settings["catalogs"][if is_default { "default" } else { catalog }][name];
             let version =
                 if is_default && named.is_null() { &settings["catalog"][name] } else { named };
-            // YAML reads a version such as 2 as a number.
-            let text = version
-                .as_str()
-                .map(str::to_owned)
-                .or(version.as_number().map(ToString::to_string));
-            return Some((name.to_owned(), text?.into()));
+            return Some((name.to_owned(), text_of(version)?.into()));
         }
         let target = spec.strip_prefix("workspace:")?;
         let by_path = dir.join(target).canonicalize().ok().filter(|_| target.starts_with('.'));

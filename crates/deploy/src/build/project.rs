@@ -6,14 +6,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_connection::terminal::warn;
 use bessemer_package::{Files, Item};
 
 use super::imports::LINKED_SRC;
 use super::python::Python;
 use super::requirements::Requirements;
 use super::wheels::{self, Target};
-use super::{PYPROJECT, Source, distributions, document, has_extension, has_path, link, read};
+use super::{
+    PYPROJECT, Source, distributions, document, has_extension, has_path, invalid, link, read,
+};
 use crate::syntax::requirements::leading_name;
 
 fn is_installable(dir: &Path) -> bool {
@@ -100,14 +101,16 @@ pub fn add(
     let copy = tempfile::tempdir()?;
     original.copy_to(copy.path())?;
     let wanted = Requirements::of_project(&file, copy.path())?;
-    match wheels::install(python, &file, &wanted, Some(target)) {
-        Ok(mut built) => {
-            let is_linked = |name: &Path| name.ancestors().any(|name| own.0.contains_key(name));
-            built.files.0.retain(|name, _| !is_linked(name));
-            own.0.extend(built.files.0);
-        }
-        Err(error) => warn(&format!("the project is packed without being built. {error:#}")),
-    }
+    let mut built = wheels::install(python, &file, &wanted, Some(target)).map_err(|error| {
+        let need = if lacks_module { "modules" } else { "metadata" };
+        invalid(format!(
+            "{error:#}\nThe project must be built for its {need}. Fix the build, or install it \
+             where tasks run and set dependencies = \"none\"."
+        ))
+    })?;
+    let is_linked = |name: &Path| name.ancestors().any(|name| own.0.contains_key(name));
+    built.files.0.retain(|name, _| !is_linked(name));
+    own.0.extend(built.files.0);
     Ok(())
 }
 

@@ -9,11 +9,12 @@ use bessemer_package::Files;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::pins::{self, Pins};
 use super::platform::{Platform, check_python_version, minor_version, report_assumed};
 use super::requirements::Requirements;
 use super::wheels::{self, Installed, Target};
 use super::workspace::Workspace;
-use super::{Source, describe, imports, invalid, locks, merged, project, select};
+use super::{Source, describe, imports, invalid, merged, project, select};
 use crate::syntax::requirements::leading_name;
 
 /// Prints a `Python`. It imports nothing from the current directory.
@@ -52,15 +53,12 @@ pub fn build(
 ) -> anyhow::Result<(Files, Option<Value>)> {
     let mut wanted = list.map(Requirements::read).transpose()?.unwrap_or_default();
     wanted.from_source = source.build_from_source.iter().map(|name| leading_name(name)).collect();
-    let check_locks = |installed: &Files| {
-        if source.installs() {
-            let dir = list.and_then(Path::parent).unwrap_or(&source.dir);
-            locks::warn_if_unapplied(dir, &wanted, installed);
-        }
-    };
+    let pins = list.map(|list| Pins::find(list, &wanted)).transpose()?.flatten();
+    if let Some(pins) = &pins {
+        pins.apply(&mut wanted, source.dependencies.is_some())?;
+    }
     let needs_sdk = wanted.names_sdk || !source.modules.is_empty();
     if wanted.is_empty() && !needs_sdk {
-        check_locks(&Files::default());
         project::link_src(source, &mut own, &Files::default());
         let hook = imports::python_dependencies(&own, &Files::default())?;
         own.0.extend(hook.0);
@@ -74,8 +72,12 @@ pub fn build(
         Some(list) => wheels::install(&python, list, &wanted, target),
         None => Ok(Installed::default()),
     };
-    let installed = install(Some(target))?;
-    check_locks(&installed.files);
+    let installed = install(Some(target)).map_err(|error| match &pins {
+        Some(pins) => pins.explain(&error),
+        None => error,
+    })?;
+    pins::refuse_namesakes(&wanted, &installed.files)?;
+    pins.iter().try_for_each(|pins| pins.check(&wanted, &installed.files))?;
     project::add(source, &python, target, &mut own, &installed.files)?;
     let assumed = [
         source.platform.is_none().then(|| format!("platform = \"{}\"", target.platform)),

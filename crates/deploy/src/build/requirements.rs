@@ -5,11 +5,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use bessemer_connection::terminal::warn;
 use serde::Deserialize;
+use serde_json::Value;
 use toml::Spanned;
 
 use super::locks::{UV_LOCK, UvLock};
+use super::pins::{self, EXPORT, PIPFILE_LOCK, PYLOCK, Pins};
+use super::tables;
 use super::workspace::Workspace;
 use super::{
     PYPROJECT, directory_of, document, has_extension, invalid, location, parse_toml, read, shown,
@@ -17,6 +19,14 @@ use super::{
 use crate::syntax::requirements::{leading_name, logical_lines, name_of, option};
 
 const INCLUDE_DEPTH_MAX: usize = 8;
+const PIPFILE: &str = "Pipfile";
+/// Lists that only their own tool can read, each with the text that shows that it has entries.
+const UNREADABLE: [(&str, &str); 4] = [
+    ("setup.py", "install_requires"),
+    ("setup.cfg", "install_requires"),
+    ("environment.yml", "dependencies:"),
+    ("environment.yaml", "dependencies:"),
+];
 /// The distributions of the SDK and of this program.
 pub const OWN_NAMES: [&str; 3] = ["bessemer", "bessemer-server", "bessemer-worker"];
 
@@ -40,6 +50,8 @@ pub struct Requirements {
     pub names_sdk: bool,
     /// Set if they come from it.
     pub lock: Option<UvLock>,
+    /// Whether they are a project's own declaration, which its lock file covers completely.
+    pub is_project: bool,
     /// Whether the lines' own dependencies are not to be installed.
     pub is_complete: bool,
     /// Normalized names of the distributions that need no wheel.
@@ -64,6 +76,22 @@ struct Project {
     dynamic: Vec<String>,
 }
 
+/// The file in `dir` that lists the project's dependencies.
+pub fn find_list(dir: &Path) -> Option<PathBuf> {
+    let project = document(&dir.join(PYPROJECT));
+    // Otherwise it may only configure tools.
+    let declares = project["project"].get("dependencies").is_some()
+        || project["tool"]["poetry"].get("dependencies").is_some()
+        || dir.join(UV_LOCK).is_file();
+    let mentions = |(name, text): &(&str, &str)| {
+        read(&dir.join(name)).is_ok_and(|content| content.contains(text))
+    };
+    let names = ["requirements.txt"].into_iter().chain(declares.then_some(PYPROJECT));
+    let names = names.chain([PIPFILE, PIPFILE_LOCK, PYLOCK, "requirements.in"]);
+    let names = names.chain(UNREADABLE.into_iter().filter(mentions).map(|(name, _)| name));
+    names.chain([PYPROJECT]).map(|name| dir.join(name)).find(|path| path.is_file())
+}
+
 impl Requirements {
     pub fn read(path: &Path) -> anyhow::Result<Requirements> {
         let text = read(path)?;
@@ -79,9 +107,20 @@ impl Requirements {
                 all.dir = root.clone();
             }
         }
-        match has_extension(path, "toml") {
-            true => all.add_project(path, &text)?,
-            false => all.add_list(path, &text, false, 0)?,
+        if UNREADABLE.iter().any(|(name, _)| path.ends_with(name)) {
+            let file = shown(path);
+            return Err(invalid(format!("{file}: the deploy cannot read this list. {EXPORT}")));
+        } else if pins::is_lock(path) {
+            for line in Pins::read(path)?.requirements()? {
+                all.add(&line, shown(path), false);
+            }
+            all.is_complete = true;
+        } else if path.ends_with(PIPFILE) {
+            all.add_pipfile(path, &text)?;
+        } else if has_extension(path, "toml") {
+            all.add_project(path, &text)?;
+        } else {
+            all.add_list(path, &text, false, 0)?;
         }
         Ok(all)
     }
@@ -146,27 +185,77 @@ impl Requirements {
         let has =
             |name: &str, key: &str| tool.get(name).is_some_and(|tool| tool.get(key).is_some());
         let file = shown(path);
+        self.is_project = true;
         // Installing such a dependency by name would fetch another package.
         let has_sources = has("uv", "sources") || self.inherits_source(&project);
+        let keys = ["override-dependencies", "constraint-dependencies"];
+        let setting = keys.into_iter().find(|key| has("uv", key));
+        let setting = setting.or(has_sources.then_some("sources"));
         let dirs = self.workspace.iter().map(|workspace| &workspace.root).chain([&self.dir]);
         let lock = dirs.map(|dir| dir.join(UV_LOCK)).find(|lock| lock.is_file());
         if let Some(lock) = lock {
-            let is_optional = !has_sources && !self.dir.join(UV_LOCK).is_file();
+            let needs_uv = setting.is_some() || self.dir.join(UV_LOCK).is_file();
             match self.add_lock(UvLock::read(lock, &self.dir)?) {
-                Err(error) if is_optional => warn(&format!("versions are not locked. {error:#}")),
+                // Another member may have outdated it. `Pins` applies and checks its versions.
+                Err(_) if !needs_uv => {}
                 result => return result,
             }
         }
-        if has_sources {
-            return Err(invalid(format!("{file}: [tool.uv.sources] needs uv.lock; run `uv lock`")));
+        if let Some(key) = setting {
+            return Err(invalid(format!("{file}: tool.uv.{key} needs uv.lock; run `uv lock`")));
         }
-        if has("poetry", "dependencies") || project.dynamic.iter().any(|key| key == "dependencies")
-        {
-            let why = "only project.dependencies is read; export the list to requirements.txt";
-            return Err(invalid(format!("{file}: {why}")));
+        let is_dynamic = project.dynamic.iter().any(|key| key == "dependencies");
+        let poetry = &document(path)["tool"]["poetry"];
+        if has("poetry", "dependencies") && project.dependencies.is_empty() {
+            let is_locked = path.with_file_name("poetry.lock").is_file();
+            if poetry.get("source").is_some() && !is_locked {
+                return Err(invalid(format!("{file}: tool.poetry.source needs poetry.lock")));
+            }
+            return self.add_table(path, text, &poetry["dependencies"], &Value::Null);
+        }
+        // Poetry adds sources to project.dependencies, which only its lock file would show.
+        let has_extras = poetry["dependencies"].as_object().is_some_and(|all| {
+            all.keys().any(|name| name != "python") && !path.with_file_name("poetry.lock").is_file()
+        });
+        if is_dynamic || has_extras {
+            return Err(invalid(format!("{file}: only project.dependencies is read. {EXPORT}")));
         }
         for one in project.dependencies {
             self.add(one.get_ref().trim(), location(path, text, one.span().start), false);
+        }
+        Ok(())
+    }
+
+    fn add_pipfile(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
+        let pipfile: Value = parse_toml(path, text)?;
+        let index = &pipfile["source"][0];
+        self.is_project = true;
+        if let Some(url) = index["url"].as_str().filter(|url| !pins::is_pypi(url)) {
+            self.add(&format!("--index-url {url}"), shown(path), false);
+        }
+        self.add_table(path, text, &pipfile["packages"], &index["name"])
+    }
+
+    /// Adds a table of Poetry or Pipenv. `index` is the name of the default index.
+    fn add_table(
+        &mut self,
+        path: &Path,
+        text: &str,
+        table: &Value,
+        index: &Value,
+    ) -> anyhow::Result<()> {
+        for (name, entry) in table.as_object().into_iter().flatten() {
+            if name == "python" || entry["optional"] == true {
+                continue;
+            }
+            let at = text.find(&format!("\n{name} "));
+            let origin = at.map_or_else(|| shown(path), |at| location(path, text, at + 1));
+            let sdk = OWN_NAMES.contains(&name.as_str()).then(|| name.clone());
+            let Some(line) = sdk.or_else(|| tables::requirement(name, entry, index)) else {
+                let why = format!("the deploy cannot install {name} as it is listed");
+                return Err(invalid(format!("{origin}: {why}. {EXPORT}")));
+            };
+            self.add(&line, origin, false);
         }
         Ok(())
     }
@@ -194,7 +283,7 @@ impl Requirements {
         Ok(())
     }
 
-    fn add(&mut self, text: &str, origin: String, constrains: bool) {
+    pub fn add(&mut self, text: &str, origin: String, constrains: bool) {
         let line = Line::new(text, origin, &self.dir);
         let is_sdk_url =
             line.name.is_empty() && text.contains("/bessemer") && text.ends_with("=sdk/python");

@@ -21,7 +21,7 @@ const SDK: &str = concat!("bessemer-", env!("CARGO_PKG_VERSION"));
 const LOCAL_METADATA: [&str; 5] =
     ["INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json", "uv_build.json"];
 /// Variables that change what a name resolves to.
-const INDEX_VARIABLES: [&str; 9] = [
+pub const INDEX_VARIABLES: [&str; 9] = [
     "PIP_INDEX_URL",
     "PIP_EXTRA_INDEX_URL",
     "PIP_FIND_LINKS",
