@@ -41,11 +41,13 @@ class Warnings(BuildTest):
         self.write({"hello/requirements.txt": "gauge", "vendored/requirements.txt": "My.Lib"})
         self.write({"vendored/my_lib-1.dist-info/METADATA": ""})
         modules = enumerate(file.split(".")[0] for file in wrong | right)
-        found = self.warnings("".join(f'code.c{n}.handler = "{it}.handler"\n' for n, it in modules))
+        manifest = "".join(f'code.c{n}.handler = "{it}.handler"\n' for n, it in modules)
+        self.write({"bessemer.app.toml": f'name = "app"\n{manifest}'})
+        found = re.findall(r"toml:\d+: (.*)", self.bessemer("deploy", status=2).stderr)
         expected = [f"{name}.handler cannot start" for name in "abcd"]
         expected += ["hello/requirements.txt lists gauge", "web/package.json lists gauge"]
-        for warning, text in zip(found, expected, strict=True):
-            self.assertIn(text, warning)
+        for fault, text in zip(found, expected, strict=True):
+            self.assertIn(text, fault)
         self.assertFalse((self.outside / "ran").exists())
 
     def test_functions_that_are_left_out(self):
@@ -83,17 +85,16 @@ class Warnings(BuildTest):
         self.bessemer("task", "cancel", task)
         self.assertIn("2 deleted", self.output("deploy", "--prune"))
 
-    def test_env_values_are_exact_and_ambiguous_ones_are_named(self):
-        ambiguous = {"`tin kettle`": "`tin kettle`", "a#b": "a#b", r"'a\\b'": r"a\\b"}
+    def test_env_values_are_exact_and_ambiguous_ones_are_refused(self):
         clear = {r"'C:\data\'": "C:\\data\\", r"'it\'s \\tin'": r"it's \tin", "'`#`'": "`#`"}
-        cases = ambiguous | clear
+        cases = ["`tin kettle`", "a#b", r"'a\\b'", *clear]
         self.write({".env": "".join(f"V{n}={text}\n" for n, text in enumerate(cases))})
-        command = f"printenv {' '.join(f'V{n}' for n in range(len(cases)))} | od -An -tx1"
-        ran = self.bessemer("run", "--env-file", ".env", "--command", command)
-        self.assertEqual(bytes.fromhex(ran.stdout).decode().splitlines(), list(cases.values()))
-        for report in (ran.stderr, self.bessemer("secret", "set", "--env-file", ".env").stderr):
-            self.assertEqual(re.findall(r"warning: (V\d) ", report), ["V0", "V1", "V2"])
-            self.assertIn("backticks", report)
+        run = "run", "--env-file", ".env", "--command", "printenv V3 V4 V5 | od -An -tx1"
+        printed = self.output(*run, "--secret=V3", "--secret=V4", "--secret=V5")
+        self.assertEqual(bytes.fromhex(printed).decode().splitlines(), list(clear.values()))
+        for command in run, ("secret", "set", "--env-file", ".env"):
+            report = self.bessemer(*command, status=2).stderr
+            self.assertEqual(re.findall(r"\.env:\d: (V\d) ", report), ["V0", "V1", "V2"])
             self.assertNotIn("kettle", report)
 
     def test_an_unreadable_env_file_is_named(self):

@@ -74,7 +74,8 @@ class Develop(BuildTest):
         self.assertNotIn("FIRST", self.output("secret", "list"))
         self.write({".env": valid})
         self.assertEqual(self.output(*command, "SECOND"), "stored SECOND\n")
-        self.assertEqual(self.output(*command), "stored FIRST\nstored SECOND\n")
+        stored = "skipped EMPTY, which is empty\nstored FIRST\nstored SECOND\n"
+        self.assertEqual(self.output(*command), stored)
 
         tasks = "import bessemer, os\nVALUE = os.environ['FIRST']\n"
         tasks += "@bessemer.task\ndef hello():\n    return VALUE\n"
@@ -91,13 +92,6 @@ class Develop(BuildTest):
         self.assertEqual(self.output(*named, env={"C": "own"}), "5 0 3 ***\n")
         self.assertIn("C has no value", self.bessemer(*named, status=2).stderr)
         self.assertNotIn("hunter2", self.bessemer(*run, "--secret=D=hunter2", status=2).stderr)
-
-    def test_an_unexpanded_variable_gets_a_warning(self):
-        self.write({".env": "URL=hunter2:${PORT}\nPLAIN=pa$$word\n"})
-        for command in ("secret", "set"), ("run", "--command", "true"):
-            warnings = self.bessemer(*command, "--env-file", ".env").stderr
-            self.assertIn("URL contains ${...}", warnings)
-            self.assertNotRegex(warnings, "hunter2|PORT|PLAIN")
 
     def test_a_local_run_of_a_function_names_what_is_missing(self):
         self.bessemer("init", "python")

@@ -118,20 +118,31 @@ async fn set_from_file(
     only: Option<String>,
     json: bool,
 ) -> anyhow::Result<()> {
-    let parsed = env_file::read(file)?;
-    let mut values = parsed.values.clone();
-    values.retain(|name, _| only.as_ref().is_none_or(|only| only == name));
+    let values = env_file::values(file, |name| only.as_ref().is_none_or(|only| only == name))?;
     if values.values().all(String::is_empty) {
         let what = only.map_or("values".to_owned(), |name| format!("value for {name:?}"));
         return Err(ended(Exit::Usage, format!("{} has no {what}", file.display())));
     }
+    if values.values().any(String::is_empty) {
+        let existing = session.call(ListSecretsRequest::default()).await?.secrets;
+        let is_emptied = |name: &&String| values.get(*name).is_some_and(String::is_empty);
+        if let Some(name) = existing.iter().map(|secret| &secret.name).find(is_emptied) {
+            let why = format!(
+                "{name} is empty in {}, but the secret has a value. Remove the line to keep it, \
+                 or run `bessemer secret delete {name}`",
+                file.display()
+            );
+            return Err(ended(Exit::Usage, why));
+        }
+    }
     let mut stored = Vec::new();
     for (name, value) in values {
         if value.is_empty() {
-            warn(&format!("{name} is empty, and was not stored"));
+            if !json {
+                print(format!("skipped {name}, which is empty"));
+            }
             continue;
         }
-        env_file::warn_if_ambiguous(&parsed, &name);
         let request = PutSecretRequest { secret: name.clone(), value, ..Default::default() };
         let warnings =
             session.call(request).await.with_context(|| format!("cannot store {name}"))?.warnings;
@@ -161,12 +172,10 @@ pub struct LocalSecrets {
 impl LocalSecrets {
     /// By ascending name. The file takes precedence over the environment.
     pub fn read(&self) -> anyhow::Result<Vec<(Box<str>, Sensitive)>> {
-        let file = self.env_file.as_deref().map(env_file::read).transpose()?.unwrap_or_default();
-        let mut values = file.values.clone();
-        values.retain(|name, value| {
-            !value.is_empty() && (self.secret.is_empty() || self.secret.contains(name))
-        });
-        values.keys().for_each(|name| env_file::warn_if_ambiguous(&file, name));
+        let wanted = |name: &String| self.secret.is_empty() || self.secret.contains(name);
+        let values = self.env_file.as_deref().map(|file| env_file::values(file, wanted));
+        let mut values = values.transpose()?.unwrap_or_default();
+        values.retain(|_, value| !value.is_empty());
         for name in &self.secret {
             check_secret_name(name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
             let value = values.remove(name).or_else(|| std::env::var(name).ok());

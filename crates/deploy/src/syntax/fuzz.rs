@@ -13,16 +13,18 @@ pub fn file(bytes: &[u8]) -> Option<u8> {
 /// Values read the same in quotes, and no error quotes the file.
 fn variables(text: &str) -> bool {
     const SECRET: &str = "hunter2";
-    if let Err((line, why)) = env_file::parse(&text.replace('x', SECRET)) {
+    let parse = |text: &str| env_file::parse(text, &|_| None);
+    if let Err((line, why)) = parse(&text.replace('x', SECRET)) {
         assert!((1..=text.split(['\n', '\r']).count()).contains(&line) && !why.contains(SECRET));
     }
-    let Ok(env_file::EnvFile { values, .. }) = env_file::parse(text) else { return false };
+    let Ok(env_file::EnvFile { values, .. }) = parse(text) else { return false };
     let mut written = String::new();
     for (name, value) in &values {
         let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\r', r"\r");
+        let value = value.replace('$', r"\$");
         written.push_str(&format!("{name}=\"{value}\"\n"));
     }
-    assert_eq!(env_file::parse(&written).map(|file| file.values).as_ref(), Ok(&values));
+    assert_eq!(parse(&written).map(|file| file.values).as_ref(), Ok(&values));
     !values.is_empty()
 }
 
