@@ -97,7 +97,7 @@ task submit hello --key acme --unique once --delay-secs 3600
 code dependents hello
 task group list
 task cancel --all --code hello
-task retry --all --code hello --state cancelled
+task retry --all --code hello --state cancelled --keep-due
 queue explain events.fifo
 queue post dead letter
 queue create retried

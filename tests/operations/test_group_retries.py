@@ -93,8 +93,10 @@ class GroupRetries(ProjectTest):
         due = self.get(f"tasks/{task}")["delayed_until_ms"]
         hint = self.bessemer("task", "cancel", "--all").stderr
         self.assertEqual(self.get(f"tasks/{task}")["due_at_ms"], due)
-        dry = self.bessemer("task", "retry", "--all", "--state", "cancelled", "--dry-run")
-        self.assertIn("1 of 1 task would start early", dry.stderr)
+        every = "task", "retry", "--all", "--state", "cancelled"
+        self.assertIn("1 of 1 task would start early", self.bessemer(*every, status=2).stderr)
+        self.assertIn("would retry 1 task", self.output(*every, "--now", "--dry-run"))
+        self.assertIn("is not due until", self.bessemer("task", "retry", task, status=2).stderr)
         undone = self.bessemer(*re.findall("`bessemer (.*)`", hint)[0].split())
         self.assertNotIn("early", undone.stderr)
         retry = self.get(f"tasks/{task}")["again"]

@@ -215,9 +215,10 @@ class NotificationFormatTest(ProjectTest):
         self.assertIn("needs a URL", self.notify("add", "n", "--format", "slack", status=None))
 
         mattermost = self.receiver.url("/hooks/abcdefghijklmnopqrstuvwxyz")
-        self.assertIn("--format mattermost", self.notify("add", "m", "--url", mattermost))
+        self.notify("add", "m", "--url", mattermost)
+        self.assertRegex(self.notify("list"), "m +mattermost")
+        self.notify("add", "m", "--url", mattermost, "--format=json")
         self.assertRegex(self.notify("list"), "m +json")
-        self.assertNotIn("warning", self.notify("add", "m", "--url", mattermost, "--format=json"))
 
     @pytest.mark.slow
     def test_the_manifest_takes_the_routing_key_from_the_environment(self) -> None:

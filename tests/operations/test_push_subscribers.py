@@ -1,4 +1,4 @@
-"""Options of subscribers, warnings about them, and the requests of IronMQ's Ruby client."""
+"""Options of subscribers, their replacement, and the requests of IronMQ's Ruby client."""
 
 
 from test_push_delivery import Pushing
@@ -13,15 +13,15 @@ class Subscribers(Pushing, ProjectTest):
         super().setUp()
         self.receiver = self.enterContext(Receiver())
 
-    def warnings(self, *arguments: str) -> str:
+    def queue_command(self, *arguments: str, status: int = 0) -> str:
         result = self.run_cli("queue", *arguments)
-        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertEqual(result.returncode, status, result.stderr)
         return result.stderr
 
     def test_delivered_on_202_takes_one_request_and_survives_an_iron_client(self) -> None:
         urls = {name: self.receiver.script(f"/{name}", 202) for name in ("s0", "s1", "cli", "iron")}
         self.subscribe({"url": urls["s0"], "delivered_on_202": False}, urls["s1"], retries=1)
-        self.warnings("subscriber", "add", "q", "cli", urls["cli"], "--delivered-on-202")
+        self.queue_command("subscriber", "add", "q", "cli", urls["cli"], "--delivered-on-202")
         listed = [{"name": name, "url": url} for name, url in urls.items()]
         listed[3]["delivered_on_202"] = True
         self.ok(self.call("PUT", f"{self.v3}/queues/q/subscribers", {"subscribers": listed}))
@@ -57,20 +57,24 @@ class Subscribers(Pushing, ProjectTest):
         denied = self.node.call("DELETE", path, {"subscriber_name": "s0"}, reader)
         self.assertEqual(denied.status, 403)
 
-    def test_the_cli_says_what_it_dropped_and_what_concurrency_does_not_limit(self) -> None:
+    def test_the_cli_drops_no_option_or_subscriber_unasked(self) -> None:
         url = self.receiver.url()
         create, add = ("create", "q", "--subscriber", f"w={url}"), ("subscriber", "add", "q")
         options = ("--rate-per-s", "5", "--concurrency", "2", "--header", "X-Key: hunter2")
-        self.assertEqual(self.warnings(*create) + self.warnings(*create), "")
-        for replace in (create, (*add, "w", url)):
-            self.assertEqual(self.warnings(*add, "w", url, *options), "")
+        self.queue_command(*create)
+        self.queue_command(*add, "w", url, *options)
+        self.queue_command(*create)
+        for replace in (("create", "q", "--subscriber", f"w={url}/b"), (*add, "w", url)):
             self.assertIn(
-                'dropped from subscriber "w": --header X-Key, --concurrency 2, --rate-per-s 5.',
-                self.warnings(*replace),
+                'subscriber "w" would lose --header X-Key, --concurrency 2, --rate-per-s 5.',
+                self.queue_command(*replace, status=2),
             )
-        warning = self.warnings(*add, "c", "ironworker:///c", "--concurrency", "1")
-        self.assertIn("does not limit running tasks", warning)
-        self.assertIn('removed subscriber "c"', self.warnings(*create))
+        self.queue_command(*add, "w", url, "--replace")
+        self.assertNotIn("X-Key", self.output("queue", "subscriber", "list", "q", "--json"))
+        tasks = (*add, "c", "ironworker:///c")
+        self.assertIn("cannot limit", self.queue_command(*tasks, "--concurrency", "1", status=2))
+        self.queue_command(*tasks)
+        self.assertIn('"c" is missing', self.queue_command(*create, status=2))
 
     def test_a_long_list_is_refused_with_its_limit_and_only_a_batch_is_to_be_split(self) -> None:
         many = {"subscribers": [{"name": str(n), "url": "ironmq:///a"} for n in range(101)]}

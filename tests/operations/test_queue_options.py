@@ -54,12 +54,13 @@ class QueueOptionsTest(ProjectTest):
         self.assertEqual(info["tags"], {"team": "a=b"})
         self.assertNotIn("content_based_deduplication", info)
 
-    def test_a_standard_queue_with_a_fifo_name_gets_a_warning(self):
+    def test_a_standard_queue_with_a_fifo_name_is_refused(self):
         standard = self.run_cli("queue", "create", "a.fifo")
-        self.assertEqual(standard.returncode, 0, standard)
-        self.assertIn("not a FIFO queue", standard.stderr)
+        self.assertEqual(standard.returncode, 2, standard)
+        self.assertIn("Give --fifo", standard.stderr)
         fifo = self.run_cli("queue", "create", "b.fifo", "--fifo")
         self.assertEqual((fifo.returncode, fifo.stderr), (0, ""))
+        self.assertTrue(self.queue("create", "b.fifo")["fifo"])
 
     def test_a_message_is_found_by_its_sqs_id(self):
         (posted,) = self.queue("post", "q", "a", "--delay-ms", "600000")["ids"]

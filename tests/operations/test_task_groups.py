@@ -92,7 +92,7 @@ class TaskGroups(ProjectTest):
         task = self.output("task", "submit", "job", "--group", "g", "--delay-secs", "600").strip()
         self.group("seal", "g")
         results = ["task", "group", "results", "g"]
-        self.assertIn("1 of 1 members are pending", self.bessemer(*results).stderr)
+        self.assertIn("1 of 1 members are pending", self.bessemer(*results, status=1).stderr)
         self.output("task", "cancel", task)
         self.assertEqual(self.bessemer(*results).stderr, "")
 

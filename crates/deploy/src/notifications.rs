@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::document::{Node, Problems};
 use super::schema::Type::{Flag, List, Name, OneOf, Parsed};
 use super::schema::{Key, Type, choice};
-use crate::receivers::{FORMATS, variable, warn_of_format};
+use crate::receivers::{FORMATS, format_of, variable};
 
 /// Without dots, so that `APPLICATION.NAME` has one owner.
 pub const NAME: Type = Parsed(|name| check_word(name, b"_-", "letters, digits, '_' and '-'"));
@@ -24,7 +24,8 @@ pub static KEYS: &[Key] = &[
     Key(
         "format",
         OneOf(&FORMATS),
-        "Format of the messages. Default: json, or pagerduty with a routing key.",
+        "Format of the messages. Default: that of the service which the URL belongs to, pagerduty with \
+         a routing key, or else json.",
     ),
     Key(
         "routing_key_env",
@@ -136,7 +137,12 @@ fn settings(
     problems: &mut Problems,
 ) -> NotificationSettings {
     let pagerduty = NotificationFormat::Pagerduty;
-    let default = if table.has("routing_key_env") { pagerduty } else { NotificationFormat::Json };
+    let of_url = match table.optional("url_env").and_then(|name| variable(&name)) {
+        Some(url) => format_of(&url),
+        None => old.map(Notification::format).filter(|format| *format != pagerduty),
+    };
+    let default = table.has("routing_key_env").then_some(pagerduty).or(of_url);
+    let default = default.unwrap_or(NotificationFormat::Json);
     let format = choice(table, "format", default);
     let is_pagerduty = format == i32::from(pagerduty);
     problems.require_one(table, &[if is_pagerduty { "routing_key_env" } else { "url_env" }]);
@@ -154,7 +160,7 @@ fn settings(
     let mut kinds = table.list("kinds");
     kinds.sort();
     kinds.dedup();
-    let settings = NotificationSettings {
+    NotificationSettings {
         url: secret("url_env", same_receiver.is_some_and(|old| !old.default_url)),
         routing_key: secret("routing_key_env", is_pagerduty && same_receiver.is_some()),
         heartbeat_url: secret("heartbeat_url_env", old.is_some_and(|old| old.heartbeat)),
@@ -162,11 +168,7 @@ fn settings(
         format,
         kinds,
         include_errors: table.flag("include_errors"),
-    };
-    if !table.has("format") {
-        warn_of_format(&settings, |word| format!("set format = \"{word}\" at {}", table.at));
     }
-    settings
 }
 
 async fn compare(

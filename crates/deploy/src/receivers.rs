@@ -1,7 +1,6 @@
 //! The URL and the format of a notification's receiver, for the manifest and `bessemer notify`.
 
-use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{NotificationFormat, NotificationSettings};
+use bessemer_wire_core::v1::NotificationFormat;
 
 pub const FORMATS: [&str; 7] =
     ["json", "slack", "pagerduty", "teams", "google_chat", "discord", "mattermost"];
@@ -12,7 +11,7 @@ pub fn variable(name: &str) -> Option<String> {
 }
 
 /// The format of the service that has URLs with such a path. Hosts vary, so they are not compared.
-fn format_of(url: &str) -> Option<NotificationFormat> {
+pub fn format_of(url: &str) -> Option<NotificationFormat> {
     let path: Vec<_> = url.split(['?', '#']).next()?.split('/').skip(3).collect();
     Some(match path[..] {
         ["services", team, _, _] if team.starts_with('T') => NotificationFormat::Slack,
@@ -25,18 +24,10 @@ fn format_of(url: &str) -> Option<NotificationFormat> {
     })
 }
 
-/// The default format is released and stays JSON, so a URL that suggests another only gets this.
-pub fn warn_of_format(settings: &NotificationSettings, remedy: impl Fn(&str) -> String) {
-    let is_json =
-        matches!(settings.format(), NotificationFormat::Unspecified | NotificationFormat::Json);
-    if let Some(format) = settings.url.as_deref().filter(|_| is_json).and_then(format_of) {
-        let (word, remedy) = (format.word(), remedy(format.word()));
-        eprintln!("warning: the format is json, but the URL looks like one for {word}; {remedy}");
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use bessemer_wire_core::reflect::Word;
+
     use super::*;
 
     #[test]

@@ -9,7 +9,7 @@ use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::session::Session;
 use bessemer_connection::terminal::escaped;
 use bessemer_connection::text;
-use bessemer_deploy::receivers::{FORMATS, variable, warn_of_format};
+use bessemer_deploy::receivers::{FORMATS, format_of, variable};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{self, Notification, NotificationFormat, NotificationSettings};
 use clap::{Arg, ArgAction};
@@ -80,7 +80,8 @@ pub struct AddArgs {
     /// Read that URL from an environment variable.
     #[arg(long, value_name = "VARIABLE", group = "source")]
     url_env: Option<String>,
-    /// Format of the messages. Default: json, or pagerduty with --routing-key-env.
+    /// Format of the messages. Default: that of the service which the URL belongs to, pagerduty
+    /// with --routing-key-env, or else json.
     #[arg(long, value_parser = FORMATS)]
     format: Option<String>,
     /// Send to PagerDuty, with the integration key in this environment variable. Needs no URL.
@@ -142,9 +143,11 @@ impl AddArgs {
         let format = self.format.and_then(|word| NotificationFormat::from_word(&word).ok());
         let routing_key = from_env("--routing-key-env", self.routing_key_env)?;
         let format = format.or(routing_key.as_ref().map(|_| NotificationFormat::Pagerduty));
+        let url = url.map(|url| url.trim().to_owned()).or(from_env("--url-env", self.url_env)?);
+        let format = format.or(url.as_deref().and_then(format_of));
         let kinds = self.kinds.unwrap_or(old.kinds);
         Ok(NotificationSettings {
-            url: url.map(|url| url.trim().to_owned()).or(from_env("--url-env", self.url_env)?),
+            url,
             format: format.map_or(old.format, Into::into),
             kinds: if kinds == ["default"] { Vec::new() } else { kinds },
             include_errors: self.include_errors.unwrap_or(old.include_errors),
@@ -222,7 +225,6 @@ async fn add(args: AddArgs, access: &Access) -> anyhow::Result<()> {
     let named = Named { name: args.named.name.clone(), ..args.named };
     let old = named.find(access).await?;
     let is_new = old.is_none();
-    let has_format = args.format.is_some();
     let settings = args.settings(old.unwrap_or_default())?;
     if is_new && settings.routing_key.is_none() {
         if settings.format() == NotificationFormat::Pagerduty {
@@ -232,9 +234,6 @@ async fn add(args: AddArgs, access: &Access) -> anyhow::Result<()> {
             let why = "a new notification needs --url, --url-file, --url-env or --routing-key-env";
             return Err(ended(Exit::Usage, why));
         }
-    }
-    if !has_format {
-        warn_of_format(&settings, |word| format!("repeat the command with --format {word}"));
     }
     let settings = Some(settings);
     let done =

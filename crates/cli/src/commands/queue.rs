@@ -13,9 +13,9 @@ mod moves;
 mod options;
 mod push;
 mod redrive;
+mod replacement;
 mod search;
 mod sqs;
-mod subscriber_warnings;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -461,9 +461,9 @@ pub async fn run(command: QueueCommand, access: &Access) -> anyhow::Result<()> {
             list(&mut session, request, &paging, json).await?;
         }
         QueueCommand::Create(args) => {
-            let queue = push::put_queue(&mut session, put(*args)?).await?;
-            sqs::warn_of_fifo_name(&queue);
-            show_all(json, &queue);
+            let request = put(*args)?;
+            sqs::check_fifo_name(&mut session, &request).await?;
+            show_all(json, &push::put_queue(&mut session, request).await?);
         }
         QueueCommand::Subscriber(command) => {
             push::run(command, &target, &mut session, json).await?

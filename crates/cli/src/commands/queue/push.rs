@@ -13,7 +13,7 @@ use bessemer_wire_core::v1::{
 };
 
 use super::metadata::headers;
-use super::subscriber_warnings::{current, warn_of_concurrency, warn_of_dropped};
+use super::replacement::{current, keep_options, refuse_drops, starts_tasks};
 use crate::cli::examples;
 use crate::commands::output::{dash_if_empty, moment, or_dash, row, show, table};
 
@@ -24,8 +24,8 @@ pub struct PushArgs {
     /// changed later. Default: multicast with --subscriber, and otherwise pull.
     #[arg(long = "type", value_name = "TYPE", value_parser = QueueType::from_word)]
     pub kind: Option<QueueType>,
-    /// Subscriber of a push queue. Repeatable. Replaces all subscribers and their options; to change
-    /// one, use `queue subscriber add`.
+    /// Subscriber of a push queue. Repeatable. It must name every existing subscriber, and each
+    /// keeps its options; to change one, use `queue subscriber add`.
     #[arg(long, value_name = "NAME=URL")]
     subscriber: Vec<String>,
     /// Push attempts after the first, 0 to 100. Default for a new queue: as many as span three days.
@@ -76,17 +76,16 @@ impl PushArgs {
     }
 }
 
-/// Sends the request, and warns of what its list of subscribers dropped.
+/// Sends the request, unless its list of subscribers would drop something.
 pub(super) async fn put_queue(
     session: &mut Session,
-    request: PutQueueRequest,
+    mut request: PutQueueRequest,
 ) -> anyhow::Result<Queue> {
-    let given = request.settings.as_ref().and_then(|it| it.push.as_ref()?.replace.clone());
-    let Some(given) = given else { return session.call(request).await };
-    let before = current(session, &request.queue).await?;
-    let queue = session.call(request).await?;
-    before.iter().for_each(|old| warn_of_dropped(old, &given.subscribers));
-    Ok(queue)
+    if let Some(given) = request.settings.as_mut().and_then(|it| it.push.as_mut()?.replace.as_mut())
+    {
+        keep_options(current(session, &request.queue).await?, &mut given.subscribers)?;
+    }
+    session.call(request).await
 }
 
 /// Not a parser for clap, which would print the URL and its credentials with an error.
@@ -101,7 +100,7 @@ fn named_url(text: &str) -> anyhow::Result<Subscriber> {
 
 #[derive(Debug, clap::Subcommand)]
 pub enum SubscriberCommand {
-    /// Add a subscriber, or replace the one with this name and all of its options.
+    /// Add a subscriber, or replace the one with this name. Repeat the options that it has.
     #[command(after_help = examples(&[
         "queue subscriber add events billing https://billing.example/hook --signing-secret HOOK_KEY",
         "queue subscriber add events archive ironmq:///archive",
@@ -134,7 +133,7 @@ pub struct AddArgs {
     /// Header of each request. Repeatable.
     #[arg(long, value_name = "NAME: VALUE")]
     header: Vec<String>,
-    /// Maximum requests in flight, 1 to 1000. It does not limit running tasks. Default: 32.
+    /// Maximum requests in flight, 1 to 1000. Not for ironworker:///CODE. Default: 32.
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// Maximum attempts per second. 0 disables the limit.
@@ -154,10 +153,14 @@ pub struct AddArgs {
     /// new subscriber.
     #[arg(long, value_name = "FORM", value_parser = WebhookId::from_word)]
     webhook_id: Option<WebhookId>,
+    /// Drop the options of an existing subscriber that this command does not repeat.
+    #[arg(long)]
+    replace: bool,
 }
 
 async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers> {
     let new = Subscriber {
+        paused: false,
         name: args.name,
         url: args.endpoint,
         headers: headers("--header", &args.header)?,
@@ -168,15 +171,16 @@ async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers
             .then_some(args.delivered_on_202),
         webhook_id: args.webhook_id.unwrap_or_default().into(),
     };
-    let before = current(session, &args.queue).await?;
-    let (queue, subscribers) = (args.queue, vec![new.clone()]);
-    let all =
-        session.call(AddSubscribersRequest { queue, subscribers, ..Default::default() }).await?;
-    warn_of_concurrency(&new);
-    if let Some(old) = before.iter().find(|old| old.name == new.name) {
-        warn_of_dropped(old, &[new]);
+    if new.concurrency.is_some() && starts_tasks(&new) {
+        let why = "--concurrency cannot limit running tasks, because a delivery ends when its task \
+                   is queued. Set --max-concurrency on the code package instead";
+        return Err(ended(Exit::Usage, why));
     }
-    Ok(all)
+    if !args.replace {
+        refuse_drops(&current(session, &args.queue).await?, &new)?;
+    }
+    let (queue, subscribers) = (args.queue, vec![new]);
+    session.call(AddSubscribersRequest { queue, subscribers, ..Default::default() }).await
 }
 
 pub(super) async fn run(
@@ -222,6 +226,7 @@ fn with_hint(table: String, hint: &str) -> String {
 fn subscriber_row(state: &SubscriberState) -> [String; 9] {
     let (subscriber, failure) = (state.subscriber.as_ref(), state.last_failure.as_ref());
     let word = match (state.throttled, state.paused_until_ms) {
+        _ if subscriber.is_some_and(|one| one.paused) => "undeclared",
         (true, _) => "throttled",
         (false, Some(_)) => "paused",
         (false, None) => "active",

@@ -1,13 +1,21 @@
 //! What `bessemer queue` knows about SQS: its names of FIFO queues.
 
-use bessemer_wire_core::v1::Queue;
+use bessemer_connection::exit::{Exit, ended, has_code};
+use bessemer_connection::session::Session;
+use bessemer_wire_core::v1::{GetQueueRequest, PutQueueRequest};
 
-/// Warns of a standard queue that SQS clients take for a FIFO queue because of its name.
-pub fn warn_of_fifo_name(queue: &Queue) {
-    if queue.name.ends_with(".fifo") && !queue.fifo {
-        eprintln!(
-            "warning: this is not a FIFO queue despite its name, so SQS clients cannot send to \
-             it. For a FIFO queue, delete it and create it with --fifo"
-        );
+/// Refuses to create a standard queue whose name promises an order that it would not keep.
+pub async fn check_fifo_name(session: &mut Session, put: &PutQueueRequest) -> anyhow::Result<()> {
+    let is_fifo = put.settings.as_ref().is_some_and(|settings| settings.fifo == Some(true));
+    if is_fifo || !put.queue.ends_with(".fifo") {
+        return Ok(());
+    }
+    let request = GetQueueRequest { queue: put.queue.clone(), ..Default::default() };
+    match session.call(request).await {
+        Err(error) if has_code(&error, "QueueMissing") => Err(ended(
+            Exit::Usage,
+            "a name that ends in .fifo is for a FIFO queue. Give --fifo, or choose another name",
+        )),
+        Ok(_) | Err(_) => Ok(()),
     }
 }

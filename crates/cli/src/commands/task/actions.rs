@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::Context;
 use bessemer_connection::access::Target;
-use bessemer_connection::exit::has_code;
+use bessemer_connection::exit::{Exit, ended, has_code};
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
 use bessemer_wire_core::reflect::Word;
@@ -22,6 +22,7 @@ use crate::commands::output::{moment, print, show};
 
 /// Tasks per request, and so per audit record.
 pub(super) const BATCH_MAX: usize = 1_000;
+const CHOOSE_START: &str = "Give --keep-due to wait until the due time, or --now to start at once";
 
 #[derive(Debug, clap::Args)]
 pub struct RetryArgs {
@@ -55,9 +56,12 @@ pub struct RetryArgs {
     #[arg(long, value_name = "POOL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to_pool: Option<String>,
     /// Start no retry before its task was due, which undoes the cancellation of a delayed task.
-    /// Default: retries start at once.
+    /// Such a task needs either this option or --now.
     #[arg(long)]
     keep_due: bool,
+    /// Start every retry at once, even if its task was not due yet.
+    #[arg(long, conflicts_with = "keep_due")]
+    now: bool,
     /// Run saved steps and waits again. Default: a retry resumes after them.
     #[arg(long)]
     fresh: bool,
@@ -109,7 +113,7 @@ pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Resu
     let (pool, keep_due, fresh) = (args.to_pool.unwrap_or_default(), args.keep_due, args.fresh);
     if let Some(task) = args.task {
         let request = RetryTaskRequest { task, pool, keep_due, fresh, ..Default::default() };
-        return retry_one(&mut target.session()?, request, json).await;
+        return retry_one(&mut target.session()?, request, args.now, json).await;
     }
     args.filters.refuse_empty(&args.content, args.cause.as_deref())?;
     let failed = vec![TaskState::Error, TaskState::TimedOut];
@@ -117,7 +121,9 @@ pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Resu
     let request =
         ListTasksRequest { not_retried: true, ..args.filters.request(states, args.cause) };
     let request = args.content.narrow(args.end_times.narrow(request));
-    Bulk::Retry { pool, keep_due, fresh }.run(target, request, args.dry_run, json).await
+    Bulk::Retry { pool, keep_due, now: args.now, fresh }
+        .run(target, request, args.dry_run, json)
+        .await
 }
 
 #[derive(Clone, Copy)]
@@ -197,23 +203,19 @@ async fn add_parents(
 async fn retry_one(
     session: &mut Session,
     request: RetryTaskRequest,
+    now: bool,
     json: bool,
 ) -> anyhow::Result<()> {
     let last = last_try(session, request.task.clone()).await?;
-    let keep_due = request.keep_due;
+    if let Some(last) = last.as_ref().filter(|last| is_not_due(last) && !request.keep_due && !now) {
+        let why = format!("the task is not due until {}. {CHOOSE_START}", moment(last.due_at_ms));
+        return Err(ended(Exit::Usage, why));
+    }
     let new = session.call(request).await?;
     if let Some(last) = last.as_ref().filter(|_| !json && !new.existed) {
-        if !keep_due && is_not_due(last) {
-            let due = moment(last.due_at_ms);
-            eprintln!("warning: the task was due at {due}, but without --keep-due it starts now");
-        }
         super::group::hint_retry(session, last.group.clone()).await;
     }
     match last.filter(|last| last.ended_at_ms.is_none()).map(|last| last.id) {
-        Some(id) if id != new.id && !new.existed => eprintln!(
-            "warning: task {id} is an unfinished try of the same task, so both will run. \
-             Stop it with `bessemer task cancel {id}`"
-        ),
         _ if json => {}
         _ if new.existed => eprintln!(
             "no task was created: task {} is an unfinished try, or has the same unique value",
@@ -256,7 +258,7 @@ async fn cancel_job(session: &mut Session, mut task: String, json: bool) -> anyh
 }
 
 enum Bulk {
-    Retry { pool: String, keep_due: bool, fresh: bool },
+    Retry { pool: String, keep_due: bool, now: bool, fresh: bool },
     Cancel { keep_running: bool },
 }
 
@@ -285,10 +287,9 @@ impl Bulk {
         let (matched, mut changed) = (ids.len(), 0);
         let tasks = if matched == 1 { "task" } else { "tasks" };
         let early = if matches!(self, Bulk::Retry { keep_due: false, .. }) { not_due } else { 0 };
-        if early > 0 {
-            eprintln!(
-                "warning: {early} of {matched} {tasks} would start early; --keep-due keeps the due times"
-            );
+        if early > 0 && matches!(self, Bulk::Retry { now: false, .. }) {
+            let why = format!("{early} of {matched} {tasks} would start early. {CHOOSE_START}");
+            return Err(ended(Exit::Usage, why));
         }
         if !dry_run && matched > 0 {
             target
@@ -336,7 +337,7 @@ impl Bulk {
         tasks: Vec<String>,
     ) -> anyhow::Result<BulkTasksResponse> {
         match *self {
-            Bulk::Retry { ref pool, keep_due, fresh } => {
+            Bulk::Retry { ref pool, keep_due, fresh, .. } => {
                 let pool = pool.clone();
                 let request =
                     BulkRetryTasksRequest { tasks, pool, keep_due, fresh, ..Default::default() };

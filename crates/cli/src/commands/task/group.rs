@@ -65,7 +65,7 @@ pub enum GroupCommand {
     /// Print the members' results in order, each ending with a line break.
     ///
     /// A member that is not complete gives an empty line. With --json, each member is one line of
-    /// JSON. Exits with 1 if the group did not keep a result.
+    /// JSON. Exits with 1 if the group is open, has pending members, or did not keep a result.
     Results(Named),
     /// End a group without its callback, and cancel its pending members.
     Cancel(Named),
@@ -225,14 +225,15 @@ async fn retry(group: String, wait: bool, session: &mut Session, json: bool) -> 
     if wait {
         new = session.group_ended(new.name).await?;
     }
-    if new.not_rerun > 0 {
-        eprintln!(
-            "warning: {} of {total} members could not be run again; see `bessemer task group members`",
-            new.not_rerun
-        );
-    }
     response.group = Some(new.clone());
     show(json, &response, escaped(&new.name));
+    if new.not_rerun > 0 {
+        let why = format!(
+            "{} of {total} members could not be run again; see `bessemer task group members`",
+            new.not_rerun
+        );
+        return Err(ended(Exit::Failure, why));
+    }
     if wait { check_success(&new) } else { Ok(()) }
 }
 
@@ -410,13 +411,6 @@ fn is_derived(name: &str) -> bool {
 async fn print_results(group: String, session: &mut Session, json: bool) -> anyhow::Result<()> {
     let found =
         session.call(GetTaskGroupRequest { group: group.clone(), ..Default::default() }).await?;
-    if found.pending > 0 || found.state() == TaskGroupState::Open {
-        let (state, pending, total) = (found.state().word(), found.pending, found.total);
-        eprintln!(
-            "warning: the results may be incomplete: the group is {state}, and {pending} of \
-             {total} members are pending. See `bessemer task group status --wait`"
-        );
-    }
     let per_page = TASK_GROUP_PAGE_MAX;
     let first =
         ListTaskGroupMembersRequest { group, per_page, results: true, ..Default::default() };
@@ -434,6 +428,14 @@ async fn print_results(group: String, session: &mut Session, json: bool) -> anyh
             results::write(&[body.strip_suffix(b"\n").unwrap_or(body), b"\n"].concat())?;
         }
         next = page.next;
+    }
+    if found.pending > 0 || found.state() == TaskGroupState::Open {
+        let (state, pending, total) = (found.state().word(), found.pending, found.total);
+        let why = format!(
+            "the results are incomplete: the group is {state}, and {pending} of {total} members \
+             are pending. Wait with `bessemer task group status --wait`"
+        );
+        return Err(ended(Exit::Failure, why));
     }
     if dropped > 0 {
         let why = format!(
