@@ -1,4 +1,4 @@
-//! Fits a message for people into a size limit.
+//! Fits a message for people, or a log, into a size limit.
 
 use std::borrow::Cow;
 
@@ -23,9 +23,37 @@ pub fn abridged(text: &str, bytes_max: usize) -> Cow<'_, str> {
     format!("{}{GAP}{tail}", text[..end.unwrap_or(0)].trim_end()).into()
 }
 
+/// The length of the rest of a character with which `bytes` start, if they were cut from UTF-8.
+pub fn partial_start(bytes: &[u8]) -> usize {
+    bytes.iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count()
+}
+
+/// The length of the incomplete UTF-8 character with which `bytes` end, if any.
+pub fn partial_end(bytes: &[u8]) -> usize {
+    let is_incomplete = |length: &usize| {
+        let end = str::from_utf8(&bytes[bytes.len() - length..]);
+        end.is_err_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
+    };
+    (1..=bytes.len().min(3)).find(is_incomplete).unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_cut_can_be_moved_between_two_characters() {
+        let text = "aé日😀b";
+        for at in 0..=text.len() {
+            let (before, after) = text.as_bytes().split_at(at);
+            let (earlier, later) = (at - partial_end(before), at + partial_start(after));
+            assert_eq!(
+                (earlier..=later).filter(|it| text.is_char_boundary(*it)).count(),
+                1 + usize::from(earlier < later)
+            );
+        }
+        assert_eq!(partial_end(b"a\xff"), 0);
+    }
 
     #[test]
     fn words_and_the_remedy_stay_whole() {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bessemer_model::limits::{
     LOG_BYTES_PER_SECOND, LOG_PART_BYTES_MAX, RUNNER_LOG_BYTES_PER_SECOND,
 };
+use bessemer_model::text::partial_end;
 use bessemer_model::work::Event;
 use bessemer_seam::BoxFuture;
 
@@ -63,7 +64,9 @@ impl<'a> Live<'a> {
     /// Begins to tell what is new. To be called when it is due.
     pub async fn look(&mut self, place: &mut dyn Place) {
         self.allow();
-        let LogPart { from, bytes } = place.log_from(self.told, self.allowed).await;
+        let LogPart { from, mut bytes } = place.log_from(self.told, self.allowed).await;
+        // What follows may be skipped, or lost with this machine.
+        bytes.truncate(bytes.len() - partial_end(&bytes));
         let period = if bytes.is_empty() { LOOK_PERIOD } else { TELL_PERIOD };
         self.pause = self.shared.runtime.sleep(period);
         if !bytes.is_empty() {

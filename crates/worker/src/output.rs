@@ -98,7 +98,10 @@ impl Attempt {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
             if part.ends_with(b"\n") || self.partial.len() >= LINE_BYTES_MAX {
+                let whole = self.partial.len() - bessemer_model::text::partial_end(&self.partial);
+                let rest = self.partial.split_off(whole);
                 self.print_line();
+                self.partial = rest;
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Not here: who may read; waiting for more.
 
 use bessemer_model::limits::LOG_BYTES_MAX;
+use bessemer_model::text::{partial_end, partial_start};
 use bessemer_model::work::TaskState;
 use bessemer_model::{ProjectId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
@@ -33,7 +34,7 @@ pub struct LogPiece {
 }
 
 /// The first that there is of the task's log from byte `from` on, `bytes_max` at most. `None` when the task,
-/// or the project, is missing.
+/// or the project, is missing. Where the log is cut, the piece starts and ends between two characters.
 pub fn log_piece(
     view: &dyn KvRead,
     project: &ProjectId,
@@ -42,7 +43,16 @@ pub fn log_piece(
     bytes_max: usize,
 ) -> Result<Option<LogPiece>, Fault> {
     let Some(row) = task_of(view, project, id)? else { return Ok(None) };
-    piece(view, id, &row, from, bytes_max).map(Some)
+    let mut piece = piece(view, id, &row, from, bytes_max)?;
+    let start = if piece.from > from { partial_start(&piece.bytes) } else { 0 };
+    let end = piece.bytes.len() - if piece.ended { 0 } else { partial_end(&piece.bytes) };
+    // An empty piece would mean that there is nothing more to read.
+    if start < end {
+        piece.bytes.truncate(end);
+        piece.bytes.drain(..start);
+        (piece.from, piece.next) = (piece.from + start as u64, piece.from + end as u64);
+    }
+    Ok(Some(piece))
 }
 
 fn piece(
@@ -97,6 +107,9 @@ pub fn log(view: &dyn KvRead, id: TaskId) -> Result<Vec<u8>, Fault> {
         }
         log.extend(bytes);
         at = next;
+    }
+    if row.log.next - log.len() as u64 > begin {
+        log.drain(..partial_start(&log));
     }
     Ok(log)
 }

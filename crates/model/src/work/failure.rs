@@ -17,7 +17,10 @@ const LINES_AFTER_MAX: usize = 10;
 
 /// The message of a task that failed for `reason` after writing `log`.
 pub fn with_log(reason: &str, log: &[u8]) -> String {
-    let end = |bytes: usize| String::from_utf8_lossy(&log[log.len().saturating_sub(bytes)..]);
+    let end = |bytes: usize| {
+        let end = &log[log.len().saturating_sub(bytes)..];
+        String::from_utf8_lossy(&end[crate::text::partial_start(end)..])
+    };
     let quoted = end(QUOTED_BYTES_MAX);
     let quoted = quoted.trim();
     match exception_line(&end(SEARCHED_BYTES_MAX)) {

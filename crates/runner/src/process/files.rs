@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_model::TaskId;
 use bessemer_model::limits::LOG_BYTES_MAX;
+use bessemer_model::text::partial_start;
 use bessemer_model::work::{Headers, Job};
 use bessemer_package::Layout;
 use bessemer_shim::files::{LOG, write_spec};
@@ -113,12 +114,14 @@ pub fn is_abandoned(dir: &Path) -> bool {
 fn read_log(path: &Path, from: u64, bytes_max: usize) -> io::Result<(LogPart, u64)> {
     let mut file = fs::File::open(path)?;
     let length = file.metadata()?.len();
-    let from = from.max(length.saturating_sub(LOG_BYTES_MAX as u64));
+    let (wanted, from) = (from, from.max(length.saturating_sub(LOG_BYTES_MAX as u64)));
     file.seek(SeekFrom::Start(from))?;
     let mut bytes = Vec::new();
     // It may grow meanwhile.
     file.take(length.saturating_sub(from).min(bytes_max as u64)).read_to_end(&mut bytes)?;
-    Ok((LogPart { from, bytes }, length))
+    let cut = if from > wanted { partial_start(&bytes) } else { 0 };
+    bytes.drain(..cut);
+    Ok((LogPart { from: from + cut as u64, bytes }, length))
 }
 
 /// As `read_log`. A log that cannot be read is empty.

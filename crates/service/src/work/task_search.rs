@@ -335,7 +335,7 @@ fn last_line(view: &dyn KvRead, project: &ProjectId, task: &TaskView) -> Result<
     let from = attempt.log_from.max(start + task.log_bytes.saturating_sub(TAIL_BYTES as u64));
     let tail = read_log::log_piece(view, project, task.id, from, TAIL_BYTES)?;
     let tail = tail.map(|piece| piece.bytes).unwrap_or_default();
-    let tail = String::from_utf8_lossy(&tail);
+    let tail = String::from_utf8_lossy(&tail[bessemer_model::text::partial_start(&tail)..]);
     let line = tail.trim_end().rsplit(['\n', '\r']).next().unwrap_or_default().trim_start();
     let mut end = line.len().min(LINE_BYTES_MAX);
     while !line.is_char_boundary(end) {

@@ -3,6 +3,8 @@
 //! Invariants: two sources never share a line; the instance's output takes less than half of the
 //! 1 MiB that the cluster keeps of a log, so it cannot displace the attempt's own lines.
 
+use super::utf8::{Joiner, partial_start, whole};
+
 const MARK: &[u8] = b"[instance] ";
 /// Of the instance's output, with its marks. It is added as it arrives.
 const HEAD_BYTES_MAX: usize = 256 << 10;
@@ -21,22 +23,27 @@ pub(super) struct Mixer {
     /// Who wrote the last line, if that is incomplete.
     line: Option<Source>,
     head_bytes: usize,
+    /// Another source may write between the parts of one of the instance's characters.
+    joiner: Joiner,
     tail: Vec<u8>,
     omitted_bytes: usize,
 }
 
 impl Mixer {
     /// Returns the text to append to the log.
-    pub fn add(&mut self, source: Source, mut bytes: &[u8]) -> Vec<u8> {
+    pub fn add(&mut self, source: Source, bytes: &[u8]) -> Vec<u8> {
         let mut text = Vec::new();
         if source != Source::Instance {
             self.append(&mut text, source, bytes);
             return text;
         }
+        let joined = self.joiner.push(bytes);
+        let mut bytes = &joined[..];
         while let Some(line) = bytes.split_inclusive(|byte| *byte == b'\n').next()
             && let Some(room @ 1..) = HEAD_BYTES_MAX.checked_sub(self.head_bytes + text.len())
         {
-            let (part, rest) = bytes.split_at(line.len().min(room));
+            let end = line.len().min(room);
+            let (part, rest) = bytes.split_at(end + partial_start(&line[end..]));
             self.append(&mut text, source, part);
             bytes = rest;
         }
@@ -55,7 +62,7 @@ impl Mixer {
             let note = format!("[bessemer] {bytes} bytes of the instance's output are omitted.\n");
             self.append(&mut text, Source::Guard, note.as_bytes());
         }
-        self.append(&mut text, Source::Instance, &tail);
+        self.append(&mut text, Source::Instance, whole(&tail));
         text
     }
 
@@ -77,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_flood_keeps_its_ends_and_leaves_room_for_the_task() {
-        for filler in ["\n", "x", "noise\n"] {
+        for filler in ["\n", "x", "noise\n", "日"] {
             let mut mixer = Mixer::default();
             let flood = filler.repeat((2 << 20) / filler.len());
             let parts = [
