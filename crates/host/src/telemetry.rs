@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::Context;
 use bessemer_connection::exit::{Exit, ended};
 use serde::{Deserialize, Serialize};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
@@ -66,13 +66,36 @@ pub fn start(format: LogFormat, level: &str, file: &Path) -> anyhow::Result<Logg
     Ok(logging)
 }
 
+/// Reads the setting `log_level`. Without a level for all modules, that level is `info`.
+/// The parser of `Targets` would take a misspelled level for a module, and log nothing.
+pub fn parse_level(text: &str) -> Result<Targets, String> {
+    let mut filter = Targets::new().with_default(LevelFilter::INFO);
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let (module, word) = part.split_once('=').unwrap_or(("", part));
+        let level = match word.trim() {
+            "" => None,
+            word if word.eq_ignore_ascii_case("warning") => Some(LevelFilter::WARN),
+            word => word.parse::<LevelFilter>().ok(),
+        };
+        let level = level.ok_or_else(|| {
+            format!(
+                "invalid log_level {text:?}: {word:?} is not a level. Use error, warn, info, debug \
+                 or trace, and MODULE=LEVEL for one module"
+            )
+        })?;
+        filter = match module.trim() {
+            "" => filter.with_default(level),
+            module => filter.with_target(module.replace('-', "_"), level),
+        };
+    }
+    Ok(filter)
+}
+
 impl Logging {
     /// Sets the level, `info` or `info,target=debug,…`, and opens `file` anew; an empty one means
     /// standard error. After an error nothing has changed.
     pub fn configure(&self, level: &str, file: &Path) -> anyhow::Result<()> {
-        let filter: Targets = level
-            .parse()
-            .map_err(|e| ended(Exit::Usage, format!("invalid log_level {level:?}: {e}")))?;
+        let filter = parse_level(level).map_err(|why| ended(Exit::Usage, why))?;
         let opened = if file.as_os_str().is_empty() {
             None
         } else {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use bessemer_host::telemetry::parse_level;
 use bessemer_model::RunnerId;
 use bessemer_model::limits::{
     POOL_NAME_BYTES_MAX, RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX,
@@ -43,6 +44,7 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
     members(config)?;
     timing(config)?;
     sizes(config)?;
+    parse_level(&config.log_level)?;
     super::metrics::check(config)?;
     super::backup::check(config)?;
     runner(config)
@@ -90,6 +92,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     if !(1..=RUNNER_SLOTS_MAX).contains(&config.slots) {
         return Err(format!("slots must be 1 to {RUNNER_SLOTS_MAX}"));
     }
+    parse_level(&config.log_level)?;
     pools("pools", &config.pools.0)?;
     stacks("stacks", &config.stacks)?;
     images(&config.container_engine, &config.container_images)?;
