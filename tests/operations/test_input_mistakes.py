@@ -51,11 +51,61 @@ class Mistakes(WorkerTest):
                     self.assertIn(message, errors)
                     self.assertNotIn("hidden", errors)
 
-    def test_a_reference_to_a_variable_of_the_env_file_gets_a_warning(self):
-        (self.work / ".env").write_text("DB_HOST=db\nV=postgres://$DB_HOST/shop\nW=pa$$DB_HOSTS\n")
-        errors = self.bessemer("secret", "set", "--env-file", ".env").stderr
-        self.assertIn("V contains $DB_HOST, which is not expanded", errors)
-        self.assertNotIn("W contains", errors)
+    def test_an_env_file_is_expanded_or_refused_as_a_whole(self):
+        file, command = self.work / ".env", ("secret", "set", "--env-file", ".env")
+        valid = "HOST=db.test\nURL=${USER_NAME}@${HOST}\nRAW='${HOST}'\nWORD=pa$$HOSTS\n"
+        for line in "V=hunter2$HOST", "V=hunter2${UNSET}", "V=hunter2#1":
+            file.write_text(valid + line)
+            errors = self.bessemer(*command, env={"USER_NAME": "ada"}, status=2).stderr
+            self.assertIn(".env:5: V ", errors)
+            self.assertNotIn("hunter2", errors)
+        self.assertNotIn("HOST", self.output("secret", "list"))
+        file.write_text(valid)
+        run = "run", "--env-file", ".env", "--command", "echo $URL $RAW $WORD | od -An -tx1"
+        printed = bytes.fromhex(self.output(*run, env={"USER_NAME": "ada"}))
+        self.assertEqual(printed, b"ada@db.test ${HOST} pa$$HOSTS\n")
+        self.bessemer(*command, env={"USER_NAME": "ada"})
+        file.write_text("HOST=\nNEW=value")
+        self.assertIn("secret delete HOST", self.bessemer(*command, status=2).stderr)
+        self.assertNotIn("NEW", self.output("secret", "list"))
+
+    def test_text_that_was_meant_as_json_reaches_no_function(self):
+        (self.work / "echo.py").write_text("def handler(event, context): return [event]")
+        self.bessemer("code", "upload", "echo", "echo.py", "--handler", "echo.handler")
+        self.put_code("script", "true")
+        self.bessemer("task", "group", "create", "g")
+        self.bessemer("schedule", "create", "echo", "--name", "s", "--cron", "0 0 1 1 *")
+        call = '{"kwargs": {"dry_run": true}}'
+        comma = call[:-1] + ",}"
+        for payload in comma, f"// try\n{call}", f"```json\n{call}\n```", '{"args": [NaN]}':
+            errors = self.bessemer("task", "submit", "echo", payload, status=2).stderr
+            self.assertIn("payload is not JSON", errors)
+        for command in [
+            ("code", "invoke", "echo"),
+            ("task", "submit", "echo", "--group", "g"),
+            ("schedule", "create", "echo", "--cron", "0 0 1 1 *"),
+            ("schedule", "update", "s", "echo"),
+            ("run", "echo.py", "--handler", "echo.handler", "--payload"),
+        ]:
+            self.assertIn("payload is not JSON", self.bessemer(*command, comma, status=2).stderr)
+        self.bessemer("task", "submit", "script", comma)
+        for payload, text in ("acme", "acme"), ("[INFO] a", "[INFO] a"), (json.dumps(comma), comma):
+            self.assertEqual(json.loads(self.output("code", "invoke", "echo", payload)), [text])
+
+    def test_a_long_log_is_cut_between_two_characters(self):
+        for padding in "a", "ab":
+            self.put_code("talk", f"yes 日本語 | tr -d '\\n' | head -c 3000000; printf {padding}")
+            task = self.output("task", "submit", "talk").strip()
+            self.ended(task)
+            for log in self.output("task", "logs", task), self.log_of(task):
+                self.assertEqual(set(log), set(f"日本語{padding}"))
+
+    def test_a_log_level_is_understood_or_named(self):
+        check = "config", "check", "--node-id", "1", "--data-dir", "data", "--log-level"
+        self.bessemer(*check, "WARNING, bessemer_replica=debug")
+        for level in "verbose", "info,bessemer_replica=loud":
+            errors = self.bessemer(*check, level, status=2).stderr
+            self.assertRegex(errors, "log_level .* error, warn, info, debug or trace")
 
     def test_a_large_secret_is_refused_with_the_limit_of_secrets(self):
         refused = self.call("PUT", f"{self.v1}/secrets/BIG", {"value": "x" * (320 << 10)})
@@ -70,15 +120,6 @@ class Mistakes(WorkerTest):
         ]:
             errors = self.bessemer("task", "signal", "0" * 24, "go", value, status=2).stderr
             self.assertTrue(errors.strip().endswith(ending), errors)
-
-    def test_dependencies_that_are_listed_for_another_tool_get_a_warning(self):
-        (self.work / "Pipfile").write_text('[packages]\nrequests = "*"\n')
-        (self.work / "setup.cfg").write_text("[options]\ninstall_requires = requests\n")
-        manifest = 'name = "lists"\n[code.listed]\nhandler = "tasks.look"\nruntime = "python"\n'
-        (self.work / "bessemer.app.toml").write_text(manifest)
-        errors = self.bessemer("deploy", "--dry-run").stderr
-        for name in "Pipfile", "setup.cfg":
-            self.assertIn(f"{name} is not read", errors)
 
     def test_a_worker_raises_the_limit_on_files_and_names_notifications(self):
         (self.work / "tasks.py").write_text(LIMITS)

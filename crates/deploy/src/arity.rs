@@ -1,6 +1,8 @@
-//! Checks that a schedule's payload has as many arguments as its function takes.
+//! Checks that a payload is valid, and that a schedule's has the arguments that its function takes.
 
+use bessemer_model::near_json::starts_like_json;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::document::{Node, Problems};
@@ -24,6 +26,7 @@ impl Arity {
     }
 
     fn check(self, payload: &str) -> Result<(), String> {
+        check_payload(payload)?;
         let is_call_key = |key: &String| key == "args" || key == "kwargs";
         let count = match serde_json::from_str(payload) {
             Ok(Value::Object(call)) if !call.is_empty() && call.keys().all(is_call_key) => {
@@ -40,4 +43,12 @@ impl Arity {
             _ => Ok(()),
         }
     }
+}
+
+/// Refuses text that was meant as JSON, as the cluster does for a function or a handler.
+pub fn check_payload(payload: &str) -> Result<(), String> {
+    let text = payload.trim_start_matches('\u{feff}');
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let error = values.find_map(Result::err).filter(|_| starts_like_json(text));
+    error.map_or(Ok(()), |error| Err(format!("the payload is not JSON: {error}")))
 }

@@ -24,6 +24,7 @@ pub mod message;
 pub mod message_options;
 mod message_ref;
 pub mod move_task;
+pub mod near_json;
 pub mod notify;
 pub mod outcome;
 pub mod permission;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_cli::commands::secret::LocalSecrets;
-use bessemer_cli::commands::task::{leave, payload};
+use bessemer_cli::commands::task::{event, leave, payload};
 use bessemer_cli::commands::trace::TraceArgs;
 use bessemer_cli::commands::what::{Packed, What};
 use bessemer_connection::terminal::warn;
@@ -111,7 +111,8 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     // Without a login: what the engine lacks, its user fetches.
     let job = Job::new(TaskId::default(), code, settings.program, timeout);
     let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
-    let mut job = Job { payload: payload(&args.payload)?.into_bytes(), warm, secrets, ..job };
+    let payload = if is_warm { event(&args.payload) } else { payload(&args.payload) }?;
+    let mut job = Job { payload: payload.into_bytes(), warm, secrets, ..job };
     for name in ["TASK_RETRY", "TASK_RETRIES_LEFT"] {
         if job.program.env.iter().all(|(own, _)| **own != *name) {
             job.task_variables().push((name.into(), "0".into()));

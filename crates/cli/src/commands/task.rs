@@ -417,6 +417,15 @@ fn own_status(message: &str) -> Option<(i32, &str)> {
     Some((status.parse().ok()?, complaint))
 }
 
+/// As `payload`, for a handler that runs without a cluster, which would check it.
+pub fn event(given: &str) -> anyhow::Result<String> {
+    let text = payload(given)?;
+    bessemer_deploy::arity::check_payload(&text).map_err(|why| {
+        ended(Exit::Usage, format!("{why}. Correct it, or give it as a JSON string"))
+    })?;
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_wire_core::v1::{Spent, TaskPart};

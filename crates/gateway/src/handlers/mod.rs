@@ -31,6 +31,7 @@ mod notifications;
 mod options;
 mod outbox;
 mod pages;
+mod payloads;
 mod pools;
 mod projects;
 pub(crate) mod push;

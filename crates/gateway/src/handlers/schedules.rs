@@ -237,7 +237,10 @@ impl Handler for CreateSchedulesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let quota = cx.service.quota(&cx.project)?;
         let schedules = self.schedules.into_iter().map(|given| new_schedule(given, &quota));
-        let schedules = schedules.collect::<Result<_, _>>()?;
+        let schedules: Vec<NewSchedule> = schedules.collect::<Result<_, _>>()?;
+        for NewSchedule { task, .. } in &schedules {
+            super::payloads::check(cx, &task.code, &task.payload)?;
+        }
         let ids = cx.service.create_schedules(&cx.caller, &cx.project, schedules, cx.key()).await?;
         Ok(CreateSchedulesResponse { ids: ids.iter().map(ScheduleId::to_string).collect() })
     }
@@ -267,6 +270,7 @@ impl Handler for UpdateScheduleRequest {
         let (id, given) = (resolve(cx, &self.schedule).await?, self.asked.unwrap_or_default());
         let keeps_start = given.start_at_ms.is_none();
         let mut asked = new_schedule(given, &cx.service.quota(&cx.project)?)?;
+        super::payloads::check(cx, &asked.task.code, &asked.task.payload)?;
         if keeps_start {
             let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?.asked;
             let is_once = asked.timetable == Timetable::Once;
@@ -283,6 +287,7 @@ impl Handler for PatchScheduleRequest {
         let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?;
         let patch = schedule_patch(self, &old, &cx.service.quota(&cx.project)?)?;
         let asked = patch.apply_to(old.asked);
+        super::payloads::check(cx, &asked.task.code, &asked.task.payload)?;
         cx.service.update_schedule(&cx.caller, &cx.project, id, asked, cx.key()).await?;
         Ok(UpdateScheduleResponse {})
     }

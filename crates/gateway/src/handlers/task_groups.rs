@@ -29,6 +29,7 @@ fn new_members(
     let quota = cx.service.quota(&cx.project)?;
     let member = |given: v1::NewTaskGroupMember| {
         let task = new_task(given.task.unwrap_or_default(), &quota)?;
+        super::payloads::check(cx, &task.code, &task.payload)?;
         Ok(NewMember { name: given.name.into(), task })
     };
     given.into_iter().map(member).collect()
