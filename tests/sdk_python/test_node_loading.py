@@ -103,6 +103,7 @@ class Loading(WorkerTest):
     def test_reload_follows_imports_out_of_the_directory(self) -> None:
         values = {
             "packages/value/value.js": "module.exports = 1;",
+            "packages/plain/index.js": "module.exports = 1;",
             "shared/rate.cjs": "module.exports = 1;",
             "shared/limit.json": "1",
         }
@@ -112,14 +113,16 @@ class Loading(WorkerTest):
                 "packages/value/package.json": '{"main": "value.js"}',
                 "apps/worker/tasks.cjs": REQUIRE + 'exports.sum = task("sum", () => sum);\n'
                 'const sum = require("@shop/value") + require("../../shared/rate.cjs") +\n'
-                '  require("../../shared/limit");',
+                '  require("../../shared/limit") +\n'
+                '  require("node:module").createRequire(__filename)("plain");',
             }
         )
         root, self.work = self.work, self.work / "apps/worker"
         (self.work / "node_modules/@shop").mkdir(parents=True)
         (self.work / "node_modules/@shop/value").symlink_to(root / "packages/value")
+        (root / "node_modules/plain").symlink_to("../packages/plain")
         worker = self.start("tasks.cjs", "--reload").ready()
         for count, (name, text) in enumerate(values.items(), 1):
             (root / name).write_text(text.replace("1", "2"))
             worker.ready(1 + count)
-            self.assertEqual(self.run_task("sum"), 3 + count)
+            self.assertEqual(self.run_task("sum"), 4 + count)

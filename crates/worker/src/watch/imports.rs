@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use super::sources_below;
 
 const EXTENSIONS: [&str; 8] = ["js", "mjs", "cjs", "jsx", "ts", "mts", "cts", "tsx"];
+const KEYWORDS: [&str; 4] = ["from", "import", "require", "import.meta.url)"];
 const QUOTES: [char; 3] = ['"', '\'', '`'];
 /// A larger file is a bundle, which contains what it imports.
 const SOURCE_BYTES_MAX: u64 = 1 << 20;
@@ -25,10 +26,14 @@ pub fn imported_by(sources: Vec<PathBuf>) -> BTreeSet<PathBuf> {
         let Some(file) = file.filter(|file| found.insert(file.clone())) else { continue };
         let is_small = file.metadata().is_ok_and(|about| about.len() <= SOURCE_BYTES_MAX);
         let Some(dir) = file.parent().filter(|_| is_small) else { continue };
-        for name in specifiers(&fs::read_to_string(&file).unwrap_or_default()) {
-            if name.starts_with('.') {
-                pending.extend(candidates(&dir.join(name)));
-            } else if let Some(package) = linked_package(dir, name)
+        let source = fs::read_to_string(&file).unwrap_or_default();
+        for name in quoted_after(&source, &KEYWORDS).filter(|name| name.starts_with('.')) {
+            pending.extend(candidates(&dir.join(name)));
+        }
+        // `createRequire` gives `require` any name, so every call may import a package.
+        let names = quoted_after(&source, &KEYWORDS).chain(quoted_after(&source, &["("]));
+        for name in BTreeSet::from_iter(names.filter(|name| is_package_path(name))) {
+            if let Some(package) = linked_package(dir, name)
                 && packages.insert(package.clone())
             {
                 pending.push(package.join("package.json"));
@@ -39,13 +44,19 @@ pub fn imported_by(sources: Vec<PathBuf>) -> BTreeSet<PathBuf> {
     found
 }
 
-/// The quoted names after `from`, `import` and `require`.
-fn specifiers(source: &str) -> impl Iterator<Item = &str> {
-    let keywords = ["from", "import", "require"].into_iter();
-    keywords.flat_map(|keyword| source.match_indices(keyword)).filter_map(|(at, keyword)| {
-        let rest = source[at + keyword.len()..].trim_start().trim_start_matches('(');
-        Some(rest.trim_start().strip_prefix(QUOTES)?.split_once(QUOTES)?.0)
-    })
+fn is_package_path(name: &str) -> bool {
+    name.starts_with(|char: char| char.is_ascii_alphanumeric() || char == '@')
+        && name.chars().all(|char| char.is_ascii_alphanumeric() || "@/._-".contains(char))
+}
+
+/// The quoted text that follows each of `keywords`, also in parentheses.
+fn quoted_after<'a>(source: &'a str, keywords: &'a [&str]) -> impl Iterator<Item = &'a str> {
+    keywords.iter().flat_map(|keyword| source.match_indices(*keyword)).filter_map(
+        |(at, keyword)| {
+            let rest = source[at + keyword.len()..].trim_start().trim_start_matches('(');
+            Some(rest.trim_start().strip_prefix(QUOTES)?.split_once(QUOTES)?.0)
+        },
+    )
 }
 
 /// The files that a relative import can mean. TypeScript imports `a.ts` as `a.js`.
@@ -60,7 +71,8 @@ fn candidates(path: &Path) -> Vec<PathBuf> {
 fn linked_package(dir: &Path, name: &str) -> Option<PathBuf> {
     let package = PathBuf::from_iter(name.split('/').take(1 + usize::from(name.starts_with('@'))));
     let mut places = dir.ancestors().map(|dir| dir.join("node_modules").join(&package));
-    own_path(&places.find(|place| place.join("package.json").is_file())?)
+    // CommonJS needs no `package.json`.
+    own_path(&places.find(|place| place.is_dir())?)
 }
 
 /// The real path, unless it is missing or belongs to an installed package.
