@@ -19,11 +19,12 @@ class Endpoints(SqsTest):
         url = sqs.create_queue(QueueName="a")["QueueUrl"]
         missing, text = self.error(sqs.purge_queue, QueueUrl=url + "b")
         self.assertEqual(text, "The specified queue does not exist.")
+        for without_account in "http://nonsense", f"{self.node.url}/queue/a":
+            self.assertEqual(self.error(sqs.purge_queue, QueueUrl=without_account), (missing, text))
         arn = f"arn:aws:sqs:elasticmq:{other}:a"
         policy = {"RedrivePolicy": json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 1})}
         for expected, action, parameters in [
             (missing, sqs.purge_queue, {"QueueUrl": f"{self.node.url}/{other}/a"}),
-            (missing, sqs.purge_queue, {"QueueUrl": f"{self.node.url}/queue/a"}),
             (missing, sqs.get_queue_url, {"QueueName": "a", "QueueOwnerAWSAccountId": other}),
             ("InvalidParameterValue", sqs.create_queue, {"QueueName": "b", "Attributes": policy}),
             ("ResourceNotFoundException", sqs.start_message_move_task, {"SourceArn": arn}),

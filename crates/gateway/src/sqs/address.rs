@@ -55,8 +55,8 @@ pub(super) fn queue_named(name: &str) -> Option<QueueName> {
     is_queue_name(name).then(|| QueueName::new(name))
 }
 
-/// Fails with `missing` unless `name` is valid and `owner` is `account`. For another owner, the
-/// message adds the right one.
+/// Fails with `missing` unless `name` is valid and `owner` is `account`. For another account
+/// number, the message adds the right one.
 pub(super) fn queue_of(
     owner: &str,
     name: &str,
@@ -65,6 +65,9 @@ pub(super) fn queue_of(
 ) -> Result<QueueName, Error> {
     if is_account(owner) && owner.parse() == Ok(account) {
         return queue_named(name).ok_or_else(missing);
+    }
+    if owner.is_empty() || !owner.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(missing());
     }
     let Error { code, message } = missing();
     let remedy = format!("Use the account number of this access key, {account:012}.");
