@@ -44,6 +44,12 @@ def stray(how):
         os._exit(3)
     sleep(600)
 
+@bessemer.task(retries=0)
+def retire():
+    os.kill(os.getpid(), signal.SIGTERM)
+    sleep(0.05)
+    return os.getpid()
+
 @bessemer.task(timeout=1, retries=0)
 def doze():
     try:
@@ -159,6 +165,11 @@ class Preload(WorkerTest):
         self.result(self.submit("put", "in the next process"))
         self.assertTrue(is_running(self.pids("helper")[0]))
         self.assertNotIn("Traceback", worker.output())
+
+    def test_a_process_that_sends_itself_sigterm_finishes_and_is_replaced(self) -> None:
+        self.preload()
+        tasks = [self.submit("retire") for _ in range(2)]
+        self.assertEqual(len(set(map(self.result, tasks))), 2)
 
     def test_a_process_exports_its_telemetry_when_it_exits(self) -> None:
         (self.work / "tasks.py").write_text(PYTHON + TELEMETRY)

@@ -135,6 +135,18 @@ def current():
 
     return [os.getpid(), current_app.main]
 """
+RETIRE = """
+import signal
+
+app.conf.worker_max_tasks_per_child = None
+signals.worker_process_shutdown.connect(lambda **_: note("shutdown"), weak=False)
+
+@app.task
+def retire():
+    os.kill(os.getpid(), signal.SIGTERM)
+    time.sleep(0.05)
+    return os.getpid()
+"""
 GEVENT = "from gevent import monkey\nmonkey.patch_all()\n"
 
 
@@ -228,6 +240,15 @@ class CeleryParent(WorkerTest):
         worker = self.start("-A", "shop").ready()
         pid, name = self.evaluate("current.delay().get(60)")
         self.assertEqual((worker.stop(), name, self.events_of(pid)), (0, "shop", ["shutdown"]))
+
+    @pytest.mark.slow
+    def test_a_process_that_sends_itself_sigterm_finishes_and_is_replaced(self) -> None:
+        self.write(APP + RETIRE)
+        for pool in "prefork", "solo", "threads":
+            worker = self.start("-A", "shop", "-P", pool).ready()
+            pids = self.evaluate("[retire.delay().get(60) for _ in range(2)]")
+            self.assertEqual((worker.stop(), len(set(pids))), (0, 2), pool)
+            self.assertIn("shutdown", self.events_of(pids[0]))
 
     @pytest.mark.slow
     def test_gevents_patches_work_with_processes_and_are_refused_with_threads(self) -> None:

@@ -4,7 +4,9 @@ import functools
 import json
 import os
 import random
+import signal
 import sys
+import time
 from datetime import UTC, datetime
 from typing import Any
 
@@ -349,6 +351,27 @@ class CeleryWorker(WorkerTest):
             self.assertNotIn("warning", worker.output())
         sums = "[app.send_task('library.7', (1, 2), queue=name).get(120) for name in {}]"
         self.assertEqual(self.evaluate(sums.format(names)), [3, 3, 3])
+
+    @pytest.mark.nightly
+    def test_an_application_waits_for_a_slow_registration(self) -> None:
+        library = "for number in range(900): app.task(name=f'library.{number}')(add.run)"
+        for name in "shop", "blog":
+            self.write(library, name)
+        first = self.start("-A", "shop", "--app", "shop").prints("create code library")
+        second = self.start("-A", "blog", "--app", "blog")
+        # The first keeps making progress for longer than the 10 seconds that one claim may take.
+        for _ in range(130):
+            first.process.send_signal(signal.SIGSTOP)
+            time.sleep(0.1)
+            first.process.send_signal(signal.SIGCONT)
+            time.sleep(0.01)
+        self.assertNotIn("warning", second.ready().output())
+
+    def test_a_worker_serves_17_queues(self) -> None:
+        self.write("app.conf.task_queues = {f'queue{number}': {} for number in range(17)}")
+        self.start("-A", "shop").ready()
+        sums = "[add.apply_async((1, 2), queue=name).get(120) for name in app.conf.task_queues]"
+        self.assertEqual(self.evaluate(sums), [3] * 17)
 
     @pytest.mark.slow
     def test_celery_beat_runs_unchanged(self) -> None:

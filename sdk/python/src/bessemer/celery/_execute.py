@@ -228,7 +228,7 @@ def handler(app: Any, name: str) -> Callable[[Any, Any], Any]:
         variables = context.client_context.custom
         attempt = Attempt(variables, context)
         with _state.setting(ATTEMPT, attempt):
-            with receive(app, name, event, attempt.task_id, attempt.original_id, variables) as one:
+            with receive(app, name, event, attempt._id, attempt._job_id, variables) as one:
                 return execute(one)
 
     return handle
