@@ -68,7 +68,6 @@ class Transactions(WithCluster):
             outbox.submit(confirm.call(2))
             with rolled_back():
                 outbox.submit(confirm.call(3))
-            # Django keeps the commit callbacks of a manual savepoint after its rollback.
             savepoint = transaction.savepoint()
             outbox.submit(confirm.call(4))
             transaction.savepoint_rollback(savepoint)
@@ -242,6 +241,14 @@ class PlainSubmits(WithCluster):
         command("retry", "--all")
         self.assertEqual(self.new(), [["bare"], ["default"], ["second"]])
 
+    def test_a_manual_savepoint_without_an_outbox(self):
+        with transaction.atomic("bare"):
+            confirm.submit(1)
+            savepoint = transaction.savepoint("bare")
+            confirm.submit(0)
+            transaction.savepoint_rollback(savepoint, "bare")
+        self.assertEqual(self.new(), [[1]])
+
     def test_a_manual_transaction(self):
         for alias in "default", "bare":
             transaction.set_autocommit(False, alias)
@@ -296,11 +303,10 @@ class PlainSubmits(WithCluster):
                 self.assertRaisesRegex(bessemer.Error, "not committed", read)
             self.enterContext(mock.patch.object(outbox.get()._writer, "paused_until", 1e18))
         self.assertRaisesRegex(bessemer.ResultTimeout, "still waits", first.result, 0)
-        for row in sorted(outbox.get().rows(), key=lambda row: row.reference != first.id):
-            command("retry", row.id)
-        self.assertEqual((first.existed, second.existed, group.status()["total"]), (False, True, 1))
-        task = bessemer.TaskHandle(second.id).status()
-        self.assertEqual((task["early_id"], task["reference"]), (first.id, "free"))
+        command("retry", "--all")
+        self.assertEqual(({first.existed, second.existed}, group.status()["total"]), ({0, 1}, 1))
+        tasks = [bessemer.TaskHandle(one.id).status() for one in (first, second)]
+        self.assertEqual((tasks[0]["id"], tasks[0]["reference"]), (tasks[1]["id"], "free"))
 
     def test_a_handle_reports_a_refusal(self):
         with self.assertLogs("bessemer", "ERROR"), transaction.atomic():

@@ -57,6 +57,20 @@ def open_connections() -> list[Any]:
     return [one for one in thread_connections() if is_open(one)]
 
 
+class EarlierSavepoints:
+    """The savepoints whose rollback undoes what is written now. Django numbers them in order.
+
+    Its own set for a callback lacks those of `transaction.savepoint()`.
+    """
+
+    def __init__(self, connection: Any) -> None:
+        self.count = connection.savepoint_state
+
+    def __contains__(self, id: str) -> bool:
+        number = id.rpartition("_x")[2]
+        return number.isdecimal() and int(number) <= self.count
+
+
 class Callback:
     """Runs once at the commit. It waits in Django's own list, from which a rollback removes it."""
 
@@ -73,7 +87,7 @@ class Callback:
         if self.trigger:
             watch(connection, str(self.trigger[0]))
         if self.trigger or connection.in_atomic_block:
-            connection.run_on_commit.append((set(connection.savepoint_ids), self, False))
+            connection.run_on_commit.append((EarlierSavepoints(connection), self, False))
         else:
             self()
 
