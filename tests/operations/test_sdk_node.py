@@ -79,6 +79,11 @@ class Steps(WorkerTest):
         self.start().ready()
         self.execute("node", "cluster.mjs")
 
+        id, others = -(2**63) + 1, [f'\\" {2**63}', 2**53, 1e21, 0.1234567890123456]
+        task = self.submit("exact", id, others)
+        self.bessemer("task", "signal", task, "id", json.dumps({"id": id}))
+        self.assertEqual(self.result(task), [[str(id + 1)] * 3, others])
+
     @pytest.mark.slow
     def test_deployed(self) -> None:
         self.prepare()

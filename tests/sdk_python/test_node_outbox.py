@@ -1,4 +1,4 @@
-"""Node's outbox, with PostgreSQL and `pg`. Most assertions are in sdk/node/test/outbox."""
+"""What only Node's outbox has, on PostgreSQL. Most assertions are in sdk/node/test/outbox."""
 
 import json
 import os
@@ -111,17 +111,6 @@ class NodeOutbox(WorkerTest):
         self.put_code("echo", "true")
         self.execute("node", "cluster.test.mjs")
 
-    def test_it_sends_the_rows_that_python_wrote_in_format_1(self) -> None:
-        self.put_code("idle", "true", pool="nowhere")
-        for line in (ROOT / "tests/compat/outbox-1/rows.jsonl").read_text().splitlines():
-            row = json.dumps(json.loads(line) | {"project": self.project})
-            record = f"json_populate_record(NULL::bessemer_outbox, $row${row}$row$)"
-            self.sql(f"INSERT INTO bessemer_outbox SELECT * FROM {record}")
-        self.command("send", "app.mjs", "--once")
-        self.assertEqual(self.sql("SELECT error FROM bessemer_outbox"), [])
-        # One of the six tasks has expired.
-        self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), 5)
-
     def test_a_worker_sends_each_commit_once_through_kills_and_an_outage(self) -> None:
         self.start("app.mjs").ready()
         self.produce(1, 12, "kill")
@@ -145,6 +134,21 @@ class NodeOutbox(WorkerTest):
         self.assert_one_task_per_order(5)
         self.assertEqual(worker.stop(), 0)
         self.assertIn("closed", worker.output())
+
+    def test_deployed_code_gets_a_sweeper(self) -> None:
+        self.produce(1, 2, "kill", BESSEMER_TOKEN="")
+        self.sql("UPDATE bessemer_outbox SET due_ms = 0")
+        (self.work / "node_modules/bessemer").unlink()
+        (self.work / "package.json").write_text("{}")
+        self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)
+        names = ["NODE_PATH", "PGHOST", "PGPORT", "PGUSER", "PGDATABASE"]
+        variables = "".join(f'{name} = "{self.environment[name]}"\n' for name in names)
+        manifest = f'name = "shop"\npackage.modules = ["app.mjs"]\n[defaults.env]\n{variables}'
+        (self.work / "bessemer.app.toml").write_text(manifest)
+        self.bessemer("deploy")
+        self.bessemer("code", "invoke", "shop.outbox")
+        self.assertEqual(self.sql("SELECT id FROM bessemer_outbox"), [])
+        self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks?code=echo"))["tasks"]), 2)
 
     def test_the_command_lists_retries_and_discards_refused_rows(self) -> None:
         self.produce(1, 2, "kill", BESSEMER_TOKEN="")

@@ -314,7 +314,9 @@ export interface OutboxRow {
 export interface OutboxHandle<Handle, R> {
   /** The id of its row. */
   readonly row: string;
-  /** For `TaskHandle.find`. It is generated unless the call has `reference`, `unique` or `once`. */
+  /** An id of the task, which works wherever an id does once the row is sent. A group has none. */
+  readonly id: string | undefined;
+  /** For `TaskHandle.find`: the call's `reference`, or else `id`. */
   readonly reference: string | undefined;
   /** The name of a group. */
   readonly group: string | undefined;
@@ -338,7 +340,8 @@ export class Outbox {
   constructor(database: Sql, options?: OutboxOptions);
   /**
    * Writes the job in `transaction`, without a request to the cluster. Throws a `TypeError` for an
-   * option that an outbox refuses, and a `ConfigurationError` without a transaction or the table.
+   * option that an outbox or the cluster refuses, and a `ConfigurationError` without a transaction,
+   * or without the table that the sweeper reads.
    */
   submit<R>(transaction: Sql, call: Call<R>): Promise<OutboxHandle<TaskHandle<R>, R>>;
   submit<Member, R>(

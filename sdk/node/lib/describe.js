@@ -7,6 +7,7 @@ const { join, relative, resolve } = require("node:path");
 const timers = require("node:timers/promises");
 const { Catalog, locate, placeOf } = require("./catalog.js");
 const { Limit } = require("./limits.js");
+const { senders } = require("./outbox/sweeper.js");
 const {
   DEFINITION,
   findModule,
@@ -78,6 +79,13 @@ function codeSettings(given) {
   };
 }
 
+/** The handler that sends the rows of the application's outboxes. A worker sweeps by itself. */
+function outboxSweeper() {
+  if (senders.length === 0 || process.env.BESSEMER_WORKER === "1") return undefined;
+  const folder = relative(".", __dirname);
+  return `${folder.startsWith("../") ? "node_modules/bessemer/lib" : folder}/outbox/deployed.sweep`;
+}
+
 /** @param {string[]} modules */
 async function describe(modules) {
   const catalog = new Catalog();
@@ -115,7 +123,14 @@ async function describe(modules) {
     const isDeployed = functions.some((one) => one.name === name);
     return at && !isDeployed ? [{ name, module: at.file, ...at }] : [];
   });
-  const described = { version: 1, runtime: "node", sdk: { version, path }, functions };
+  const sdk = { version, path };
+  const described = {
+    version: 1,
+    runtime: "node",
+    sdk,
+    functions,
+    outbox_sweeper: outboxSweeper(),
+  };
   return omitted.length > 0 ? { ...described, omitted } : described;
 }
 

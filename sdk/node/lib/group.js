@@ -1,10 +1,11 @@
 // Submits task groups.
 // Invariant: a repeated submit, also by another run of the same task, creates only what is missing.
 
-const { createHash, randomUUID } = require("node:crypto");
+const { randomUUID } = require("node:crypto");
 const { split } = require("./batches.js");
 const { CLIENT, send } = require("./client.js");
 const { requestingAttempt } = require("./context.js");
+const { contentHash, withDerivedName } = require("./group-names.js");
 const { GroupHandle, submission } = require("./handles.js");
 const { attemptTrace, placeholderParent } = require("./metadata.js");
 const operations = require("./operations.js");
@@ -22,15 +23,13 @@ const { Call, collect } = require("./calls.js");
 
 /** For an outbox. @type {WeakMap<object, { client?: api.Client, submitting: Submitting }>} */
 const plans = new WeakMap();
-/** How often each attempt has submitted each group. @type {WeakMap<object, Map<string, number>>} */
-const submitted = new WeakMap();
 
 /**
  * Names content by its hash and occurrence.
  * @type {(content: unknown, seen: Map<string, number>) => string}
  */
 function contentName(content, seen) {
-  const hash = createHash("sha256").update(JSON.stringify(content)).digest("hex").slice(0, 24);
+  const hash = contentHash(content);
   seen.set(hash, (seen.get(hash) ?? 0) + 1);
   return `${hash}-${seen.get(hash)}`;
 }
@@ -39,15 +38,10 @@ function contentName(content, seen) {
 const identity = ({ name, code, payload, pool, label, key }) =>
   JSON.stringify(name ?? [code, payload, pool, label, key]);
 
-/** @param {Member[]} members @param {Callback} [callback] */
-function defaultName(members, callback) {
-  const attempt = requestingAttempt();
-  if (!attempt) return randomUUID();
-  const seen = submitted.get(attempt) ?? new Map();
-  submitted.set(attempt, seen);
+/** What a default name is derived from. @param {Member[]} members @param {Callback} [callback] */
+function contentOf(members, callback) {
   const content = [callback && identity(callback.call.task), members.map(identity).sort()];
-  if (callback?.needsSuccess) content.push("on_success");
-  return `${attempt.TASK_ORIGINAL_ID ?? attempt.TASK_ID}-${contentName(content, seen)}`;
+  return callback?.needsSuccess ? [...content, "on_success"] : content;
 }
 
 /**
@@ -113,27 +107,39 @@ function prepareCallback(next, args, client) {
  * @returns {api.Group<any, any>}
  */
 function build(calls, options, callback) {
-  let { name, client } = options;
+  const { client } = options;
+  /** A repeated `submit` completes the same group, whereas each row of an outbox is a new one. */
+  let submittedAs = options.name;
   /** @type {(needsSuccess: boolean, next: api.RemoteTask<any>, args: unknown[]) => api.Group<any, any>} */
   const followedBy = (needsSuccess, next, args) => {
     if (callback) throw new TypeError("A group has one callback. Submit the next step from it.");
     return build(calls, options, { call: prepareCallback(next, args, client), needsSuccess });
   };
-  /** @type {Submitting} */
-  const submitting = (work) => {
+  /** @type {(given?: string) => Submitting} */
+  const submittingAs = (given) => (work) => {
     const members = calls.map((call) => ({ ...call.task, name: call.options.member }));
-    name ??= defaultName(members, callback);
-    return Call.submitting(callback ? [...calls, callback.call] : calls, (outgoing) =>
-      work(`${name}`, requestsOf(`${name}`, members, outgoing, callback?.needsSuccess), outgoing),
-    );
+    /** @param {string} name */
+    const submitAs = (name) =>
+      Call.submitting(callback ? [...calls, callback.call] : calls, (outgoing) =>
+        work(name, requestsOf(name, members, outgoing, callback?.needsSuccess), outgoing),
+      );
+    const attempt = requestingAttempt();
+    if (given || !attempt) return submitAs(given ?? randomUUID());
+    return withDerivedName(attempt, contentOf(members, callback), client, submitAs);
+  };
+  const submit = async () => {
+    if (!requestingAttempt()) submittedAs ??= randomUUID();
+    const handle = await submittingAs(submittedAs)((name, all) => create(name, all, client));
+    submittedAs = handle.name;
+    return handle;
   };
   /** @type {api.Group<any, any>} */
   const built = {
     callback: (next, ...args) => followedBy(false, next, args),
     onSuccess: (next, ...args) => followedBy(true, next, args),
-    submit: () => submission(() => submitting((name, requests) => create(name, requests, client))),
+    submit: () => submission(submit),
   };
-  plans.set(built, { client, submitting });
+  plans.set(built, { client, submitting: submittingAs(options.name) });
   return built;
 }
 

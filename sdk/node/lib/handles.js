@@ -23,6 +23,8 @@ const POLL_MS_MAX = 20_000;
 const GRACE_MS = 2000;
 const REPEAT_MS = 200;
 const ERRORS_READ_MAX = 100;
+/** The id that an outbox gives a task before the cluster has it. */
+const EARLY_ID = /^ea[0-9a-f]{22}$/;
 
 /** Reads under one deadline, across long polls and outages. */
 class Wait {
@@ -225,9 +227,18 @@ class TaskHandle {
   /** @param {string} reference @param {{ client?: api.Client }} options */
   static async find(reference, options = {}) {
     const { client } = check("TaskHandle.find", options, { client: CLIENT });
-    const request = operations.getReference(expect("A reference", reference, NAME));
-    const { task } = await send(client, request);
-    return task && new TaskHandle(task.id, { client });
+    expect("A reference", reference, NAME);
+    if (!EARLY_ID.test(reference)) {
+      const { task } = await send(client, operations.getReference(reference));
+      return task && new TaskHandle(task.id, { client });
+    }
+    try {
+      await send(client, operations.getTask(reference));
+      return new TaskHandle(reference, { client });
+    } catch (error) {
+      if (!isRejected(error, "TaskMissing")) throw error;
+      return undefined;
+    }
   }
 
   /** @param {api.WaitOptions} [options] */

@@ -2,10 +2,11 @@
 // Invariant: no step runs while a wait is requested, because an open wait makes the cluster refuse
 // its result.
 
+const { AsyncLocalStorage } = require("node:async_hooks");
 const { createHash } = require("node:crypto");
 const { setImmediate, setTimeout: pause } = require("node:timers/promises");
 const { Client, send } = require("./client.js");
-const { completed, isAttached } = require("./context.js");
+const { attemptVariables, completed, isAttached } = require("./context.js");
 const { Rejected, StepError, isRejected } = require("./errors.js");
 const { readJournal } = require("./handles.js");
 const operations = require("./operations.js");
@@ -23,6 +24,17 @@ const client = new Client();
 /** @type {WeakMap<Variables, Journal>} */
 const journals = new WeakMap();
 
+/** @type {AsyncLocalStorage<{ journal?: Journal, name: string, key: string }>} */
+const inStep = new AsyncLocalStorage();
+
+const currentJournal = () => journals.get(attemptVariables() ?? {});
+
+/** In eager mode, a task can run inside a step of another. */
+function runningStep() {
+  const running = inStep.getStore();
+  return running?.journal === currentJournal() ? running : undefined;
+}
+
 /** A new one each time, so that the code awaiting it can be collected. @returns {Promise<never>} */
 const never = () => new Promise(() => {});
 
@@ -30,6 +42,8 @@ class Journal {
   run = "";
   isSuspended = false;
   openWait = "";
+  /** When the newest of the steps that this attempt has skipped was saved, or 0. */
+  skippedAtMs = 0;
   #variables;
   #hasEnded = false;
   /** @type {Promise<void> | undefined} */
@@ -111,6 +125,7 @@ class Journal {
     }
     this.#used.add(name);
     if (!row) this.#added += 1;
+    if (row?.kind === "step") this.skippedAtMs = Math.max(this.skippedAtMs, row.created_at_ms);
     try {
       return await work(row);
     } catch (error) {
@@ -188,4 +203,4 @@ class Journal {
   }
 }
 
-module.exports = { Journal, SUSPENDED, journals };
+module.exports = { Journal, SUSPENDED, currentJournal, inStep, journals, runningStep };

@@ -2,6 +2,7 @@
 
 const { isPacked, pack, unpack } = require("./codec.js");
 const { PermanentError } = require("./errors.js");
+const { parseJson } = require("./runtime/bodies.cjs");
 
 /**
  * Describes the first part of a value that is not JSON, such as `.at[0] is NaN`.
@@ -87,23 +88,6 @@ function decodeArguments(payload, mayBeTyped) {
     throw new PermanentError("In a payload, args must be an array, and kwargs an object.");
   }
   return Object.keys(kwargs).length > 0 ? [...args, kwargs] : args;
-}
-
-/** As `JSON.parse`, but an integer that a double would change is a bigint. @param {string} json */
-function parseJson(json) {
-  const value = JSON.parse(json);
-  if (!/(?:^|[\s:,[-])\d{16}/.test(json)) return value;
-  const mark = `${require("node:crypto").randomUUID()}:`;
-  let isInString = false;
-  const marked = json.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
-    if (token === '"') isInString = !isInString;
-    if (isInString || !/^-?\d{16,}$/.test(token) || String(Number(token)) === token) return token;
-    return `"${mark}${token}"`;
-  });
-  if (marked === json) return value;
-  return JSON.parse(marked, (_, one) =>
-    typeof one === "string" && one.startsWith(mark) ? BigInt(one.slice(mark.length)) : one,
-  );
 }
 
 /**

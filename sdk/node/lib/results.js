@@ -8,7 +8,10 @@ const { isJson } = require("./json.js");
 /** @param {unknown} value */
 const tagOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
 
-/** Whether a class exposes content through getters, as one with private fields does. @param {object} value */
+/**
+ * Whether a class exposes content through getters, as one with private fields does.
+ * @param {object} value
+ */
 function hasGetters(value) {
   // The last prototype is `Object.prototype`, which has the getter `__proto__`.
   for (let at = Object.getPrototypeOf(value); at && Object.getPrototypeOf(at); ) {

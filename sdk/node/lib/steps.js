@@ -1,7 +1,7 @@
 // Durable steps and waits.
 // Invariant: a step returns its decoded stored value, so that every attempt sees the same.
 
-const { AsyncLocalStorage, AsyncResource } = require("node:async_hooks");
+const { AsyncResource } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
 const { collect } = require("./calls.js");
 const { readChildren, submitChildren } = require("./children.js");
@@ -15,7 +15,7 @@ const {
   withAttempt,
 } = require("./context.js");
 const { GroupFailed, StepError, TaskFailed, WaitTimeout } = require("./errors.js");
-const { journals } = require("./journal.js");
+const { currentJournal, inStep, runningStep } = require("./journal.js");
 const { decodeField, isJson } = require("./json.js");
 const { DELAY, FLAG, FUNCTION, check, expect } = require("./options.js");
 const { watchRaces } = require("./races.js");
@@ -28,17 +28,6 @@ const { packResult } = require("./results.js");
 const NAME_BYTES_MAX = 255;
 const VALUE_BYTES_MAX = 65_536;
 const WAIT_MS_MAX = 366 * 86_400_000;
-
-/** @type {AsyncLocalStorage<{ journal?: Journal, name: string, key: string }>} */
-const inStep = new AsyncLocalStorage();
-
-const currentJournal = () => journals.get(attemptVariables() ?? {});
-
-/** In eager mode, a task can run inside a step of another. */
-function runningStep() {
-  const running = inStep.getStore();
-  return running?.journal === currentJournal() ? running : undefined;
-}
 
 /** Checks that a step or wait may start here. Undefined outside a task. @param {string} name */
 function journalFor(name) {

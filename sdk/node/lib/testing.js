@@ -44,6 +44,9 @@ class Eager {
   unique = new Map();
   once = new Map();
   journals = new Map();
+  /** The task of each early id. */
+  earlyIds = new Map();
+  #clockMs = 0;
   /** Their rows stay in `tasks`, because groups and unique values refer to them. */
   deleted = new Set();
   /** @type {(() => Promise<void>)[]} */
@@ -59,7 +62,8 @@ class Eager {
   /** @param {Json} request @param {import("./client.js").SendOptions} options */
   async send({ method, path, query, body: given }, { idempotencyKey, trace } = {}) {
     if (this.responses.has(idempotencyKey)) return this.responses.get(idempotencyKey);
-    const [, kind, name, action] = path.split("/").map(decodeURIComponent);
+    const [, kind, segment, action] = path.split("/").map(decodeURIComponent);
+    const name = (kind === "tasks" && this.earlyIds.get(segment)) || segment;
     if (action === "retry") {
       throw new ConfigurationError("A manual retry needs a cluster. Use `bessemer dev`.");
     }
@@ -89,7 +93,16 @@ class Eager {
 
   /** @type {(task: Json, group?: string) => api.Submitted} */
   describe(
-    { code, payload, name: _, inherited_key: _key, traceparent, tracestate, ...fields },
+    {
+      code,
+      payload,
+      name: _,
+      inherited_key: _key,
+      early_id: _id,
+      traceparent,
+      tracestate,
+      ...fields
+    },
     group,
   ) {
     if (this.runs && !defined.has(code)) {
@@ -144,8 +157,17 @@ class Eager {
       }
       return true;
     });
+    for (const [index, { early_id }] of tasks.entries()) {
+      if (early_id) this.earlyIds.set(early_id, calls[index].id);
+    }
     for (const { id } of calls) await this.execute(this.tasks.get(id));
     return { ids: calls.map(({ id }) => id), existed };
+  }
+
+  /** Strictly increasing, so that steps and groups have an order. */
+  now() {
+    this.#clockMs = Math.max(Date.now(), this.#clockMs + 1);
+    return this.#clockMs;
   }
 
   /** @type {(id: string) => Json} */
@@ -164,6 +186,7 @@ class Eager {
     const custom = {
       TASK_ID: task.id,
       TASK_ORIGINAL_ID: task.original,
+      TASK_EARLY_ID: task.early_id,
       TASK_ATTEMPT: `${throttled + 1}`,
       TASK_RETRY: `${retry}`,
       TASK_RETRIES_LEFT: `${left}`,
@@ -263,7 +286,7 @@ class Eager {
     if (!body) return { run, steps: [...rows.values()] };
     const { name, kind = action === "steps" ? "step" : "signal", timeout_ms, ...rest } = body;
     if (rows.has(name)) return rows.get(name);
-    const row = end({ name, kind, created_at_ms: Date.now() }, "done", rest);
+    const row = end({ name, kind, created_at_ms: this.now() }, "done", rest);
     if (action === "waits" && kind === "signal") {
       if (Object.hasOwn(this.signals, name)) row.value = JSON.stringify(this.signals[name]);
       else if (timeout_ms !== undefined) row.state = "timed_out";
@@ -292,7 +315,8 @@ class Eager {
   async group(given, action, body, trace) {
     const name = given ?? body?.name;
     if (!given && !this.groups.has(name)) {
-      this.groups.set(name, { head: body, trace, members: new Map(), status: { state: "open" } });
+      const status = { state: "open", created_at_ms: this.now() };
+      this.groups.set(name, { head: body, trace, members: new Map(), status });
     }
     const group = find(this.groups, name, "TaskGroup");
     const { members, status } = group;

@@ -196,6 +196,8 @@ function current() {
   const owner = owningAttempt();
   const variables = owner ?? {};
   const { TASK_ID: taskId = "", TASK_ORIGINAL_ID: originalId = taskId, RESERVED_COUNT } = variables;
+  // A job from an outbox has the id that its submitter's handle has.
+  const jobId = variables.TASK_EARLY_ID ?? originalId;
   const attempt = Number(variables.TASK_ATTEMPT ?? 1);
   const { TASK_RETRY = 0, TASK_RETRIES_LEFT = 0 } = variables;
   const isEager = Boolean(variables.BESSEMER_EAGER);
@@ -210,8 +212,8 @@ function current() {
     return withCause(new Retry("Rate limited", { afterMs }), "throttled");
   };
   const fields = {
-    taskId,
-    originalId,
+    taskId: taskId === originalId ? jobId : taskId,
+    originalId: jobId,
     attempt,
     isRetry: attempt > 1 || (RESERVED_COUNT ? Number(RESERVED_COUNT) > 1 : originalId !== taskId),
     retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),

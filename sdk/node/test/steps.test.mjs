@@ -59,6 +59,25 @@ test("a wait cannot be raced", async () => {
   assert.deepEqual(await eager(race, { signals }), [1, 3]);
 });
 
+test("equal groups of one task all run once, also if a replay skips some of them", async () => {
+  let runs = 0;
+  const count = task("count", () => ++runs);
+  const submit = async (delayMs) =>
+    (await group([count.options({ delayMs }).prepare()]).submit()).name;
+  const failOn = (retry) => assert.notEqual(current().retry, retry);
+  const plain = async () => [await submit(1), await submit(2), failOn(0)];
+  await eager(plain);
+  assert.equal(runs, 2);
+  const stepped = async () => {
+    await step("other", Number);
+    await step("first", () => submit(1).finally(() => failOn(0)));
+    failOn(1);
+    await step("second", () => submit(2).finally(() => failOn(2)));
+  };
+  await eager(stepped, { retries: 3 });
+  assert.equal(runs, 4);
+});
+
 /** Runs two tasks that pass `save` to one queue, and returns the step names of each journal. */
 async function journalsAfterSharedQueue(save) {
   const queue = [];

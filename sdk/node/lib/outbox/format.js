@@ -3,20 +3,21 @@
 // its sender may have more rights than its writer.
 
 const { HEADER, NAME, OBJECT } = require("../options.js");
+const { tasksOf } = require("../unregistered.js");
 
 /** @import * as api from "../api.js" */
 /** @import { Request } from "../client.js" */
 /** @typedef {Record<string, any>} Json */
 /** @typedef {{ request: Request<unknown>, trace: { traceparent?: string, tracestate?: string } }} Traced */
 
-/** Only a row with an inherited key has version 2, so that older sweepers still send the others. */
+/** Only a row with an inherited key or an early id has version 2, which 0.5.0 leaves alone. */
 const VERSIONS = [1, 2];
 const KEY_PREFIX = "bessemer-outbox:";
 const COMMON_FIELDS = [
   ...["code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"],
   ...["traceparent", "tracestate", "accept_unknown", "inherited_key"],
 ];
-const TASK_FIELDS = [...COMMON_FIELDS, "expires_ms", "unique", "once", "reference"];
+const TASK_FIELDS = [...COMMON_FIELDS, "expires_ms", "unique", "once", "reference", "early_id"];
 const MEMBER_FIELDS = [...COMMON_FIELDS, "name"];
 const GROUP_FIELDS = [
   ...["name", "tasks", "seal"],
@@ -49,7 +50,8 @@ const encodeBody = (requests, key) =>
 /** @param {Traced[]} requests @param {string} [key] That of the task that writes the row. */
 function encodeRow(requests, key) {
   const body = encodeBody(requests, key);
-  return { body, version: key && body !== encodeBody(requests) ? 2 : 1 };
+  const hasEarlyId = requests.some(({ request }) => tasksOf(request).some((one) => one.early_id));
+  return { body, version: hasEarlyId || (key && body !== encodeBody(requests)) ? 2 : 1 };
 }
 
 /** Returns a copy without absent values. @type {(what: string, value: any, allowed: string[]) => Json} */

@@ -18,9 +18,14 @@ const REPEAT_MS = 500;
 class OutboxHandle {
   #source;
 
-  /** @param {string} row @param {{ reference?: string, group?: string }} names @param {Source} source */
-  constructor(row, { reference, group }, source) {
+  /**
+   * @param {string} row
+   * @param {{ id?: string, reference?: string, group?: string }} names
+   * @param {Source} source
+   */
+  constructor(row, { id, reference, group }, source) {
     this.row = row;
+    this.id = id;
     this.reference = reference;
     this.group = group;
     this.#source = source;
@@ -41,11 +46,8 @@ class OutboxHandle {
 
   /** @param {Wait} wait */
   async #find(wait) {
-    const { row, reference, group } = this;
+    const { row, id, group } = this;
     const { client, deliver } = this.#source;
-    if (!reference && !group) {
-      throw new TypeError("With unique or once, the task is unknown unless it has a reference.");
-    }
     while (!(await deliver(row, wait))) {
       if (performance.now() >= wait.deadline) {
         throw new ResultTimeout(`Timed out waiting for ${wait.subject}. It will still be sent.`);
@@ -58,14 +60,14 @@ class OutboxHandle {
         await wait.read(() => operations.getTaskGroup(group));
         return new GroupHandle(group, { client });
       }
-      const { task } = await wait.read(() => operations.getReference(`${reference}`));
-      if (task) return new TaskHandle(task.id, { client });
+      await wait.read(() => operations.getTask(`${id}`));
+      return new TaskHandle(`${id}`, { client });
     } catch (error) {
-      if (!isRejected(error, "TaskGroupMissing")) throw error;
+      if (!isRejected(error, group ? "TaskGroupMissing" : "TaskMissing")) throw error;
     }
     throw new BessemerError(
       `The job of outbox row ${row} does not exist. Its transaction is still open or was rolled ` +
-        "back, or the job expired, was discarded, was a duplicate, or has left the history.",
+        "back, or the job expired, was discarded, or has left the history.",
     );
   }
 }

@@ -11,12 +11,15 @@ const { attemptTrace } = require("../metadata.js");
 const operations = require("../operations.js");
 const { COUNT, ITERABLE, NAME, NAMES, SIGNAL, check, expect } = require("../options.js");
 const { withAcceptUnknown } = require("../unregistered.js");
+const { boundedQueryOf, queryOf } = require("./database.js");
 const { TEST_PROJECT, TestRows } = require("./eager.js");
 const { encodeRow } = require("./format.js");
 const { OutboxHandle } = require("./handle.js");
+const { checkLimits } = require("./limits.js");
+const { Location } = require("./location.js");
 const { HEAD_START_MS, Recent } = require("./recent.js");
 const { Sender, TIMEOUT_MS } = require("./sender.js");
-const { register, sendDue, sweep } = require("./sweeper.js");
+const { register, sweep, sweepOnce } = require("./sweeper.js");
 const { MIGRATION, Table } = require("./table.js");
 
 /** @import * as api from "../api.js" */
@@ -50,12 +53,14 @@ function refuseUnsafe(options, reasons) {
 }
 
 const newId = () => randomBytes(16).toString("hex");
+const newEarlyId = () => `ea${randomBytes(11).toString("hex")}`;
 
 class Outbox {
   static migration = MIGRATION;
 
   #database;
   #table;
+  #location;
   #sender;
   #recent;
   #testRows;
@@ -66,7 +71,8 @@ class Outbox {
   constructor(database, options = {}) {
     const checked = check("Outbox", options, { client: CLIENT, name: NAME });
     this.#database = database;
-    this.#table = new Table("The database of an Outbox", database);
+    this.#table = new Table(boundedQueryOf("The database of an Outbox", database));
+    this.#location = new Location(database);
     this.#sender = new Sender(this.#table, checked);
     this.#recent = new Recent(this.#sender);
     this.#testRows = new TestRows(this.#table);
@@ -105,17 +111,18 @@ class Outbox {
     if (calls.length === 0) return [];
     const id = newId();
     return Call.submitting(calls, async (outgoing) => {
-      const tasks = outgoing.map(({ task, options }, index) => {
+      const tasks = outgoing.map(({ task, options }) => {
         refuseUnsafe(options, UNSAFE_IN_CALL);
-        // A duplicate's reference would not lead to the task that stands for it.
-        const generated = task.unique || task.once ? undefined : `outbox-${id}-${index}`;
-        return { ...task, reference: task.reference ?? generated };
+        return { ...task, early_id: newEarlyId() };
       });
       const requests = split(tasks).map((tasks) => ({
         request: operations.submitTasks({ tasks }),
       }));
       await this.#write(table, id, requests);
-      return tasks.map(({ reference }) => new OutboxHandle(id, { reference }, this.#source));
+      return tasks.map(
+        ({ early_id, reference }) =>
+          new OutboxHandle(id, { id: early_id, reference: reference ?? early_id }, this.#source),
+      );
     });
   }
 
@@ -123,10 +130,8 @@ class Outbox {
     return substitutes.length > 0 ? this.#testRows.flush() : this.#recent.flush();
   }
 
-  async send() {
-    const total = await sendDue(this.#sender);
-    await this.#sender.reportStatus({ timeoutMs: TIMEOUT_MS });
-    return total;
+  send() {
+    return sweepOnce(this.#sender);
   }
 
   /** @param {{ signal?: AbortSignal }} options */
@@ -161,7 +166,7 @@ class Outbox {
           "the client that has run BEGIN.",
       );
     }
-    return new Table("The first argument of an outbox submit", transaction);
+    return new Table(queryOf("The first argument of an outbox submit", transaction));
   }
 
   /**
@@ -169,6 +174,7 @@ class Outbox {
    * @param {(Pick<Traced, "request"> & Partial<Traced>)[]} requests
    */
   async #write(table, id, requests) {
+    checkLimits(requests.map(({ request }) => request));
     const mode = substitutes.at(-1);
     const project = mode ? TEST_PROJECT : this.#sender.project;
     // A sweeper has another client, token and imports, so the row has what they decide.
@@ -181,7 +187,8 @@ class Outbox {
       requestingAttempt()?.TASK_KEY,
     );
     const createdMs = Date.now();
-    await table.insert({ id, project, createdMs, dueMs: createdMs + HEAD_START_MS, ...content });
+    const dueMs = createdMs + HEAD_START_MS;
+    await this.#location.insert(table, { id, project, createdMs, dueMs, ...content });
     if (mode) this.#testRows.add(id, mode);
     else this.#recent.add(id);
   }

@@ -3,7 +3,7 @@
 // after that, and no request starts a minute or more after its row was read.
 
 const { Client, clientOf } = require("../client.js");
-const { withAttempt } = require("../context.js");
+const { isWorker, requestingAttempt, withAttempt } = require("../context.js");
 const { Rejected, isRejected } = require("../errors.js");
 const operations = require("../operations.js");
 const { aged, decodeRow } = require("./format.js");
@@ -20,6 +20,8 @@ const { aged, decodeRow } = require("./format.js");
  */
 
 const PARALLEL_ROWS = 32;
+const BATCH_ROWS_MAX = 250;
+const BATCH_BYTES_MAX = 512 << 10;
 /** With the timeouts of a request and its two waiting forms, it stays below a minute. */
 const READ_AGE_MS_MAX = 25_000;
 const TIMEOUT_MS = 10_000;
@@ -27,12 +29,53 @@ const BACKOFF_MS_MIN = 5000;
 const BACKOFF_MS_MAX = 600_000;
 const REPORT_KEYS_MAX = 1000;
 const WARN_EVERY_MS = 60_000;
-/** These, and the codes of a proxy's responses, say nothing about the row. */
-const SENDER_PROBLEM = /^(ProjectMissing|TlsRequired|AttemptEnded|HTTP \d+)$/;
+/** These say nothing about the row. */
+const SENDER_PROBLEMS = ["Unauthorized", "ProjectMissing", "TlsRequired", "AttemptEnded"];
 
-/** @param {unknown} error */
+/** A response that is not from a node has its status as its code. @param {unknown} error */
 const isRefusal = (error) =>
-  error instanceof Rejected && error.status !== 401 && !SENDER_PROBLEM.test(error.code);
+  error instanceof Rejected &&
+  error.status !== 401 &&
+  ![...SENDER_PROBLEMS, `HTTP ${error.status}`].includes(error.code);
+
+/** @param {api.OutboxRow} row */
+const ageOf = (row) => Math.max(0, Date.now() - row.createdMs);
+
+/**
+ * Nothing for a row that is sent alone: a group, a large, damaged or refused row, one with a trace,
+ * or one that expires.
+ * @param {api.OutboxRow} row @returns {api.schemas.OutboxSubmit | undefined}
+ */
+function batchItem(row) {
+  try {
+    const [{ request, trace, idempotencyKey }, ...others] = decodeRow(row);
+    if (row.refused || others.length > 0 || request.path !== "/tasks") return undefined;
+    const tasks = request.body.tasks.map((/** @type {object} */ one) => aged(one, ageOf(row)));
+    const expires = tasks.some((/** @type {object} */ one) => "expires_ms" in one);
+    return expires || Object.keys(trace).length > 0 ? undefined : { key: idempotencyKey, tasks };
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {api.OutboxRow[]} rows */
+function batchesOf(rows) {
+  /** @type {{ id: string, item: api.schemas.OutboxSubmit }[][]} */
+  const batches = [];
+  let bytes = Infinity;
+  for (const row of rows) {
+    const size = Buffer.byteLength(row.body);
+    const item = size <= BATCH_BYTES_MAX && batchItem(row);
+    if (!item) continue;
+    if (bytes + size > BATCH_BYTES_MAX || batches.at(-1)?.length === BATCH_ROWS_MAX) {
+      batches.push([]);
+      bytes = 0;
+    }
+    batches.at(-1)?.push({ id: row.id, item });
+    bytes += size;
+  }
+  return batches;
+}
 
 /** The wall clock can be set back, and the other stops while the machine is suspended. */
 function stopwatch() {
@@ -67,10 +110,13 @@ class Sender {
 
   /**
    * A row belongs to no running task, and a test mode must not swallow a real one.
-   * @param {Request<unknown>} request @param {SendOptions} options
+   * @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>}
    */
   #request(request, options) {
-    return withAttempt(undefined, () => clientOf(this.#options.client).send(request, options));
+    // Deployed code has no token but that of its task.
+    const token = isWorker() ? undefined : requestingAttempt()?.BESSEMER_TOKEN;
+    const attempt = token ? { BESSEMER_TOKEN: token } : undefined;
+    return withAttempt(attempt, () => clientOf(this.#options.client).send(request, options));
   }
 
   /**
@@ -83,11 +129,10 @@ class Sender {
     const rows = await read();
     /** @type {Outcome} */
     const outcome = { sent: 0, refused: 0 };
-    /** The keys of each applied row. @type {Map<string, string[]>} */
-    const applied = new Map();
+    const applied = await this.#sendBatches(rows, sinceRead, limits);
     /** @type {Map<api.OutboxRow, string>} */
     const refusals = new Map();
-    const queue = rows.values();
+    const queue = rows.filter(({ id }) => !applied.has(id)).values();
     const work = async () => {
       for (const row of queue) {
         try {
@@ -113,6 +158,25 @@ class Sender {
   }
 
   /**
+   * Sends plain submits in few requests. Resolves to the keys of each row that is known to be
+   * applied. The caller sends the others alone, which also finds out why one is refused.
+   * @param {api.OutboxRow[]} rows @param {() => number} sinceRead @param {Limits} limits
+   */
+  async #sendBatches(rows, sinceRead, limits) {
+    /** @type {Map<string, string[]>} */
+    const applied = new Map();
+    for (const batch of rows.length > 1 ? batchesOf(rows) : []) {
+      if (sinceRead() > READ_AGE_MS_MAX) break;
+      const request = operations.sendOutboxRows({ submits: batch.map(({ item }) => item) });
+      const response = await this.#request(request, limits).catch(() => undefined);
+      if (!response) break;
+      const keys = new Set(response.applied);
+      for (const { id, item } of batch) if (keys.has(item.key)) applied.set(id, [item.key]);
+    }
+    return applied;
+  }
+
+  /**
    * Resolves to the row's keys, to the reason why it is refused, or to nothing if it is gone.
    * @param {api.OutboxRow} row @param {() => number} sinceRead @param {Limits} limits
    */
@@ -128,7 +192,7 @@ class Sender {
         sinceRead = stopwatch();
         if ((await this.table.read(row.project, [row.id])).length === 0) return undefined;
       }
-      const ageMs = Math.max(0, Date.now() - row.createdMs);
+      const ageMs = ageOf(row);
       const tasks = [];
       for (const task of request.body.tasks.map((/** @type {object} */ one) => aged(one, ageMs))) {
         if (!(task.expires_ms <= 0)) tasks.push(task);
@@ -159,10 +223,11 @@ class Sender {
     }
   }
 
-  /** @param {Limits} limits */
-  async reportStatus(limits) {
+  /** @param {Limits} limits @param {true} [continuous] Whether further reports will follow. */
+  async reportStatus(limits, continuous) {
     const status = await this.table.status(this.project);
-    await this.#report({ status: { ...status, name: this.#options.name ?? status.name } }, limits);
+    const name = this.#options.name ?? status.name;
+    await this.#report({ status: { ...status, name, continuous } }, limits);
   }
 
   /** @param {api.schemas.ReportOutboxRequest} report @param {Limits} limits */

@@ -42,6 +42,13 @@ async function sendDue(sender, signal) {
   }
 }
 
+/** Sends the rows that are due now, and reports the status. @param {Sender} sender */
+async function sweepOnce(sender) {
+  const total = await sendDue(sender);
+  await sender.reportStatus({ timeoutMs: TIMEOUT_MS });
+  return total;
+}
+
 /**
  * Sweeps until the signal is aborted, and only logs errors.
  * @param {Sender} sender
@@ -57,7 +64,7 @@ async function sweep(sender, { signal, ref }) {
     const total = await sendDue(sender, signal).catch(warn);
     if (total?.sent || total?.refused || sinceStatus() >= STATUS_EVERY_MS) {
       sinceStatus = stopwatch();
-      await sender.reportStatus({ timeoutMs: TIMEOUT_MS, signal }).catch(warn);
+      await sender.reportStatus({ timeoutMs: TIMEOUT_MS, signal }, true).catch(warn);
     }
     await timers.setTimeout(SWEEP_EVERY_MS, true, { signal, ref }).catch(() => {});
   }
@@ -92,4 +99,4 @@ function register(sender) {
   hooks.onStart(startInWorker);
 }
 
-module.exports = { register, sendDue, startSweepers, sweep };
+module.exports = { register, senders, startSweepers, sweep, sweepOnce };

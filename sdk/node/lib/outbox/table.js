@@ -1,12 +1,18 @@
 // The SQL of an outbox, for PostgreSQL. Parameters are scalars, so that any driver can bind them.
 // Invariant: `read` and `claim` return only committed rows.
 
-const { ConfigurationError } = require("../errors.js");
 const { expect } = require("../options.js");
 const { VERSIONS } = require("./format.js");
 
 /** @import * as api from "../api.js" */
-/** @typedef {(text: string, values: (string | number)[]) => Promise<Record<string, any>[]>} Query */
+/** @import { Query } from "./database.js" */
+/** @typedef {Omit<api.OutboxRow, "tries" | "refused" | "error">} NewRow */
+/**
+ * @typedef {object} Place Where a connection finds the table.
+ * @property {string} database
+ * @property {string} [schema] Absent if it finds none.
+ * @property {boolean} isPathChanged Whether a statement has changed its `search_path`.
+ */
 
 const MIGRATION = `CREATE TABLE bessemer_outbox (
     id CHAR(32) PRIMARY KEY,
@@ -31,31 +37,9 @@ const ERROR_CHARS_MAX = 1000;
 const OWN = `project = $1 AND version IN (${VERSIONS})`;
 /** A connection in a transaction that has written would also see that transaction's rows. */
 const COMMITTED = "(SELECT txid_current_if_assigned()) IS NULL";
-/** By SQLSTATE. @type {Record<string, string>} */
-const REMEDIES = {
-  "25P01":
-    "An outbox submit needs a transaction. Pass the client that has run BEGIN, and not the pool.",
-  "42P01": "The table bessemer_outbox does not exist. Create it with the SQL of Outbox.migration.",
-};
 
-/** @type {(what: string, sql: api.Sql) => Query} */
-function queryOf(what, sql) {
-  expect(what, sql, [
-    "an object with a method query, or a function that runs SQL",
-    (value) => typeof value === "function" || typeof value?.query === "function",
-  ]);
-  return async (text, values) => {
-    try {
-      const result = await (typeof sql === "function"
-        ? sql(text, values)
-        : sql.query(text, values));
-      return Object(result).rows ?? result;
-    } catch (cause) {
-      const remedy = REMEDIES[Object(cause).code];
-      throw remedy ? new ConfigurationError(remedy, { cause }) : cause;
-    }
-  };
-}
+/** @param {string} [schema] */
+const nameIn = (schema) => `${schema ? `"${schema.replaceAll('"', '""')}".` : ""}bessemer_outbox`;
 
 /** @type {(ids: string[], first: number) => string} */
 const among = (ids, first) => `id IN (${ids.map((_, index) => `$${first + index}`).join()})`;
@@ -76,9 +60,9 @@ const rowOf = (row) => ({
 class Table {
   #query;
 
-  /** @param {string} what Names `sql` in an error. @param {api.Sql} sql */
-  constructor(what, sql) {
-    this.#query = queryOf(what, sql);
+  /** @param {Query} query */
+  constructor(query) {
+    this.#query = query;
   }
 
   /** @type {Query} */
@@ -105,16 +89,39 @@ class Table {
     return rows;
   }
 
-  /** @param {Pick<api.OutboxRow, "id" | "version" | "project" | "createdMs" | "dueMs" | "body">} row */
-  async insert({ id, version, project, createdMs, dueMs, body }) {
+  /** @returns {Promise<Place>} */
+  async place() {
+    const [row] = await this.#rows(
+      `SELECT current_database()::text AS database,
+         (SELECT nspname::text FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+          WHERE pg_class.oid = to_regclass('bessemer_outbox')) AS schema,
+         (SELECT setting <> reset_val FROM pg_settings WHERE name = 'search_path') AS is_changed`,
+      [],
+    );
+    return {
+      database: row.database,
+      schema: row.schema ?? undefined,
+      isPathChanged: row.is_changed,
+    };
+  }
+
+  /** Returns the database's name. @type {(row: NewRow, schema?: string) => Promise<string>} */
+  async insert({ id, version, project, createdMs, dueMs, body }, schema) {
     // The INSERT takes the same lock, but only this statement fails outside a transaction.
-    await this.#query("LOCK TABLE bessemer_outbox IN ROW EXCLUSIVE MODE", []);
-    await this.#query(
-      `INSERT INTO bessemer_outbox
+    await this.#query(`LOCK TABLE ${nameIn(schema)} IN ROW EXCLUSIVE MODE`, []);
+    const [{ database }] = await this.#rows(
+      `INSERT INTO ${nameIn(schema)}
          (id, version, project, reference, created_ms, due_ms, tries, refused, error, body)
-       VALUES ($1, $6, $2, NULL, $3, $4, 0, false, '', $5)`,
+       VALUES ($1, $6, $2, NULL, $3, $4, 0, false, '', $5)
+       RETURNING current_database()::text AS database`,
       [id, project, createdMs, dueMs, body, version],
     );
+    return database;
+  }
+
+  /** @param {string} id @param {string} [schema] */
+  async undoInsert(id, schema) {
+    await this.#query(`DELETE FROM ${nameIn(schema)} WHERE id = $1`, [id]);
   }
 
   /** @param {string} project @param {string[]} ids */
@@ -144,11 +151,17 @@ class Table {
     return rows.map(rowOf);
   }
 
-  /** @param {string} id @param {{ error: string, dueMs: number, isRefused: boolean }} failure */
+  /**
+   * An outage does not clear an earlier refusal, or hide its reason.
+   * @param {string} id @param {{ error: string, dueMs: number, isRefused: boolean }} failure
+   */
   async fail(id, { error, dueMs, isRefused }) {
+    const changes = isRefused
+      ? "refused = true, error = $2"
+      : "error = CASE WHEN refused THEN error ELSE $2 END";
     await this.#query(
-      `UPDATE bessemer_outbox SET tries = LEAST(tries, 2000000000) + 1, error = $2, due_ms = $3
-       ${isRefused ? ", refused = true" : ""} WHERE id = $1`,
+      `UPDATE bessemer_outbox SET ${changes}, tries = LEAST(tries, 2000000000) + 1, due_ms = $3
+       WHERE id = $1`,
       [id, error.replaceAll("\0", " ").slice(0, ERROR_CHARS_MAX), dueMs],
     );
   }

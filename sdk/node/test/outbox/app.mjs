@@ -1,7 +1,7 @@
 // An application with an outbox. `pg` finds its database in the variables PG*.
 
 import { createRequire } from "node:module";
-import { Outbox, task } from "bessemer";
+import { current, Outbox, task } from "bessemer";
 
 // Only `require` searches NODE_PATH.
 export const pg = createRequire(import.meta.url)("pg");
@@ -9,6 +9,11 @@ export const pool = new pg.Pool().on("error", () => {});
 export const outbox = new Outbox(pool);
 
 export const echo = task("echo", (value) => value);
+export const ids = task("ids", { retries: 1, retryDelayMs: 0 }, () => {
+  const { originalId, isRetry } = current();
+  if (!isRetry) throw new Error("again");
+  return originalId;
+});
 export const collect = task("collect", { codec: "typed" }, (results, at) => [
   results.length,
   at.getTime(),

@@ -1,14 +1,16 @@
 // An outbox with a cluster that has the function `echo`, but no worker and no sweeper.
+// test_both_outboxes.py has the rules that Python's outbox shares.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, afterEach, mock, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, group, Outbox, remote, TaskHandle } from "bessemer";
-import { echo, outbox, pool, transaction } from "./app.mjs";
+import { echo, outbox, pg, pool, transaction } from "./app.mjs";
+import { deadline } from "./node_modules/bessemer/lib/outbox/database.js";
 
 const { BESSEMER_URL: url, BESSEMER_PROJECT: project, BESSEMER_TOKEN: token } = process.env;
-const warn = mock.method(console, "warn", () => {});
+mock.method(console, "warn", () => {});
 const submit = (job, end) => transaction((db) => outbox.submit(db, job), end);
 afterEach(() => outbox.flush().then(() => pool.query("DELETE FROM bessemer_outbox")));
 after(() => pool.end());
@@ -38,109 +40,57 @@ test("the writer sends a row by itself after the commit", async () => {
     return mock.method(clock, "now", () => ms);
   });
   const { reference } = await submit(echo.prepare(1));
-  const deadline = now() + 60_000;
+  const untilMs = now() + 60_000;
   while (!(await TaskHandle.find(reference))) {
-    assert.ok(now() < deadline);
+    assert.ok(now() < untilMs);
     await setTimeout(20);
   }
   for (const clock of clocks) clock.mock.restore();
 });
 
-test("a call keeps its options, and a rollback creates nothing", async () => {
-  const options = { label: "kept", key: "k", priority: "high", pool: "p", timeoutMs: 5000 };
-  const handle = await submit(echo.options({ ...options, replace: false }).prepare(1));
-  const lost = await submit(echo.options({ label: "kept" }).prepare(2), "ROLLBACK");
-  const { id, label, key, priority, pool, timeout_ms } = await (await handle.sent()).status();
-  assert.deepEqual({ label, key, priority, pool, timeoutMs: timeout_ms }, options);
+test("a handle knows its task's id, also for a duplicate, but not after a rollback", async () => {
+  const call = echo.options({ unique: "u", pool: "nowhere" }).prepare(1);
+  const [first, second] = await transaction((db) => outbox.submitAll(db, [call, call]));
+  const lost = await submit(echo.prepare(2), "ROLLBACK");
+  assert.equal((await second.sent()).id, second.id);
+  const [one, other] = await Promise.all([first, second].map(({ id }) => get(`/tasks/${id}`)));
+  assert.deepEqual([one.id.length, one.reference], [24, undefined]);
+  assert.equal(one.id, other.id);
   await assert.rejects(lost.sent(), /was rolled back/);
-  assert.deepEqual(
-    (await labelled("kept")).map((task) => task.id),
-    [id],
-  );
+  assert.equal(await TaskHandle.find(lost.reference), undefined);
 });
 
-test("a large list and a large group each take one row of several requests", async () => {
-  const calls = [1, 2, 3].map((n) =>
-    echo.options({ label: "big" }).prepare(`${n}`.repeat(150_000)),
-  );
-  const [handles, members] = await transaction(async (db) => {
-    const both = [
-      await outbox.submitAll(db, calls),
-      await outbox.submit(db, group(calls, { name: "a/b (é)" })),
-    ];
-    const { rows } = await db.query("SELECT body FROM bessemer_outbox");
-    assert.deepEqual(
-      rows.map(({ body }) => JSON.parse(body).requests.length),
-      [3, 3],
-    );
-    return both;
+test("each commit of an unnamed group creates a group", async () => {
+  const members = group([echo.options({ label: "twice" }).prepare(1)]);
+  for (const handle of [await submit(members), await submit(members)]) await handle.sent();
+  assert.equal((await labelled("twice")).length, 2);
+});
+
+test("a transaction of a database without an outbox is refused", async () => {
+  const other = new pg.Pool({ database: "template1" });
+  const db = await other.connect();
+  await db.query(`BEGIN; ${Outbox.migration}`);
+  await assert.rejects(outbox.submit(db, echo.prepare(1)), /in the database template1/);
+  assert.deepEqual((await db.query("SELECT * FROM bessemer_outbox")).rows, []);
+  db.release(true);
+  await other.end();
+});
+
+test("a statement that never ends stops neither flush nor later sends", async (t) => {
+  const { ms } = deadline;
+  t.after(() => Object.assign(deadline, { ms }));
+  let hasHung = false;
+  const hanging = new Outbox((text, values) => {
+    if (hasHung || !text.startsWith("SELECT *")) return pool.query(text, values);
+    hasHung = true;
+    deadline.ms = ms;
+    return new Promise(() => {});
   });
-  const tasks = await Promise.all(handles.map((handle) => handle.sent()));
-  assert.equal(new Set(tasks.map(({ id }) => id)).size, 3);
-  const { total, state } = await (await members.sent()).status();
-  assert.deepEqual([total, state === "open"], [3, false]);
-  assert.equal((await labelled("big")).length, 6);
-});
-
-test("a row that is sent again later creates nothing, and its age counts", async () => {
-  const [hour, now] = [3_600_000, Date.now()];
-  const body = submits(
-    { code: "echo", label: "late", delay_ms: 3 * hour, reference: null },
-    { code: "echo", label: "late", expires_ms: hour / 2 },
-  );
-  const id = await insert(body, { createdMs: now - hour });
-  assert.deepEqual(await outbox.send(), { sent: 1, refused: 0 });
-  await insert(body, { id, createdMs: now - 2 * hour });
-  assert.deepEqual(await outbox.send(), { sent: 1, refused: 0 });
-  const [task, ...others] = await labelled("late");
-  assert.deepEqual(others, []);
-  assert.equal(Math.round((task.delayed_until_ms - now) / hour), 2);
-  assert.ok(warn.mock.calls.some((call) => call.arguments[0].includes("A task of echo expired")));
-});
-
-test("a row can only be a submit, and a bad one blocks no other", async () => {
-  const task = { code: "echo", label: "bad" };
-  const request = (path, body) => ({ requests: [{ path, body }] });
-  const after = (first, path) => ({
-    requests: [...first.requests, { path, body: { tasks: [task] } }],
-  });
-  const bad = [
-    ["{", /JSON/],
-    ["null", /not an object/],
-    [{ requests: [] }, /no requests/],
-    [request("tokens", { role: "owner" }), /path "tokens"/],
-    [after(submits(task), "tasks/../tokens"), /path/],
-    [after(request("task-groups", { name: "own" }), "task-groups/other/members"), /path/],
-    [request("task-groups/other/members", { tasks: [task] }), /path/],
-    [request("tasks", { tasks: [task], project: "other" }), /field project/],
-    [JSON.stringify(request("task-groups", { THEN: { queue: "q" } })).toLowerCase(), /field queue/],
-    [submits({ ...task, retry_of: "1" }), /field retry_of/],
-    [submits({ ...task, "\0": 1 }), /field/],
-    [{ requests: [{ ...submits(task).requests[0], trace: { authorization: "x" } }] }, /field/],
-    [submits({ ...task, delay_ms: "soon" }), /RequestMalformed/],
-  ];
-  const ids = await Promise.all(bad.map(([body]) => insert(body)));
-  await insert(submits(task), { id: "not hexadecimal" });
-  await insert(submits({ code: "echo" }));
-  assert.deepEqual(await outbox.send(), { sent: 1, refused: bad.length + 1 });
-  const rows = await outbox.list();
-  for (const [index, [, reason]] of bad.entries()) {
-    const { refused, tries, error } = rows.find(({ id }) => id === ids[index]);
-    assert.deepEqual([refused, tries], [true, 1]);
-    assert.match(error, reason);
-  }
-  assert.deepEqual(await labelled("bad"), []);
-});
-
-test("rows of another project or version are left alone, and reported as waiting", async () => {
-  const body = submits({ code: "echo" });
-  await insert(body, { owner: "production", createdMs: 0 });
-  await insert(body, { version: 3 });
-  const before = await outbox.list();
-  assert.deepEqual(await new Outbox(pool, { name: "copy" }).send(), { sent: 0, refused: 0 });
-  assert.deepEqual(await outbox.list(), before);
-  const { kind, count } = (await get("/attention")).items.find((one) => one.subject === "copy");
-  assert.deepEqual([kind, count], ["outbox_waiting", 2]);
+  const handle = await transaction((db) => hanging.submit(db, echo.prepare(1)));
+  deadline.ms = 10;
+  await hanging.flush();
+  await handle.sent();
+  assert.ok(hasHung);
 });
 
 test("an outbox that shares the writer's connection sends nothing uncommitted", async () => {
@@ -151,16 +101,12 @@ test("an outbox that shares the writer's connection sends nothing uncommitted", 
   }, "ROLLBACK");
 });
 
-test("a handle reports a refusal, and a sender's own problem refuses nothing", async () => {
+test("a handle reports a refusal", async () => {
   const handle = await submit(remote("missing").prepare());
   await assert.rejects(handle.sent(), /was refused.*CodeMissing/);
   assert.equal(await outbox.discard([handle.row]), 1);
-
-  await insert(submits({ code: "echo" }));
-  const revoked = new Outbox(pool, { client: new Client({ token: "revoked" }) });
-  await assert.rejects(revoked.send(), { code: "Unauthorized" });
-  const [{ refused, tries }] = await outbox.list();
-  assert.deepEqual([refused, tries], [false, 1]);
+  await insert(submits({ code: "echo" }), { id: "not hexadecimal" });
+  assert.deepEqual(await outbox.send(), { sent: 0, refused: 1 });
 });
 
 test("sweep outlasts a database error, and sends more rows than one batch", async () => {

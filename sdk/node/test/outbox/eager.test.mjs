@@ -56,11 +56,11 @@ eagerly("a group runs with its callback", async () => {
 eagerly("unsafe options are refused by name, also if a hook sets them", async () => {
   const refuses = (job, name) => assert.rejects(submit(job), new RegExp(`the option ${name}\\.`));
   const client = new Client();
-  const options = { replace: true, delayMaxMs: 1, idempotencyKey: "k", client, member: "m" };
+  const options = { client, member: "m" };
   for (const [name, value] of Object.entries(options)) {
     await refuses(echo.options({ [name]: value }).prepare(1), name);
   }
-  for (const [name, value] of Object.entries({ expiresMs: 9, unique: "u", once: "o" })) {
+  for (const [name, value] of Object.entries({ unique: "u", once: "o" })) {
     await refuses(group([echo.options({ [name]: value }).prepare(1)]), name);
   }
   await refuses(group([], { client }), "client");
@@ -82,13 +82,6 @@ eagerly("mistakes have clear errors", async () => {
   await assert.rejects(
     outbox.submit((text, values) => pool.query(text, values), call),
     isMisconfigured("needs a transaction"),
-  );
-  await assert.rejects(
-    transaction(async (db) => {
-      await db.query("SET LOCAL search_path TO pg_catalog");
-      await outbox.submit(db, call);
-    }),
-    isMisconfigured("Outbox.migration"),
   );
   await assert.rejects(new Outbox(async () => 1).list(), /must be an array of rows/);
   assert.deepEqual(await outbox.list(), []);
