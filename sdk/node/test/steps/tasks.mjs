@@ -33,7 +33,7 @@ export const impatient = task("impatient", retried, () => waitSignal("never", { 
 export const parent = task("parent", retried, () => waitTasks("odd", [halve.prepare(1)]));
 
 export const exact = task("exact", async (id, others) => {
-  const saved = await step("id", () => id);
+  const saved = await step("saved", () => id);
   const signal = await waitSignal("id");
   return [[id, saved, signal.id].map((one) => one + 1n), others];
 });

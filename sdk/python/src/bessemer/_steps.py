@@ -164,7 +164,7 @@ async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, k
             with transactions.watching() if transactions else contextlib.nullcontext():
                 value = await call_step(io, journal, name, lambda: function(*args, **kwargs))
             run_ms = round((time.monotonic() - started) * 1000)
-            if not (task := journal.attempt.task_id):
+            if not (task := journal.attempt._id):
                 return value
             text = encode_value(name, value, journal.is_typed)
             body: schemas.SaveStepRequest = {"name": name, "value": text}
@@ -275,7 +275,7 @@ async def wait(
             if calls is not None:
                 known = row and row["group"]
                 body["group"] = known or await submit_children(io, journal, name, calls)
-            row = await journal.write(io, operations.begin_wait(journal.attempt.task_id, body))
+            row = await journal.write(io, operations.begin_wait(journal.attempt._id, body))
         finally:
             journal.release(owner)
     if row["state"] == "timed_out":
