@@ -71,7 +71,7 @@ class Sweeper:
         self.name = printable.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
         self.client, self.is_continuous = client, is_continuous
         self.reported_at = -math.inf
-        self.warned: dict[str, float] = {}
+        self.warned: dict[tuple[str, type], float] = {}
 
     def sweep(self, table: Table) -> int:
         """Returns the number of rows sent. Raises Unavailable at the first outage."""
@@ -103,8 +103,9 @@ class Sweeper:
                 self.warn(f"has {status.refused} refused rows, and cannot report that", error)
 
     def warn(self, problem: str, error: Exception) -> None:
-        if time.monotonic() >= self.warned.get(problem, -math.inf) + STATUS_SECONDS:
-            self.warned[problem] = time.monotonic()
+        kind = problem, type(error)
+        if time.monotonic() >= self.warned.get(kind, -math.inf) + STATUS_SECONDS:
+            self.warned[kind] = time.monotonic()
             text = f"The outbox {self.name} {problem}. {error}"
             if LOG.isEnabledFor(logging.WARNING):
                 LOG.warning("%s", text)
