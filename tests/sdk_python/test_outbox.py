@@ -16,7 +16,7 @@ from alembic.autogenerate import compare_metadata, produce_migrations, render_py
 from alembic.migration import MigrationContext
 from bessemer import hooks
 from bessemer._functions import DEFINED, IMPORTED
-from bessemer.outbox import _sending, _writer
+from bessemer.outbox import _sending, _sweeper, _writer
 from bessemer.sqlalchemy import Outbox, outbox_table
 from outbox_cases import OutboxTest
 from outbox_support import offline, submitted
@@ -234,6 +234,18 @@ class Sqlite(OnEachDatabase, WithTable):
         self.outbox.sweep()
         self.assertEqual(released, [(sorted(keys), {}), ([f"{swept}:0", f"{swept}:1"], {})])
         self.assertEqual(self.ok(self.call("GET", self.v1))["usage"]["outbox_keys"], 4)
+
+    def test_only_a_lasting_sweeper_reports_that_it_is_continuous(self):
+        accepted = []
+
+        async def spy(io, client, body, seconds):
+            await _sending.report(io, client, body, seconds)
+            accepted.append(body["status"].get("continuous"))
+
+        with mock.patch.object(_sweeper, "report", spy), self.outbox._open() as table:
+            self.outbox.sweep()
+            _sweeper.Sweeper("shop", bessemer.Client(), is_continuous=True).sweep(table)
+        self.assertEqual(accepted, [None, True])
 
     def test_a_session_with_several_databases(self):
         class Base(orm.DeclarativeBase):

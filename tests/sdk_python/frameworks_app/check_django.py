@@ -170,7 +170,9 @@ class Cluster(Anywhere, unittest.TestCase):
         self.assertEqual((status(inner)["pool"], inner.return_value), ("bulk", 2))
 
     def test_a_step_follows_its_transaction(self):
-        self.assertEqual(finished(tasks.order.enqueue()).return_value, ["rolled back", "kept"])
+        with transaction.atomic():  # The job then has an early id.
+            result = tasks.order.enqueue()
+        self.assertEqual(finished(result).return_value, ["rolled back", "kept"])
 
     def test_a_task_enqueues_in_its_own_transaction(self):
         outer = finished(tasks.enqueue_in_a_transaction.enqueue())
