@@ -121,4 +121,6 @@ class Notifications(WorkTest):
             }""",
             self.api("GET", "notifications")["kinds"],
         )
-        self.assertEqual(without_view, ["nodes_differ", "outbox_refused", "outbox_waiting"])
+        self.assertEqual(
+            without_view, ["nodes_differ", "outbox_refused", "outbox_silent", "outbox_waiting"]
+        )

@@ -177,7 +177,7 @@ class Status(Base):
 
         # Settings are written to every group, and any node takes them.
         changed = self.cli("cluster", "settings", "--lease-ms", "30000", nodes=[follower])
-        self.assertEqual(changed.stdout, "lease_ms 30000\nimage_fallback true\n", changed)
+        self.assertEqual(changed.stdout, "lease_ms 30000\n", changed)
         self.assertEqual(self.ok(leader.call("GET", "/v1/cluster/settings"))["lease_ms"], 30000)
 
         def lags(row):

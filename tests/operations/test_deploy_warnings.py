@@ -69,7 +69,7 @@ class Warnings(BuildTest):
         self.assertIn("deploy.pem", self.deployed())
 
     def test_prune_keeps_the_destinations_of_unfinished_work(self):
-        first = 'code.first.command = "true"\n'
+        first = 'code.first.command = "true"\ncode.first.revision = "pinned"\n'
         rest = 'code.done.command = "true"\ncode.next.command = "true"\n'
         self.warnings(first + rest + 'code.first.on_success = "code:next"')
         self.bessemer("task", "group", "create", "batch", "--then", "code:done")

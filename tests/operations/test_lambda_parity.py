@@ -137,13 +137,26 @@ class Loaders(LoaderTest):
             self.assertRegex(self.failure(code, event), f"^handler error: {start}")
         self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), len(cases))
 
-    def test_node_notes_a_rounded_number(self) -> None:
-        self.upload_node("app", "two")
-        for number in "1234567890123456789", "-9007199254740993", "0.1234567890123456789", "1e999":
-            log = self.log_of(self.invoke("app", f'{{"a\\\\": 1, "id": {number}}}').task)
-            self.assertIn(f"{number} was rounded", log)
-        exact = r'["\"1234567890123456789", 9007199254740992, 0.10000000000000001, 1.0e+300, 0.0]'
-        self.assertEqual(self.log_of(self.invoke("app", exact).task), "")
+    def test_node_gets_a_large_integer_as_a_bigint(self) -> None:
+        (self.work / "ids.js").write_text(
+            "exports.show = (all) => all.map((id) => `${typeof id} ${id}`);"
+        )
+        self.output("code", "upload", "ids", "ids.js", "--handler", "ids.show")
+        found = self.output("code", "invoke", "ids", '[1234567890123456789, 9007199254740992, "1"]')
+        self.assertEqual(
+            json.loads(found), ["bigint 1234567890123456789", "number 9007199254740992", "string 1"]
+        )
+
+    def test_a_node_handler_that_returns_a_handle_can_fail_later(self) -> None:
+        (self.work / "late.js").write_text(
+            "exports.timer = (event, context) => setTimeout(() => context.fail('late'), 20);\n"
+            "exports.child = (event, context) =>\n"
+            "  require('child_process').exec('true', () => context.fail('late'));\n"
+        )
+        for name in "timer", "child":
+            self.output("code", "upload", "late", "late.js", "--handler", f"late.{name}")
+            found = self.ended(self.output("task", "submit", "late").strip())
+            self.assertEqual((found["state"], found["message"][-4:]), ("error", "late"))
 
     def test_a_task_does_not_break_the_next(self) -> None:
         self.upload("python", "--handler", "app.handler")

@@ -56,6 +56,13 @@ class OutboxReports(ProjectTest):
             answer = self.call("POST", f"{self.v1}/outbox/submits", {"submits": bad})
             self.assertEqual(answer.status, 400, answer)
 
+    def test_a_batch_may_be_as_large_as_a_submit(self):
+        self.put_code("job", "true")
+        tasks = [{"code": "job", "payload": "x" * 60_000, "delay_ms": 600_000}] * 20
+        body = {"submits": [{"key": key, "tasks": tasks} for key in KEYS]}
+        answer = self.ok(self.call("POST", f"{self.v1}/outbox/submits", body))
+        self.assertEqual(answer["applied"], KEYS)
+
     def test_a_bad_report_is_refused(self):
         for body in {"deleted_keys": ["own"]}, {"status": {"name": ""}}, {"status": {"name": "\n"}}:
             self.assertEqual(self.report(**body).body["code"], "SettingInvalid", body)

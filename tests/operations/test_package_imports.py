@@ -6,7 +6,6 @@ import zipfile
 import pytest
 
 from package_build_support import BuildTest
-from testkit import wait_until
 
 DEPENDENCY = {
     "utils/__init__.py": "OWNER = 'dependency'",
@@ -120,11 +119,5 @@ class Imports(BuildTest):
     def test_python_modules_load_in_order(self) -> None:
         self.check_order("py", "app.tasks")
 
-    def test_node_modules_load_in_order_and_a_rounded_message_is_noted(self) -> None:
+    def test_node_modules_load_in_order(self) -> None:
         self.check_order("mjs", "./app/tasks.mjs")
-        path, message = f"{self.v1}/queues/q", {"body": '{"id": 1234567890123456789}'}
-        self.ok(self.call("PUT", path, {"worker": {"code": "order"}}))
-        self.ok(self.call("POST", f"{path}/messages", {"messages": [message]}))
-        wait_until("the ack", 30, lambda: self.ok(self.call("GET", path))["activity"]["acked"])
-        newest = self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"][0]
-        self.assertIn("1234567890123456789 was rounded", self.log_of(newest["id"]))

@@ -188,8 +188,6 @@ class Capacity(QueueTest):
             self.api("DELETE", "queues/q")
 
     def test_an_image_without_a_container_runner(self) -> None:
-        self.addCleanup(self.cli, "cluster", "settings", "--image-fallback", "true")
-        self.cli("cluster", "settings", "--image-fallback", "false", status=0)
         self.feed_worker(image="app:1")
         self.wait_for("no_runner", "app:1 needs a container runner")
 

@@ -259,6 +259,8 @@ class SampleTest(OldDataTest):
                 # On a slow machine, these keys begin to expire before the test ends.
                 response.body["usage"]["short_keys"] = read["body"]["usage"]["short_keys"]
         recorded = read["body"]
+        if read["path"] == "/v1/cluster/settings":
+            recorded = {"lease_ms": recorded["lease_ms"]}  # The setting `image_fallback` is gone.
         if "cluster_version" in (recorded or {}):
             recorded = recorded | {"cluster_version": version}
         if self.version < 5:

@@ -51,21 +51,17 @@ class TaskTest(ProjectTest):
         self.assertEqual((last.returncode, last.stdout), (0, "try\n" * 3), last.stderr)
         self.assertEqual(last.stderr.count("waiting for its retry"), 2)
 
-    def test_an_image_without_a_container_runner_is_reported_or_waited_for(self):
+    def test_an_image_without_a_container_runner_is_waited_for(self):
         def has_reported():
             return self.ok(self.call("GET", "/2/stacks")) == ["awk-5"]
 
         wait_until("the runner's stacks", 30, has_reported)
         uploaded = self.run_cli("code", "upload", "app", "--image", "app:1", "--command", "echo hi")
         self.assertEqual(uploaded.returncode, 0, uploaded.stderr)
-        self.assertIn("on the host, without image app:1", uploaded.stderr)
-        result = self.run_cli("task", "submit", "app", "--wait")
-        self.assertEqual((result.returncode, result.stdout), (0, "hi\n"))
-        self.assertIn("image was not used", result.stderr)
-
-        self.addCleanup(self.cli, "cluster", "settings", "--image-fallback", "true")
-        settings = self.cli("cluster", "settings", "--image-fallback", "false")
-        self.assertIn("image_fallback false", settings.stdout)
+        self.assertIn("wait for one that can run image app:1", uploaded.stderr)
+        self.cli("cluster", "settings", "--image-fallback", "false", status=0)
+        refused = self.cli("cluster", "settings", "--image-fallback", "true")
+        self.assertIn("declare a stack", refused.stderr)
         task = self.output("task", "submit", "app").strip()
         self.put_code("plain", "echo plain")
         self.assertEqual(self.output("task", "submit", "plain", "--wait"), "plain\n")
@@ -74,8 +70,7 @@ class TaskTest(ProjectTest):
         self.ok(self.call("POST", f"{self.v1}/tasks", {"tasks": [{"code": "app"}] * 250}))
         self.put_code("app", "echo new")
         self.assertEqual(self.output("task", "submit", "app", "--wait"), "new\n")
-        self.doCleanups()
-        self.assertIn("on the host", self.ended(task)["warning"])
+        self.assertEqual(self.log_of(task), "new\n")
 
     def test_cancelling_an_ended_task_succeeds_on_the_iron_api_and_changes_nothing(self):
         self.put_code("noop", "true")

@@ -3,7 +3,7 @@
 //! Invariant: a resource has every default filled in as the API shows it. So it can be compared
 //! with the cluster's, and writing it resets what the manifest no longer sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
@@ -54,6 +54,11 @@ pub struct Id {
 }
 
 impl Id {
+    /// Whether it is a schedule of Celery's `--beat`, which no manifest declares.
+    pub fn is_of_beat(&self) -> bool {
+        self.kind == Kind::Schedule && self.name.starts_with("beat.")
+    }
+
     /// Of a subscriber: its queue and its own name.
     pub fn in_queue(&self) -> Option<(&str, &str)> {
         self.name.rsplit_once('/').filter(|_| self.kind == Kind::Subscriber)
@@ -79,6 +84,15 @@ pub enum Spec {
 impl Spec {
     pub fn is_on_workers(&self) -> bool {
         matches!(self, Spec::Code(code) if code.settings.as_ref().is_some_and(|it| it.on_workers))
+    }
+
+    /// Whether it creates tasks or deliveries, unless it is paused.
+    pub fn is_trigger(&self) -> bool {
+        match self {
+            Spec::Schedule(_) | Spec::Route(_) => true,
+            Spec::Queue(queue) => queue.worker.is_some() || queue.push.is_some(),
+            Spec::Code(_) | Spec::Limit(_) => false,
+        }
     }
 
     pub fn subscribers(&self) -> Vec<Id> {
@@ -118,6 +132,10 @@ pub struct App {
     /// Empty without `--env`.
     pub environment: String,
     pub resources: BTreeMap<Id, Resource>,
+    /// Whether a manifest declares its triggers, so that it pauses those that the manifest lacks.
+    pub has_manifest: bool,
+    /// What the manifest declares for other workers, or for `deploy`.
+    pub foreign: BTreeSet<Id>,
     /// The secrets that must exist, each with a place that names it.
     pub secrets: BTreeMap<String, String>,
     pub packages: Vec<Package>,
@@ -129,7 +147,8 @@ impl App {
     /// Converts the result of `parse`, and builds its packages.
     pub fn build(root: &Node, manifest: &Path, environment: &str) -> anyhow::Result<App> {
         let (name, at) = (root.text("name"), root.place("name").to_owned());
-        let mut app = App { name, at, environment: environment.into(), ..App::default() };
+        let mut app =
+            App { name, at, environment: environment.into(), has_manifest: true, ..App::default() };
         let mut problems = Problems::default();
         triggers::add(&mut app, root, &mut problems);
         codes::add(&mut app, root, manifest, &mut problems)?;

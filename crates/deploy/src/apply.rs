@@ -101,9 +101,14 @@ impl<'a> Applier<'a> {
                 Change::Create(new) => self.create(&step.id, new).await,
                 Change::Update { old, new } => self.write(&step.id, Some(old), new).await,
                 Change::Delete => self.delete(&step.id).await,
+                Change::Pause => self.lock.set_paused(&step.id, true).await,
+                Change::Resume => self.lock.set_paused(&step.id, false).await,
             };
             result.with_context(|| self.stopped(step))?;
             done(step);
+        }
+        for id in &plan.ended_pauses {
+            self.lock.set_paused(id, false).await?;
         }
         self.lock.record(&[], &plan.forgotten).await
     }

@@ -54,6 +54,9 @@ pub struct Described {
     warnings: Vec<String>,
     #[serde(default)]
     omitted: Vec<Omitted>,
+    /// The handler that sends the rows of the application's outboxes, if it has any.
+    #[serde(default)]
+    outbox_sweeper: Option<String>,
 }
 
 impl Described {
@@ -119,7 +122,10 @@ pub fn add(
     }
     let package = package(app, root, root, manifest)?;
     let (dir, checksum) = (package.source.dir.clone(), package.checksum.clone());
-    let (described, architecture) = (package.described.clone(), package.architecture);
+    let (mut described, architecture) = (package.described.clone(), package.architecture);
+    if let Some(handler) = described.outbox_sweeper.take() {
+        described.functions.push(super::sweeper::add(app, root, handler, problems)?);
+    }
     add_functions(app, root, (&dir, described), Some((checksum, architecture)), problems);
     Ok(())
 }
@@ -428,8 +434,8 @@ fn start(
         problems.add(&node.at, "nothing to run; set command, file, handler or image");
     }
     if let Some(Package { source, files, .. }) = package {
-        for warning in build::checks::start_warnings(source, files, &start) {
-            warn(&escaped(&format!("{}: {warning}", node.at)));
+        for fault in build::checks::start_faults(source, files, &start) {
+            problems.add(&node.at, escaped(&fault));
         }
     }
     Ok(start)
@@ -469,11 +475,14 @@ fn resource(
         architecture: start.scheduling.architecture.map(|it| it.to_string()).unwrap_or_default(),
         at_most_once: node.flag("at_most_once"),
         disconnect_grace_ms: node.ms("disconnect_grace"),
-        // Responses omit `pinned`, and the plan compares with them.
-        revision_policy: i32::from(match node.text("revision").as_str() {
-            "latest" => v1::RevisionPolicy::Latest,
-            _ => v1::RevisionPolicy::Unspecified,
-        }),
+        revision_policy: i32::from(
+            match (node.text("revision").as_str(), start.program.on_workers) {
+                ("latest", _) | ("", false) => v1::RevisionPolicy::Latest,
+                (_, false) => v1::RevisionPolicy::Pinned,
+                // A task runs the code of the worker that takes it.
+                (_, true) => v1::RevisionPolicy::Unspecified,
+            },
+        ),
         on_abort: node.text("on_abort"),
         warm_min: node.count("warm_min").filter(|_| start.program.warm).unwrap_or(0),
         instance_concurrency: node.count("instance_concurrency").filter(|_| start.program.warm),

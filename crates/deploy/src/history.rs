@@ -2,7 +2,7 @@
 
 use bessemer_connection::exit::has_code;
 use bessemer_connection::session::Session;
-use bessemer_model::work::deployment::DEPLOYMENT_CHANGES_MAX;
+use bessemer_model::work::deployment::{self, DEPLOYMENT_CHANGES_MAX};
 use bessemer_wire_core::v1::{DeploymentChange, DeploymentReport, ListDeploymentsRequest};
 
 use super::app::Id;
@@ -30,6 +30,16 @@ pub fn report(steps: &[Step], by_hand: &[DeploymentChange]) -> DeploymentReport 
         let mut found = match &step.change {
             Change::Update { old, new } => differences(&step.id, old, new, by_hand),
             Change::Create(_) | Change::Delete => Vec::new(),
+            Change::Pause | Change::Resume => {
+                let is_paused = matches!(step.change, Change::Pause);
+                let [old, new] = [!is_paused, is_paused].map(|value| value.to_string());
+                let field = deployment::DeploymentChange::PAUSED.into();
+                vec![change(
+                    "update",
+                    &step.id,
+                    DeploymentChange { field, old, new, ..Default::default() },
+                )]
+            }
         };
         if found.is_empty() {
             found.push(change(step.action(), &step.id, DeploymentChange::default()));

@@ -223,11 +223,11 @@ const SETTING_ROWS: &[Setting] = &[
     .console("Disconnect grace", "1 to 10 minutes"),
     Key(
         "revision",
-        OneOf(&["pinned", "latest"]),
-        "With latest, a task runs the revision that is the newest when it starts.",
+        OneOf(&["latest", "pinned"]),
+        "With pinned, a task runs the revision that was the newest when it was submitted.",
     )
     .api("revision_policy")
-    .sdk("Default: pinned, the newest when it is submitted.")
+    .sdk("Default: latest, the newest when it starts.")
     .console("Revision of waiting tasks", ""),
 ];
 

@@ -6,7 +6,7 @@
 
 pub mod app;
 pub mod apply;
-mod arity;
+pub mod arity;
 pub mod build;
 pub mod codes;
 pub mod diff;
@@ -26,6 +26,7 @@ pub mod plan;
 pub mod receivers;
 mod schema;
 mod setting;
+mod sweeper;
 mod syntax;
 #[cfg(test)]
 mod tests;

@@ -32,8 +32,13 @@ pub struct Live {
     pub project: v1::Project,
     /// The project's code packages that the token may read. Counted only if a new one is declared.
     pub code_count: u64,
-    /// The cluster shows a fallback as the timeout of a trigger that has none.
-    pub shows_timeout_fallback: bool,
+    /// The triggers that are paused, by hand or by a release.
+    pub paused: BTreeSet<Id>,
+    /// The schedules and queues that a release of the application has paused.
+    pub own_pauses: BTreeSet<Id>,
+    /// Such a cluster shows a fallback as the timeout of a trigger that has none, stores no `pinned`,
+    /// and cannot pause for a release.
+    pub is_below_version_6: bool,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
 }
@@ -90,14 +95,17 @@ impl Live {
 
     async fn read_owners(&mut self, session: &mut Session, name: &str) -> anyhow::Result<()> {
         let listed = list_applications(session).await?;
-        self.shows_timeout_fallback = ClusterVersion(listed.cluster_version) < ClusterVersion::V6;
+        self.is_below_version_6 = ClusterVersion(listed.cluster_version) < ClusterVersion::V6;
         for application in listed.applications {
             if application.name == name && !application.resources.is_empty() {
                 self.environment = Some(application.environment);
             }
             for resource in application.resources {
-                if let Some(kind) = Kind::ALL.iter().find(|kind| kind.word() == resource.kind) {
-                    self.owners.insert(kind.named(resource.name), application.name.clone());
+                if let Some(id) = parse_id(&resource.kind, &resource.name) {
+                    self.owners.insert(id, application.name.clone());
+                } else if resource.kind == "pause" && application.name == name {
+                    let paused = resource.name.split_once(' ');
+                    self.own_pauses.extend(paused.and_then(|(kind, name)| parse_id(kind, name)));
                 }
             }
         }
@@ -106,8 +114,9 @@ impl Live {
 
     async fn read_triggers(&mut self, session: &mut Session) -> anyhow::Result<()> {
         let routes = session.call(v1::ListRoutesRequest::default()).await?.routes;
-        for route in routes.into_iter().filter_map(|route| route.settings) {
+        for mut route in routes.into_iter().filter_map(|route| route.settings) {
             let id = Kind::Route.named(format!("{} {}", route.method, route.path));
+            self.paused.extend(std::mem::take(&mut route.paused).then(|| id.clone()));
             self.resources.insert(id, Spec::Route(Box::new(route)));
         }
         let all = Paging::ALL.fetch(async |previous, per_page| {
@@ -119,11 +128,13 @@ impl Live {
             if !matches!(schedule.state(), ScheduleState::Active | ScheduleState::Paused) {
                 continue;
             }
+            let is_paused = schedule.state() == ScheduleState::Paused;
             let asked = v1::NewSchedule { start_at_ms: None, ..schedule.asked.unwrap_or_default() };
             if asked.name.is_empty() {
                 self.unnamed.push((schedule.id, asked.task.unwrap_or_default().code));
             } else {
                 let id = Kind::Schedule.named(&asked.name);
+                self.paused.extend(is_paused.then(|| id.clone()));
                 self.resources.insert(id, Spec::Schedule(Box::new(asked)));
             }
         }
@@ -156,6 +167,8 @@ impl Live {
                 subscriber.webhook_id = 0;
                 // Nodes of release 0.5 omit false.
                 subscriber.delivered_on_202.get_or_insert(false);
+                let name = format!("{}/{}", id.name, subscriber.name);
+                self.paused.extend(subscriber.paused.then(|| Kind::Subscriber.named(name)));
             }
             let request =
                 v1::ListSubscribersRequest { queue: id.name.clone(), ..Default::default() };
@@ -164,6 +177,7 @@ impl Live {
                 self.backlog.insert(Kind::Subscriber.named(name), state.waiting);
             }
         }
+        self.paused.extend(queue.paused.then(|| id.clone()));
         self.backlog.insert(id.clone(), queue.size() + queue.failed);
         Ok(Spec::Queue(Box::new(v1::Queue {
             name: queue.name,
@@ -185,6 +199,11 @@ impl Live {
     }
 }
 
+/// The resource that the API names with this kind and name.
+pub fn parse_id(kind: &str, name: &str) -> Option<Id> {
+    Kind::ALL.iter().find(|it| it.word() == kind).map(|kind| kind.named(name))
+}
+
 /// The project's applications. Fails below the oldest served cluster version, where the nodes of an
 /// earlier release still respond but lack what a plan may need.
 pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Application>> {
@@ -204,7 +223,7 @@ async fn list_applications(session: &mut Session) -> anyhow::Result<v1::ListAppl
     Ok(listed)
 }
 
-async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {
+pub async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {
     let code = session.call(v1::GetCodeRequest { code, ..Default::default() }).await?;
     let mut settings = code.settings.unwrap_or_default();
     // The API shows an inherited pool as the default one.

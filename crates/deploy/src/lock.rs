@@ -54,11 +54,16 @@ impl Lock {
 
     /// Changes ownership and records the environment. Fails if the lock was lost.
     pub async fn record(&mut self, own: &[Id], disown: &[Id]) -> anyhow::Result<()> {
-        let resource =
-            |id: &Id| ApplicationResource { kind: id.kind.word().into(), name: id.name.clone() };
         let [own, disown] = [own, disown].map(|ids| ids.iter().map(resource).collect());
         let environment = Some(self.environment.clone());
         let request = UpdateApplicationRequest { own, disown, environment, ..self.renewal.clone() };
+        self.session.call(request).await.map(drop)
+    }
+
+    /// Pauses a trigger that the manifest no longer has, or ends that pause.
+    pub async fn set_paused(&mut self, id: &Id, is_paused: bool) -> anyhow::Result<()> {
+        let mut request = self.renewal.clone();
+        if is_paused { &mut request.pause } else { &mut request.resume }.push(resource(id));
         self.session.call(request).await.map(drop)
     }
 
@@ -79,6 +84,10 @@ impl Lock {
         let request = UpdateApplicationRequest { lock_ms: 0, ..self.renewal };
         let _ = self.session.without_retries().call(request).await;
     }
+}
+
+fn resource(id: &Id) -> ApplicationResource {
+    ApplicationResource { kind: id.kind.word().into(), name: id.name.clone() }
 }
 
 /// Repeats `request` for up to `wait` while the application `name` is locked.

@@ -35,8 +35,14 @@ pub struct Options {
 
 pub enum Change {
     Create(Spec),
-    Update { old: Spec, new: Spec },
+    Update {
+        old: Spec,
+        new: Spec,
+    },
     Delete,
+    /// The manifest no longer has this trigger.
+    Pause,
+    Resume,
 }
 
 pub struct Step {
@@ -52,6 +58,8 @@ impl Step {
             Change::Create(_) => "create",
             Change::Update { .. } => "update",
             Change::Delete => "delete",
+            Change::Pause => "pause",
+            Change::Resume => "resume",
         }
     }
 
@@ -69,6 +77,8 @@ pub struct Plan {
     pub kept: Vec<Id>,
     /// Owned, but neither declared nor existing after the steps.
     pub forgotten: Vec<Id>,
+    /// The application owns a pause of each, although it is not paused or is about to be deleted.
+    pub ended_pauses: Vec<Id>,
     pub switches_environment: bool,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
@@ -87,6 +97,7 @@ impl Plan {
             planner.compare(id, &app.resources[id]);
         }
         planner.prune();
+        planner.pause_and_resume();
         planner.resolve_route_conflicts();
         planner.check_references();
         planner.check_quotas();
@@ -94,7 +105,10 @@ impl Plan {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.steps.is_empty() && self.forgotten.is_empty() && !self.switches_environment
+        self.steps.is_empty()
+            && self.forgotten.is_empty()
+            && self.ended_pauses.is_empty()
+            && !self.switches_environment
     }
 
     pub fn ids(&self, action: &str) -> impl Iterator<Item = &Id> {
@@ -164,9 +178,13 @@ impl Planner<'_> {
             if self.share_celery_task(id, &resource.spec, other) {
                 return;
             }
+            let same = match self.app.has_manifest {
+                true => String::new(),
+                false => format!(" give --app {other} if this is that application,"),
+            };
             let why = format!(
-                "{id} belongs to the application {other}; rename it, or run `bessemer app forget \
-                 {other}` and deploy with --adopt"
+                "{id} belongs to the application {other}; rename it,{same} or run `bessemer app \
+                 forget {other}` and deploy with --adopt"
             );
             return self.problems.add(at, why);
         }
@@ -195,6 +213,13 @@ impl Planner<'_> {
                 new.clone_from(old)
             }
             _ => {}
+        }
+        if let (Spec::Code(old), Spec::Code(new)) = (&mut old, &new)
+            && let (Some(old), Some(new)) = (&mut old.settings, &new.settings)
+            && self.live.is_below_version_6
+            && (old.revision_policy, new.revision_policy()) == (0, v1::RevisionPolicy::Pinned)
+        {
+            old.revision_policy = new.revision_policy;
         }
         self.align_trigger(&mut old, &mut new);
         let by_hand = &self.plan.changed_by_hand;
@@ -273,10 +298,12 @@ impl Planner<'_> {
             self.problems.add(resource.node.place(key), why);
         }
         super::triggers::keep_unset(&resource.node, old, new);
-        let (Some(old), Some(new)) = (&old.push, &mut new.push) else { return };
-        for subscriber in &old.subscribers {
-            if new.subscribers.iter().all(|declared| declared.name != subscriber.name) {
-                new.subscribers.push(subscriber.clone());
+        let (Some(old), Some(new)) = (&mut old.push, &mut new.push) else { return };
+        for subscriber in &mut old.subscribers {
+            match new.subscribers.iter().any(|declared| declared.name == subscriber.name) {
+                // Its resume is a step of its own.
+                true => subscriber.paused = false,
+                false => new.subscribers.push(subscriber.clone()),
             }
         }
     }
@@ -300,7 +327,7 @@ impl Planner<'_> {
             old.pool.clear();
         }
         let fallback = Some(TASK_TIMEOUT_DEFAULT.0.min(self.quota(|it| it.run_time_ms_max)));
-        let may_inherit = self.live.shows_timeout_fallback && !had_timeout;
+        let may_inherit = self.live.is_below_version_6 && !had_timeout;
         if may_inherit && *old.timeout == fallback && gets_timeout == (*new.timeout == fallback) {
             *old.timeout = None;
         }
@@ -340,6 +367,40 @@ impl Planner<'_> {
                 self.plan.steps.push(Step { id, change: Change::Delete, details });
             } else if !goes_with_queue(&id) {
                 self.plan.kept.push(id);
+            }
+        }
+    }
+
+    /// Resumes the triggers that the manifest declares again, and pauses those that it has lost.
+    fn pause_and_resume(&mut self) {
+        let (app, live, plan) = (self.app, self.live, &mut self.plan);
+        let step = |id: &Id, change| Step { id: id.clone(), change, details: Vec::new() };
+        let subscribers =
+            Vec::from_iter(app.resources.values().flat_map(|it| it.spec.subscribers()));
+        for id in app.resources.keys().chain(&subscribers).filter(|id| live.paused.contains(id)) {
+            if matches!(id.kind, Kind::Route | Kind::Subscriber) || live.own_pauses.contains(id) {
+                plan.steps.push(step(id, Change::Resume));
+            }
+        }
+        let has_ended = |id: &&Id| {
+            let is_active = app.resources.contains_key(id) && !live.paused.contains(id);
+            is_active || plan.forgotten.contains(id) || plan.ids("delete").any(|it| it == *id)
+        };
+        plan.ended_pauses = live.own_pauses.iter().filter(has_ended).cloned().collect();
+        if !app.has_manifest || live.is_below_version_6 {
+            return;
+        }
+        for id in &plan.kept {
+            let is_trigger =
+                id.kind == Kind::Subscriber || live.resources.get(id).is_some_and(Spec::is_trigger);
+            if is_trigger
+                && !live.paused.contains(id)
+                && !app.foreign.contains(id)
+                && !id.is_of_beat()
+            {
+                // A renamed schedule must not run twice, and a renamed subscriber must miss nothing.
+                let at = if id.kind == Kind::Schedule { 0 } else { plan.steps.len() };
+                plan.steps.insert(at, step(id, Change::Pause));
             }
         }
     }

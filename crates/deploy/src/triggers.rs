@@ -265,6 +265,7 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
         reply: node.optional("reply"),
         reply_content_type: node.text("reply_content_type"),
         event_format: choice(node, "event_format", v1::EventFormat::Unspecified),
+        paused: false,
     };
     let default = match route.auth() {
         RouteAuth::Github => "x-hub-signature-256",

@@ -144,8 +144,7 @@ impl Placer {
             if cluster.tasks_paused {
                 return Ok(());
             }
-            // With the drained ones: their images must not fall back to a host meanwhile.
-            let images = ImagePolicy::new(&runners, &cluster);
+            let images = ImagePolicy::new(&runners);
             runners.retain(|runner| !runner.drained);
             // A runner beside a replica learns of its tasks through replication.
             for node in status.unavailable {

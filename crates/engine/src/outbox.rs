@@ -1,7 +1,7 @@
 //! `ReportOutbox`: releases the keys of an outbox's deleted rows, and records its status.
 //!
 //! Invariants: a report never lengthens the life of a key, and touches only keys of outbox rows; an
-//! outbox that is empty has no status.
+//! outbox that is empty has no status, unless its sweeper is continuous.
 
 use bessemer_model::work::outbox::{
     OutboxReport, OutboxStatus, RELEASED_KEY_LIFE, STATUS_LIFE, STATUSES_MAX,
@@ -56,7 +56,7 @@ fn record(state: &mut State, number: u64, status: OutboxStatus) -> Result<(), Fa
     let was_stored = stored.is_some();
     let mut all = stored.unwrap_or_default();
     all.retain(|(other, at)| other.name != status.name && now < at.after(STATUS_LIFE));
-    if status.waiting > 0 || status.refused > 0 {
+    if status.waiting > 0 || status.refused > 0 || status.is_continuous {
         all.drain(..all.len().saturating_sub(STATUSES_MAX - 1));
         all.push((status, now));
     }

@@ -115,8 +115,9 @@ impl Default for HttpOptions {
 impl HttpOptions {
     /// The size limit on `/v1` and gRPC of the operation with this gRPC path.
     pub(crate) fn native_bytes_max(&self, rpc: &str) -> usize {
-        const LARGE: [&str; 7] = [
+        const LARGE: [&str; 8] = [
             v1::SubmitTasksRequest::SPEC.rpc,
+            v1::SendOutboxRowsRequest::SPEC.rpc,
             v1::InvokeCodeRequest::SPEC.rpc,
             v1::CreateTaskGroupRequest::SPEC.rpc,
             v1::AddTaskGroupMembersRequest::SPEC.rpc,

@@ -26,6 +26,13 @@ impl Context {
         let given: MessageRef = text.parse().map_err(Refusal::NotMessageId)?;
         Ok(self.service.resolve_message(&self.project, given))
     }
+
+    /// A task's id, or one of its early ids.
+    pub(crate) async fn task_id(&self, text: &str) -> Result<TaskId, Refusal> {
+        let Ok(early) = text.parse() else { return Ok(task_id(text)) };
+        let found = Box::pin(self.service.early_task(&self.project, early, self.freshness));
+        Ok(found.await?.unwrap_or(TaskId(0)))
+    }
 }
 
 /// For `/3`, which has only its own form.

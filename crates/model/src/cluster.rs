@@ -65,7 +65,8 @@ pub struct ClusterState {
     pub lowered_lease: Option<LoweredLease>,
     /// The sum of all clock rewinds: log time = entry stamp - `rewound`. Never decreases.
     pub rewound: Millis,
-    /// Whether a task with an image may run on the host when its pool has no container runner.
+    /// Only for the logs of earlier releases, whose leaders could assign a task to a runner that
+    /// lacks its image unless this was off.
     pub image_fallback: bool,
     /// No task is assigned to a runner.
     pub tasks_paused: bool,

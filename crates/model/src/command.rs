@@ -159,6 +159,7 @@ impl Command {
             {
                 V::V6
             }
+            Command::Routing(RoutingCommand::PutRoute(route)) if route.is_paused => V::V6,
             Command::CreateProject { quota: Quota { capacity, .. }, .. }
             | Command::UpdateQuota { patch: QuotaPatch { capacity, .. } }
                 if !capacity.is_default() =>

@@ -405,6 +405,8 @@ pub const RUNNER_SHARED_TASKS_MAX: u32 = 4000;
 pub const INSTANCE_CONCURRENCY_MAX: u32 = 1000;
 /// Maximum pools per runner.
 pub const RUNNER_POOLS_MAX: usize = 16;
+/// Maximum pools per worker.
+pub const WORKER_POOLS_MAX: usize = 256;
 /// Maximum stacks that a runner reports.
 pub const RUNNER_STACKS_MAX: usize = 256;
 /// Maximum length of a stack name.

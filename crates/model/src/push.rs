@@ -113,6 +113,8 @@ pub struct Subscriber {
     /// Needs cluster version 3. In a patch, `None` keeps the form of a known subscriber and gives a
     /// new one the cluster's default. In stored settings it means `MessageId`.
     pub webhook_id: Option<WebhookId>,
+    /// It gets no new messages, but keeps its waiting deliveries. Needs cluster version 6.
+    pub is_paused: bool,
 }
 
 /// The form of a subscriber's `webhook-id` header.
@@ -137,6 +139,7 @@ impl Subscriber {
             signing_secret: None,
             delivered_on_202: None,
             webhook_id: None,
+            is_paused: false,
         }
     }
 
@@ -238,7 +241,7 @@ impl PushPatch {
 
     pub fn needs_version_6(&self) -> bool {
         self.keep_failed.is_some()
-            || self.given().iter().any(|one| one.delivered_on_202 == Some(false))
+            || self.given().iter().any(|one| one.delivered_on_202 == Some(false) || one.is_paused)
     }
 
     /// The subscribers that it adds or replaces.

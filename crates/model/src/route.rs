@@ -45,6 +45,8 @@ pub struct Route {
     pub rate_per_s: u32,
     /// A request that repeats a value of this header (lower case) is not applied again.
     pub dedupe_header: Option<Box<str>>,
+    /// It matches no request. Needs cluster version 6.
+    pub is_paused: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

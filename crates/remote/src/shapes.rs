@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_POOLS_MAX};
+use bessemer_model::limits::{PLACES_COUNT_MAX, WORKER_POOLS_MAX};
 use bessemer_model::work::{
     Architecture, Capabilities, Cause, End, Event, GraceDefaults, GraceRequest, Grant,
     GrantedGrace, HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report,
@@ -105,7 +105,7 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
         capabilities,
         functions: _,
     } = join;
-    if pools.len() > RUNNER_POOLS_MAX {
+    if pools.len() > WORKER_POOLS_MAX {
         return Err(Unreadable("pools"));
     }
     let pools = pools.into_iter().map(PoolName::new).collect();

@@ -122,18 +122,16 @@ impl Service {
         &self,
         caller: &Caller,
         lease: Option<Millis>,
-        image_fallback: Option<bool>,
     ) -> Result<ClusterState, ServiceError> {
         caller.may_operate()?;
         self.catch_up_all().await?;
-        if lease.is_some() || image_fallback.is_some() {
+        if lease.is_some() {
             // Group 0 last: a setting that it shows is in force in all groups.
             let groups = self.groups.all().iter().rev();
-            let configure =
-                self.propose_to(groups, || ClusterCommand::Configure { lease, image_fallback });
+            let configure = self
+                .propose_to(groups, || ClusterCommand::Configure { lease, image_fallback: None });
             let change = Change::new(AuditClass::Cluster, "update_settings", "")
-                .with("lease_ms", lease.map(|lease| lease.0))
-                .with("image_fallback", image_fallback);
+                .with("lease_ms", lease.map(|lease| lease.0));
             self.audited(caller, change, configure).await?;
         }
         Ok(self.groups.first().consensus.cluster())

@@ -378,14 +378,30 @@ fn concerns_us(effect: &Effect) -> bool {
 pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) -> Request {
     let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
-        let hash = with_fallbacks(&mut request, |request| {
-            without_traces(request, |plain| blake3::hash(&encode_request(plain)))
-        });
+        let hash =
+            with_fallbacks(&mut request, |request| without_traces(request, hash_without_early_ids));
         let mut request_hash = [0; 16];
         request_hash.copy_from_slice(&hash.as_bytes()[..16]);
         request.retry = Some(RetryKey { key: key.into(), request_hash });
     }
     request
+}
+
+/// A submit has an early id only inside a transaction, and may be repeated outside of one.
+fn hash_without_early_ids(request: &Request) -> blake3::Hash {
+    use bessemer_model::WorkCommand::SubmitTasks;
+    match &request.command {
+        Command::Work(SubmitTasks { tasks })
+            if tasks.iter().any(|it| it.options.early_id.is_some()) =>
+        {
+            let mut tasks = tasks.clone();
+            tasks.iter_mut().for_each(|task| task.options.early_id = None);
+            let (project, command) =
+                (request.project.clone(), Command::Work(SubmitTasks { tasks }));
+            blake3::hash(&encode_request(&Request { project, retry: None, origin: None, command }))
+        }
+        _ => blake3::hash(&encode_request(request)),
+    }
 }
 
 /// The outcome was none of those the command can have: the two halves of the program disagree.

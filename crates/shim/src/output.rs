@@ -6,6 +6,7 @@
 mod forward;
 mod mixer;
 mod shared;
+mod utf8;
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
@@ -34,8 +35,6 @@ use shared::Logs;
 const LAST_WORDS: Duration = Duration::from_secs(1);
 /// What an instance writes between two attempts is kept up to this size, for the next one's log.
 const IDLE_BYTES_MAX: usize = 4 << 10;
-/// The end of that output is kept up to this size, to explain why the instance has ended.
-const IDLE_END_BYTES_MAX: usize = 16 << 10;
 /// The end of what a standby instance wrote at its start, for the log of a shared attempt.
 const STARTUP_BYTES_MAX: u64 = 1 << 20;
 
@@ -60,12 +59,10 @@ struct Sink {
     token: String,
     /// Take the output instead of `log` and `idle` while one of them is open.
     shared: Logs,
-    /// For a command: takes the output instead of `log` and `idle`.
+    /// Under a worker: takes the output instead of `idle`.
     forwarder: Option<Forwarder>,
     /// Takes the output instead of `log` between attempts, and after the end.
     idle: Option<Vec<u8>>,
-    /// The end of the output that `idle` has the start of, unless `idle` is empty.
-    idle_end: Vec<u8>,
     /// Bytes since the log was last shortened.
     news: u64,
     /// The process can send an attempt's own output in frames, as `Leftovers` require.
@@ -101,7 +98,6 @@ impl Copying {
             shared: Logs::new(dir),
             forwarder: None,
             idle: None,
-            idle_end: Vec::new(),
             news: 0,
             can_separate: false,
             idle_bytes: 0,
@@ -159,7 +155,8 @@ impl Output {
 
     /// From now on, output goes to this process's standard error while no attempt is running.
     pub fn forward_between_attempts(&self) -> io::Result<()> {
-        self.sink().forwarder = Some(Forwarder::start()?);
+        let mut sink = self.sink();
+        (sink.forwarder, sink.idle) = (Some(Forwarder::start()?), Some(Vec::new()));
         Ok(())
     }
 
@@ -170,16 +167,10 @@ impl Output {
         }
     }
 
-    /// Forwards the end of what an instance has written since its last attempt, and all that follows.
+    /// As `forward_between_attempts`, for a loader whose start is in the log file.
     pub fn forward_idle_output(&self) {
-        let sink = &mut *self.drained();
-        sink.suspend();
-        // Without a thread, the operator only lacks this output.
-        sink.forwarder = sink.forwarder.take().or_else(|| Forwarder::start().ok());
-        if sink.idle.as_mut().is_some_and(|idle| !take(idle).is_empty()) {
-            let end = take(&mut sink.idle_end);
-            sink.write(&[end.trim_ascii_end(), b"\n"].concat());
-        }
+        // Without a thread, the output goes to the next attempt's log.
+        self.drained().forwarder = Forwarder::start().ok();
     }
 
     /// Completes the log. Nothing is written to its file until `resume`.
@@ -212,7 +203,7 @@ impl Output {
         sink.token = sink.take_secrets(invocation);
         if let Some(idle) = sink.idle.take().filter(|idle| !idle.is_empty()) {
             sink.write(b"[bessemer] The instance wrote this between tasks:\n");
-            sink.write(idle.trim_ascii_end());
+            sink.write(utf8::whole(&idle).trim_ascii_end());
             sink.write(b"\n[bessemer] This task starts here.\n");
         }
         let leftovers = sink.leftovers(has_programs);
@@ -253,7 +244,7 @@ impl Output {
         // An unreadable file only leaves the log shorter.
         let startup = sink.take_file().unwrap_or_default();
         let idle = sink.idle.replace(Vec::new()).unwrap_or_default();
-        sink.write(&[startup, idle].concat());
+        sink.write(&[utf8::whole(&startup), utf8::whole(&idle)].concat());
         leftovers
     }
 
@@ -366,20 +357,12 @@ impl Sink {
             let text = mixer.add(Source::Instance, bytes);
             return self.append(&text);
         }
-        if self.forwarder.is_some() || self.idle.is_some() {
-            self.idle_bytes = self.idle_bytes.saturating_add(bytes.len());
+        let Some(idle) = &mut self.idle else { return self.append(bytes) };
+        self.idle_bytes = self.idle_bytes.saturating_add(bytes.len());
+        match &self.forwarder {
+            Some(forwarder) => forwarder.push(bytes),
+            None => idle.extend(bytes.iter().take(IDLE_BYTES_MAX - idle.len())),
         }
-        if let Some(forwarder) = &self.forwarder {
-            return forwarder.push(bytes);
-        }
-        if let Some(idle) = &mut self.idle {
-            let kept = if idle.is_empty() { 0 } else { self.idle_end.len() };
-            self.idle_end.truncate(kept);
-            self.idle_end.extend_from_slice(bytes);
-            self.idle_end.drain(..self.idle_end.len().saturating_sub(IDLE_END_BYTES_MAX));
-            return idle.extend(bytes.iter().take(IDLE_BYTES_MAX - idle.len()));
-        }
-        self.append(bytes);
     }
 
     fn append(&mut self, bytes: &[u8]) {

@@ -886,10 +886,11 @@ impl AlertDirection {
 /// A name that one application owns. The resource need not exist.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplicationResource {
-    /// `code`, `queue`, `subscriber`, `schedule` or `route`.
+    /// `code`, `queue`, `subscriber`, `schedule`, `route` or `pause`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// 1 to 511 bytes. A subscriber is named `QUEUE/NAME`, and a route `METHOD PATH`.
+    /// 1 to 511 bytes. A subscriber is named `QUEUE/NAME`, and a route `METHOD PATH`. The pause of a
+    /// queue or a schedule that left the manifest is named `KIND NAME`.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
@@ -973,6 +974,14 @@ pub struct UpdateApplicationRequest {
     /// Writes the history entry of this lock.
     #[prost(message, optional, tag = "85")]
     pub deployment: ::core::option::Option<DeploymentReport>,
+    /// Schedules, routes, subscribers and queues to pause afterwards, one after another, because the
+    /// manifest no longer has them. The token needs the permission to change each. It needs a lock
+    /// that is not being released, and cluster version 6.
+    #[prost(message, repeated, tag = "170")]
+    pub pause: ::prost::alloc::vec::Vec<ApplicationResource>,
+    /// Resources whose pause ends, under the same rules.
+    #[prost(message, repeated, tag = "171")]
+    pub resume: ::prost::alloc::vec::Vec<ApplicationResource>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateApplicationResponse {}
@@ -1302,6 +1311,9 @@ pub enum AttentionKind {
     /// Submits and posts are refused, because the disks are nearly full. `subject` is the project, and
     /// `count` the bytes in its task history, or 0 if the caller may not read them. It is listed first.
     DiskFull = 23,
+    /// No sweeper of the outbox `subject` has reported for `age_ms`, which is 5 minutes or more.
+    /// `count` jobs were waiting then.
+    OutboxSilent = 24,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1334,6 +1346,7 @@ impl AttentionKind {
             Self::WorkerLost => "ATTENTION_KIND_WORKER_LOST",
             Self::PushesFailed => "ATTENTION_KIND_PUSHES_FAILED",
             Self::DiskFull => "ATTENTION_KIND_DISK_FULL",
+            Self::OutboxSilent => "ATTENTION_KIND_OUTBOX_SILENT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1363,6 +1376,7 @@ impl AttentionKind {
             "ATTENTION_KIND_WORKER_LOST" => Some(Self::WorkerLost),
             "ATTENTION_KIND_PUSHES_FAILED" => Some(Self::PushesFailed),
             "ATTENTION_KIND_DISK_FULL" => Some(Self::DiskFull),
+            "ATTENTION_KIND_OUTBOX_SILENT" => Some(Self::OutboxSilent),
             _ => None,
         }
     }
@@ -1742,8 +1756,7 @@ pub struct UpdateSettingsRequest {
     /// to 3,600,000.
     #[prost(uint64, optional, tag = "1")]
     pub lease_ms: ::core::option::Option<u64>,
-    /// Whether a task with an image runs on the host when its pool has no container runner. If false,
-    /// it waits for one.
+    /// Only false is accepted, and changes nothing: a task with an image never runs without it.
     #[prost(bool, optional, tag = "2")]
     pub image_fallback: ::core::option::Option<bool>,
 }
@@ -1753,10 +1766,6 @@ pub struct ClusterSettings {
     /// 10,000.
     #[prost(uint64, tag = "1")]
     pub lease_ms: u64,
-    /// Whether a task with an image runs on the host when its pool has no container runner. If false,
-    /// it waits for one.
-    #[prost(bool, tag = "2")]
-    pub image_fallback: bool,
 }
 /// Has no effect unless log time is more than a second ahead. Rejected unless the node's clock
 /// agrees with a majority.
@@ -2245,7 +2254,8 @@ pub struct CodeSettings {
     #[prost(uint32, optional, tag = "33")]
     pub instance_concurrency: ::core::option::Option<u32>,
     /// With `latest`, a task runs the revision that is the newest when it starts. Turning it on moves
-    /// existing tasks, as MoveWaitingTasks does. Default `pinned`, which responses omit.
+    /// existing tasks, as MoveWaitingTasks does. Default `latest`. A response omits it for a revision
+    /// that has none, such as an upload through `/2`, whose tasks are pinned.
     #[prost(enumeration = "RevisionPolicy", tag = "80")]
     pub revision_policy: i32,
     /// `x86_64` or `aarch64`: only runners with this CPU get its tasks. `bessemer deploy` sets it if
@@ -3258,6 +3268,10 @@ pub struct Subscriber {
     /// form, and a new one gets `unique`. A response omits `unique`.
     #[prost(enumeration = "WebhookId", tag = "8")]
     pub webhook_id: i32,
+    /// It gets no new messages, but still gets those that wait for it. A release sets this when its
+    /// manifest no longer has the subscriber. At least one subscriber must not be paused.
+    #[prost(bool, tag = "9")]
+    pub paused: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {
@@ -7153,6 +7167,12 @@ pub struct NewTask {
     /// that is an outbox's row. Not allowed in a schedule, and ignored below cluster version 6.
     #[prost(string, tag = "170")]
     pub inherited_key: ::prost::alloc::string::String,
+    /// An id that the submitter chooses, for a task that it must name before the submit: `ea` and 22
+    /// random hexadecimal digits in lower case. Every operation then accepts it as the task's id. If the
+    /// submit is merged into a task, it names that one, which keeps 100 such ids. Not allowed in a
+    /// schedule or a group, and ignored below cluster version 6.
+    #[prost(string, tag = "171")]
+    pub early_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
@@ -7294,6 +7314,9 @@ pub struct Task {
     /// It has `key` from the task that started it, so no per-key limit applies to it.
     #[prost(bool, tag = "170")]
     pub is_key_inherited: bool,
+    /// The `early_id` of the submit that created its job. It names the job's first try.
+    #[prost(string, tag = "178")]
+    pub early_id: ::prost::alloc::string::String,
     /// Name of the task group of which it is a member or the callback, if any.
     #[prost(string, optional, tag = "70")]
     pub group: ::core::option::Option<::prost::alloc::string::String>,
@@ -9073,6 +9096,10 @@ pub struct OutboxStatus {
     /// Why one of the rows was refused. It is cut to 1 KiB.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
+    /// Its sweeper reports at least every minute, so ListAttention shows a silence of 5 minutes.
+    /// Ignored below cluster version 6.
+    #[prost(bool, tag = "6")]
+    pub continuous: bool,
 }
 /// A project token sees only its own project's reservations, and only the pools with runners or
 /// settings that it may use.
@@ -10269,6 +10296,9 @@ pub struct RouteSettings {
     /// Lambda function URL.
     #[prost(enumeration = "EventFormat", tag = "14")]
     pub event_format: i32,
+    /// It matches no request. A release sets this when its manifest no longer has the route.
+    #[prost(bool, tag = "15")]
+    pub paused: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpRoute {

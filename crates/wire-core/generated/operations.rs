@@ -2077,7 +2077,6 @@ object!(crate::v1::ClusterPause, self:
 );
 object!(crate::v1::ClusterSettings, self:
     0 Field::new("lease_ms"), &self.lease_ms, &mut self.lease_ms;
-    1 Field::new("image_fallback"), &self.image_fallback, &mut self.image_fallback;
 );
 object!(crate::v1::ClusterStatus, self:
     0 Field::new("me"), &self.me, &mut self.me;
@@ -2768,7 +2767,8 @@ object!(crate::v1::HttpRoute, self:
     11 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
-    14 Field::new("url_path"), &self.url_path, &mut self.url_path;
+    14 Field { omit_empty: true, ..Field::new("paused") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
+    15 Field::new("url_path"), &self.url_path, &mut self.url_path;
 );
 object!(crate::v1::Invocation, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -3445,6 +3445,7 @@ object!(crate::v1::NewTask, self:
     16 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, &self.accept_unknown, &mut self.accept_unknown;
     18 Field { omit_empty: true, ..Field::new("inherited_key") }, &self.inherited_key, &mut self.inherited_key;
+    19 Field { omit_empty: true, ..Field::new("early_id") }, &self.early_id, &mut self.early_id;
 );
 object!(crate::v1::NewTaskGroupMember, self:
     0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
@@ -3466,7 +3467,8 @@ object!(crate::v1::NewTaskGroupMember, self:
     16 Field { omit_empty: true, ..Field::new("key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(16)), self.task.get_or_insert_default().get_mut(16);
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.task.get_or_insert_default().get_mut(17);
     18 Field { omit_empty: true, ..Field::new("inherited_key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.task.get_or_insert_default().get_mut(18);
-    19 Field::new("name"), &self.name, &mut self.name;
+    19 Field { omit_empty: true, ..Field::new("early_id") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.task.get_or_insert_default().get_mut(19);
+    20 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -3514,6 +3516,7 @@ object!(crate::v1::OutboxStatus, self:
     2 Field::new("refused"), &self.refused, &mut self.refused;
     3 Field::new("oldest_age_ms"), &self.oldest_age_ms, &mut self.oldest_age_ms;
     4 Field::new("error"), &self.error, &mut self.error;
+    5 Field { omit_empty: true, ..Field::new("continuous") }, &self.continuous, &mut self.continuous;
 );
 object!(crate::v1::OutboxSubmit, self:
     0 Field { required: true, ..Field::new("key") }, &self.key, &mut self.key;
@@ -3803,7 +3806,8 @@ object!(crate::v1::PutRouteRequest, self:
     12 Field::new("reply"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(11)), self.settings.get_or_insert_default().get_mut(11);
     13 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     14 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
-    15 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    15 Field { omit_empty: true, ..Field::new("paused") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
+    16 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4250,6 +4254,7 @@ object!(crate::v1::RouteSettings, self:
     11 Field::new("reply"), &self.reply, &mut self.reply;
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, &self.reply_content_type, &mut self.reply_content_type;
     13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, &self.event_format, &mut self.event_format;
+    14 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4511,6 +4516,7 @@ object!(crate::v1::Subscriber, self:
     5 Field::new("signing_secret"), &self.signing_secret, &mut self.signing_secret;
     6 Field::new("delivered_on_202"), &self.delivered_on_202, &mut self.delivered_on_202;
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, &self.webhook_id, &mut self.webhook_id;
+    8 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
 );
 object!(crate::v1::SubscriberState, self:
     0 Field { required: true, ..Field::new("name") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.subscriber.get_or_insert_default().get_mut(0);
@@ -4521,13 +4527,14 @@ object!(crate::v1::SubscriberState, self:
     5 Field::new("signing_secret"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(5)), self.subscriber.get_or_insert_default().get_mut(5);
     6 Field::new("delivered_on_202"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.subscriber.get_or_insert_default().get_mut(6);
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.subscriber.get_or_insert_default().get_mut(7);
-    8 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    9 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
-    10 Field::new("delivered"), &self.delivered, &mut self.delivered;
-    11 Field::new("failures"), &self.failures, &mut self.failures;
-    12 Field::new("throttled"), &self.throttled, &mut self.throttled;
-    13 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
-    14 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
+    8 Field { omit_empty: true, ..Field::new("paused") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.subscriber.get_or_insert_default().get_mut(8);
+    9 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    10 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
+    11 Field::new("delivered"), &self.delivered, &mut self.delivered;
+    12 Field::new("failures"), &self.failures, &mut self.failures;
+    13 Field::new("throttled"), &self.throttled, &mut self.throttled;
+    14 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    15 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
 );
 object!(crate::v1::Subscribers, self:
     0 Field { items_max: 100, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
@@ -4572,21 +4579,22 @@ object!(crate::v1::Task, self:
     36 Field::new("arguments"), &self.arguments, &mut self.arguments;
     37 Field { omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
     38 Field { omit_empty: true, ..Field::new("is_key_inherited") }, &self.is_key_inherited, &mut self.is_key_inherited;
-    39 Field::new("group"), &self.group, &mut self.group;
-    40 Field::new("group_index"), &self.group_index, &mut self.group_index;
-    41 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
-    42 Field { omit_empty: true, ..Field::new("expired") }, &self.expired, &mut self.expired;
-    43 Field::new("error"), &self.error, &mut self.error;
-    44 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
-    45 Field::new("due_at_ms"), &self.due_at_ms, &mut self.due_at_ms;
-    46 Field::new("started_by"), &self.started_by, &mut self.started_by;
-    47 Field { omit_empty: true, ..Field::new("failed_groups") }, &self.failed_groups, &mut self.failed_groups;
-    48 Field { omit_empty: true, ..Field::new("failed_tasks") }, &self.failed_tasks, &mut self.failed_tasks;
-    49 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
-    50 Field::new("wait"), &self.wait, &mut self.wait;
-    51 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
-    52 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
-    53 Field { words: FailureCause::WORDS, omit_empty: true, ..Field::new("cause") }, &self.cause, &mut self.cause;
+    39 Field { omit_empty: true, ..Field::new("early_id") }, &self.early_id, &mut self.early_id;
+    40 Field::new("group"), &self.group, &mut self.group;
+    41 Field::new("group_index"), &self.group_index, &mut self.group_index;
+    42 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+    43 Field { omit_empty: true, ..Field::new("expired") }, &self.expired, &mut self.expired;
+    44 Field::new("error"), &self.error, &mut self.error;
+    45 Field { omit_empty: true, ..Field::new("reference") }, &self.reference, &mut self.reference;
+    46 Field::new("due_at_ms"), &self.due_at_ms, &mut self.due_at_ms;
+    47 Field::new("started_by"), &self.started_by, &mut self.started_by;
+    48 Field { omit_empty: true, ..Field::new("failed_groups") }, &self.failed_groups, &mut self.failed_groups;
+    49 Field { omit_empty: true, ..Field::new("failed_tasks") }, &self.failed_tasks, &mut self.failed_tasks;
+    50 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    51 Field::new("wait"), &self.wait, &mut self.wait;
+    52 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
+    53 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
+    54 Field { words: FailureCause::WORDS, omit_empty: true, ..Field::new("cause") }, &self.cause, &mut self.cause;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -4782,6 +4790,8 @@ object!(crate::v1::UpdateApplicationRequest, self:
     9 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
     10 Field { omit_empty: true, ..Field::new("registration") }, &self.registration, &mut self.registration;
     11 Field::new("deployment"), &self.deployment, &mut self.deployment;
+    12 Field { items_max: 100, ..Field::new("pause") }, &self.pause, &mut self.pause;
+    13 Field { items_max: 100, ..Field::new("resume") }, &self.resume, &mut self.resume;
 );
 object!(crate::v1::UpdateApplicationResponse);
 object!(crate::v1::UpdateProjectRequest, self:
@@ -4881,7 +4891,7 @@ object!(crate::v1::WorkerVersion, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed", "disk_full"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed", "disk_full", "outbox_silent"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for CodeSort { const WORDS: &[&str] = &["name", "rate", "failures", "wait", "run"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry", "manual"]; }

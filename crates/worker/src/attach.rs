@@ -160,7 +160,9 @@ async fn work(
 fn start_worker(scratch: &Path, socket: &Path, dir: &Path) -> io::Result<Child> {
     let program = std::env::current_exe()?;
     let mut command = Command::new(&program);
-    command.args(["worker", "--processes=1", "--apply", "--drain-secs=0", "--"]);
+    command.args(["worker", "--processes=1", "--apply", "--drain-secs=0"]);
+    // Its directory and its command say nothing about the attached application.
+    command.args((!scratch.join(MANIFEST).exists()).then_some("--app=worker")).arg("--");
     command.arg(program).args(["worker", "--relay"]).arg(socket).current_dir(scratch);
     for (name, _) in
         std::env::vars_os().filter(|it| it.0.as_encoded_bytes().starts_with(b"BESSEMER_"))

@@ -1,5 +1,6 @@
 //! One version of the application, from its import to its runner's exit. A reload starts another.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use crate::application::CurrentFile;
 use crate::cluster::refused;
 use crate::health::Health;
 use crate::offer::{inherit_name, ready_line};
@@ -50,6 +52,8 @@ pub struct Generation {
     /// Dropping it stops the runner.
     stop: oneshot::Sender<()>,
     running: JoinSet<()>,
+    /// Restores the release's settings after a rollback, while `serve` polls it. It never ends.
+    following: Pin<Box<dyn Future<Output = ()>>>,
     scratch: Scratch,
 }
 
@@ -61,6 +65,7 @@ impl Generation {
         application.apply |= args.reload;
         let mut found = spawn_blocking(|| application.find()).await??;
         found.launch.env.extend(cluster.variables.iter().cloned());
+        found.launch.env.push(CurrentFile::new(scratch.path()).variable());
         found.launch.env.extend(celery::variable(worker, scratch.path()).await?);
         let mut started = match &found.launch.modules {
             Some(modules) => start_loaders(worker, &found, modules, &scratch).await?,
@@ -71,7 +76,7 @@ impl Generation {
     }
 
     fn join(
-        Worker { cluster, runtime, health, printer, .. }: &Worker<'_>,
+        Worker { args, cluster, runtime, health, printer, .. }: &Worker<'_>,
         Started { offer, registration, processes, parent }: Started,
         scratch: Scratch,
     ) -> Generation {
@@ -99,7 +104,14 @@ impl Generation {
             activity.clone(),
             stopped,
         ));
+        let (file, alone_min) =
+            (CurrentFile::new(scratch.path()), Duration::from_secs(args.rollback_after_secs));
+        let following = registration.follow(cluster.session.clone(), file, alone_min);
         Generation {
+            following: Box::pin(async {
+                following.await;
+                std::future::pending().await
+            }),
             parent,
             processes,
             activity,
@@ -118,6 +130,7 @@ impl Generation {
         loop {
             tokio::select! {
                 changed = self.joins.changed() => if changed.is_err() { break },
+                () = &mut self.following => {}
                 Some(status) = async { Some(self.parent.as_mut()?.exited().await) } => {
                     let why = format!("the application's parent process has exited ({status})");
                     return Failure::Parent(ended(Exit::Failure, why));

@@ -104,6 +104,9 @@ pub struct WorkerArgs {
     /// Start no worker. Exit with 0 if the one at --ops-listen is ready, and otherwise with 1.
     #[arg(long, requires = "ops_listen")]
     check: bool,
+    /// For tests: how long an earlier release must be the only one before it restores its settings.
+    #[arg(long, hide = true, value_name = "SECS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..))]
+    rollback_after_secs: u64,
     /// Be the command that stands in for an attached process, which is behind this socket.
     #[arg(long, hide = true, value_name = "PATH")]
     relay: Option<PathBuf>,

@@ -7,7 +7,7 @@ use bessemer_connection::random::random_hex;
 use bessemer_connection::terminal::warn;
 use bessemer_host::tokio_runtime::cores;
 use bessemer_model::limits::{
-    INSTANCE_CONCURRENCY_MAX, RUNNER_POOLS_MAX, RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX,
+    INSTANCE_CONCURRENCY_MAX, RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX, WORKER_POOLS_MAX,
 };
 use bessemer_model::work::{Capabilities, GraceRequest, Offer};
 use bessemer_model::{Millis, PoolName, RunnerId};
@@ -30,9 +30,11 @@ pub fn offer(worker: &Worker<'_>, registration: &Registration) -> anyhow::Result
         [] => registration.pools.clone(),
         given => given.iter().cloned().collect(),
     };
-    if pools.len() > RUNNER_POOLS_MAX {
+    if pools.len() > WORKER_POOLS_MAX {
         let why = format!(
-            "a worker serves at most {RUNNER_POOLS_MAX} pools; select some with --pools or -Q"
+            "a worker serves at most {WORKER_POOLS_MAX} pools, and this one has {}. Divide them \
+             between several workers with --pools or -Q",
+            pools.len()
         );
         return Err(ended(Exit::Usage, why));
     }

@@ -1,6 +1,7 @@
 // Named schedules that a program creates, changes and deletes.
 // The cluster forgets a schedule a week after its last run. So that `set` does not start it again,
-// a reference keeps the fingerprint of the definition that `set` last applied.
+// a reference keeps the fingerprint of the definition that `set` last applied. A second one lists
+// the definitions that imports have applied, so that an earlier release does not restore its own.
 
 const { createHash } = require("node:crypto");
 const { isDate } = require("node:util").types;
@@ -10,6 +11,7 @@ const operations = require("./operations.js");
 const { COUNT, DURATION, NAME, check, expect, oneOf } = require("./options.js");
 const { collect } = require("./calls.js");
 const postponed = require("./postponed.js");
+const releases = require("./releases.js");
 
 /** @import * as api from "./api.js" */
 
@@ -27,6 +29,8 @@ const TIMING = {
 };
 
 const REFERENCE = "bessemer.schedule.";
+const EARLIER = "/imports";
+const EARLIER_MAX = 16;
 /** This is the cluster's maximum. */
 const REMEMBERED_MS = 366 * 86_400_000;
 /** This outlasts the cluster's memory of an ended schedule. */
@@ -115,7 +119,7 @@ class Schedule {
       overlap: timing.overlap,
       catch_up: timing.catchUp,
     };
-    await postponed.apply(this.name, () => this.#define(body), call.task.code);
+    await this.#replace(digest(definition(body)), () => this.#define(body), call.task.code);
   }
 
   async status() {
@@ -134,11 +138,37 @@ class Schedule {
 
   async delete() {
     const request = operations.cancelSchedule(this.name);
-    await postponed.apply(this.name, async () => {
+    await this.#replace("deleted", async () => {
       await send(this.#client, request).catch(nullIf("ScheduleMissing"));
       // A schedule that has ended cannot be cancelled, but the next `set` must create it again.
       await this.#remember(deletionMark(await this.#read().catch(ignoreRejected)), DELETED_MS);
     });
+  }
+
+  /**
+   * Applies the change, unless an import would restore a definition that has been replaced.
+   * @param {string} fingerprint @param {() => Promise<unknown>} change
+   */
+  async #replace(fingerprint, change, code = "") {
+    if (!releases.isImporting()) {
+      releases.changes.delete(this.name);
+      return postponed.apply(this.name, change, code);
+    }
+    const imported = async () => (await this.#recall(EARLIER))?.split(" ") ?? [];
+    const record = async () => {
+      await change();
+      const others = (await imported()).filter((one) => one !== fingerprint).slice(-EARLIER_MAX);
+      await this.#remember([...others, fingerprint].join(" "), REMEMBERED_MS, EARLIER);
+    };
+    const apply = () => postponed.apply(this.name, record, code);
+    const isSkipped = (await imported()).slice(0, -1).includes(fingerprint);
+    releases.remember(this.name, apply, isSkipped);
+    if (!isSkipped) await apply();
+  }
+
+  async #recall(suffix = "") {
+    const request = operations.getReference(REFERENCE + this.name + suffix);
+    return (await send(this.#client, request).catch(ignoreRejected))?.value;
   }
 
   #read() {
@@ -146,16 +176,15 @@ class Schedule {
   }
 
   /** @param {string} value @param {number} ttl_ms */
-  async #remember(value, ttl_ms) {
-    const request = operations.putReference(REFERENCE + this.name, { value, ttl_ms });
+  async #remember(value, ttl_ms, suffix = "") {
+    const request = operations.putReference(REFERENCE + this.name + suffix, { value, ttl_ms });
     await send(this.#client, request).catch(ignoreRejected);
   }
 
   /** @param {Parameters<typeof operations.createSchedules>[0]["schedules"][0]} body */
   async #define(body) {
     const found = await this.#read();
-    const recall = send(this.#client, operations.getReference(REFERENCE + this.name));
-    const remembered = (await recall.catch(ignoreRejected))?.value;
+    const remembered = await this.#recall();
     const fingerprint = digest(definition(body));
     const isSame = found !== null && matches(found, body);
     const canEnd = Boolean(body.runs_max || body.end_at_ms || !(body.every_ms || body.cron));

@@ -26,6 +26,7 @@ export interface NewTask {
   key?: string | null;
   accept_unknown?: boolean | null;
   inherited_key?: string | null;
+  early_id?: string | null;
 }
 
 export interface Attempt {
@@ -121,6 +122,7 @@ export interface Task {
   arguments?: string;
   key?: string;
   is_key_inherited?: boolean;
+  early_id?: string;
   group?: string;
   group_index?: number;
   expires_at_ms?: number;
@@ -232,6 +234,7 @@ export interface NewTaskGroupMember {
   key?: string | null;
   accept_unknown?: boolean | null;
   inherited_key?: string | null;
+  early_id?: string | null;
   name?: string | null;
 }
 
@@ -355,6 +358,7 @@ export interface NewTaskOutput {
   key?: string;
   accept_unknown?: boolean;
   inherited_key?: string;
+  early_id?: string;
 }
 
 export interface Schedule {
@@ -418,6 +422,7 @@ export interface SubscriberOutput {
   signing_secret?: string;
   delivered_on_202?: boolean;
   webhook_id?: "unique" | "message_id";
+  paused?: boolean;
 }
 
 export interface PushSettings {
@@ -508,6 +513,7 @@ export interface Subscriber {
   signing_secret?: string | null;
   delivered_on_202?: boolean | null;
   webhook_id?: "unique" | "message_id" | null;
+  paused?: boolean | null;
 }
 
 export interface PushPatch {
@@ -635,6 +641,7 @@ export interface OutboxStatus {
   refused?: number | null;
   oldest_age_ms?: number | null;
   error?: string | null;
+  continuous?: boolean | null;
 }
 
 export interface SendOutboxRowsResponse {

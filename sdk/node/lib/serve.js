@@ -161,7 +161,7 @@ function connect(session, worker, catalog) {
  */
 function followWorker(session) {
   const names = () => new Set([...session.running.values()].map(({ meta }) => meta.function));
-  const unshield = shieldFromSigterm();
+  const unshield = shieldFromSigterm(() => session.stream.send("drain", "-", ""));
   const stopExplaining = explainTimeouts(() => [...names()].join(" or "), true);
   return async () => {
     await stopExplaining();

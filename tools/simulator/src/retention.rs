@@ -89,7 +89,14 @@ fn put_route(rng: &mut Rng, code: CodeName) -> Command {
         reply: None,
         event_format: *rng.pick(&[None, Some(EventFormat::HttpApi)]),
     };
-    let route = Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
+    let route = Route {
+        key,
+        target,
+        auth: RouteAuth::Token,
+        rate_per_s: 0,
+        dedupe_header: None,
+        is_paused: false,
+    };
     Command::Routing(RoutingCommand::PutRoute(Box::new(route)))
 }
 

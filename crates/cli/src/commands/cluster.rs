@@ -83,14 +83,13 @@ pub enum RemoteCommand {
     /// Raise the cluster version once all nodes run the new release. Prevents a rollback.
     Upgrade,
     /// Show the cluster settings, after changing those that are given.
-    #[command(after_help = examples(&["cluster settings --image-fallback false"]))]
+    #[command(after_help = examples(&["cluster settings --lease-ms 30000"]))]
     Settings {
         /// Milliseconds for which runners keep tasks running without contact with a quorum.
         #[arg(long, value_name = "MS")]
         lease_ms: Option<u64>,
-        /// Whether a task with an image runs on the host when its pool has no container runner. If
-        /// false, it waits for one.
-        #[arg(long, value_name = "BOOL")]
+        /// Only false is accepted, which is how every cluster behaves.
+        #[arg(long, hide = true, value_name = "BOOL")]
         image_fallback: Option<bool>,
     },
     /// Set log time back to the wall clock, after the cluster ran with clocks that were ahead.
@@ -153,8 +152,7 @@ pub async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Resu
                 (None, None) => session.call(GetSettingsRequest {}).await?,
                 _ => session.call(UpdateSettingsRequest { lease_ms, image_fallback }).await?,
             };
-            let text = format!("lease_ms {}\nimage_fallback {}", now.lease_ms, now.image_fallback);
-            show(json, &now, text);
+            show(json, &now, format!("lease_ms {}", now.lease_ms));
         }
         RemoteCommand::Pause(what) => pause::set(&mut session, what, true, json).await?,
         RemoteCommand::Resume(what) => pause::set(&mut session, what, false, json).await?,

@@ -33,11 +33,13 @@ const MORE_DEPENDENTS: &str =
 #[derive(Debug, clap::Subcommand)]
 pub enum CodeCommand {
     /// Upload a code package, or a new revision of one.
+    ///
+    /// A new revision keeps the settings that are not given, until --drop removes them.
     #[command(after_help = examples(&[
         "code upload resize resize.py lib --retries 3",
         "code upload job job.py --handler job.handler",
         "code upload report --image alpine:3 -- echo hello",
-        "code upload resize --keep-settings --env LEVEL=debug",
+        "code upload resize --env LEVEL=debug --drop at_most_once",
         "code upload bill bill.py --secret DB_PASSWORD --allow post:invoices",
         "code upload resize resize.py --on-success code:publish --on-failure queue:failed",
     ]))]
@@ -190,8 +192,8 @@ pub struct UploadArgs {
     allow: Vec<Permission>,
     #[command(flatten)]
     destinations: Destinations,
-    /// Which revision a task runs: the newest when it is submitted (pinned), or when it starts
-    /// (latest). Default: pinned.
+    /// Which revision a task runs: the newest when it starts (latest), or when it is submitted
+    /// (pinned). Default: latest.
     #[arg(long, value_name = "POLICY")]
     revision: Option<RevisionPolicy>,
     /// Also move waiting and delayed tasks to the new revision.
@@ -200,12 +202,12 @@ pub struct UploadArgs {
     /// Git commit that the revision is built from, shown by `code revisions`.
     #[arg(long, value_name = "COMMIT")]
     git_commit: Option<String>,
-    /// Keep the settings of the newest revision that are not given, including its command.
+    /// Keep the command or handler even if it names none of the given scripts.
     #[arg(long)]
     keep_settings: bool,
-    /// With --keep-settings, a setting not to keep, such as config, allow, on_success, env.NAME or
+    /// A setting of the newest revision to remove, such as config, allow, on_success, env.NAME or
     /// secrets.NAME. Repeatable.
-    #[arg(long = "drop", value_name = "SETTING", requires = "keep_settings")]
+    #[arg(long = "drop", value_name = "SETTING")]
     drop_settings: Vec<String>,
 }
 
@@ -249,7 +251,7 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
                 RollbackCodeRequest { code, revision, move_waiting, ..Default::default() };
             let new = session.call(request).await?;
             new.warnings.iter().for_each(|warning| warn(warning));
-            warn_dropped(&new.dropped_settings, "");
+            warn_dropped(&new.dropped_settings);
             let (revision, restored) = (new.revision, new.restored_revision);
             show(json, &new, format!("revision {revision}, a copy of revision {restored}"));
             Backlog { moved: new.moved, waiting: new.waiting_on_older_revisions }.report(&new.name);
@@ -376,7 +378,8 @@ fn start(settings: Option<&CodeSettings>) -> [&str; 2] {
 }
 
 async fn upload(session: &mut Session, args: &UploadArgs, json: bool) -> anyhow::Result<()> {
-    let previous = if args.keep_settings { previous(session, args).await? } else { None };
+    let mut previous = previous(session, args).await?;
+    let replaced = previous.take_if(|previous| !args.keep_settings && args.what.replaces(previous));
     let Packed { settings, package, warnings, drops_runtime } =
         args.what.pack(previous.as_ref())?;
     let is_warm = settings.implies_warm() || previous.is_some_and(|previous| previous.warm);
@@ -386,35 +389,47 @@ async fn upload(session: &mut Session, args: &UploadArgs, json: bool) -> anyhow:
     if !is_warm && args.instance_concurrency.is_some() {
         return Err(ended(Exit::Usage, "--instance-concurrency requires --handler or --warm"));
     }
-    let new = session.upload(request(args, &settings, drops_runtime), package).await?;
+    let mut request = request(args, &settings, drops_runtime);
+    if replaced.is_some() {
+        let start = ["command", "file_name", "runtime", "handler", "warm"];
+        request.drop_settings.extend(start.map(str::to_owned));
+    }
+    let new = session.upload(request, package).await?;
     new.warnings.iter().filter(|new| !warnings.contains(new)).for_each(|warning| warn(warning));
-    let hint = "; `bessemer code rollback` restores them, and --keep-settings keeps them";
-    warn_dropped(&new.dropped_settings, if args.keep_settings { "" } else { hint });
+    let is_asked = |name: &String| {
+        args.drop_settings.iter().any(|it| it == name || name.starts_with(&format!("{it}.")))
+    };
+    warn_dropped(&Vec::from_iter(new.dropped_settings.iter().filter(|it| !is_asked(it)).cloned()));
     show(json, &new, format!("revision {}", new.revision));
     Backlog { moved: new.moved, waiting: new.waiting_on_older_revisions }.report(&new.name);
     Ok(())
 }
 
-fn warn_dropped(settings: &[String], hint: &str) {
+fn warn_dropped(settings: &[String]) {
     if !settings.is_empty() {
         let names = settings.join(", ");
-        warn(&format!("dropped from the previous revision: {}{hint}", names.escape_debug()));
+        warn(&format!("dropped from the previous revision: {}", names.escape_debug()));
     }
 }
 
-/// `None` if there is no such code package.
+/// `None` if there is no such code package, or the token may not read it.
 async fn previous(session: &mut Session, args: &UploadArgs) -> anyhow::Result<Option<Previous>> {
     let code = match session
         .call(GetCodeRequest { code: args.name.clone(), ..Default::default() })
         .await
     {
-        Err(error) if has_code(&error, "CodeMissing") => return Ok(None),
+        Err(error) if ["CodeMissing", "Forbidden"].iter().any(|it| has_code(&error, it)) => {
+            return Ok(None);
+        }
         found => found?,
     };
-    let CodeSettings { command, file_name, runtime, mut handler, warm, .. } =
+    let CodeSettings { mut command, file_name, runtime, mut handler, warm, on_workers, .. } =
         code.settings.unwrap_or_default();
-    if args.drop_settings.iter().any(|name| name == "handler" || name == "warm") {
+    if args.drop_settings.iter().any(|name| name == "handler" || name == "warm") || on_workers {
         handler.clear();
+    }
+    if args.drop_settings.iter().any(|name| name == "command") {
+        command.clear();
     }
     Ok(Some(Previous { command, file_name, runtime, handler, warm }))
 }
@@ -423,10 +438,10 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
     // A request omits a zero, so a setting that is given as 0 is dropped instead.
     let reset = [
         ("runtime", drops_runtime),
-        ("retries", args.keep_settings && args.retries == Some(0)),
-        ("retry_delay_ms", args.keep_settings && args.retries_delay_secs == Some(0)),
-        ("retry_delay_max_ms", args.keep_settings && args.retries_delay_max_secs == Some(0)),
-        ("warm_min", args.keep_settings && args.warm_min == Some(0)),
+        ("retries", args.retries == Some(0)),
+        ("retry_delay_ms", args.retries_delay_secs == Some(0)),
+        ("retry_delay_max_ms", args.retries_delay_max_secs == Some(0)),
+        ("warm_min", args.warm_min == Some(0)),
     ];
     let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
     let settings = CodeSettings {
@@ -477,7 +492,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         settings: Some(settings),
         limits: args.limits.changes(None),
         git_commit: args.git_commit.clone().unwrap_or_default(),
-        keep_settings: args.keep_settings,
+        keep_settings: true,
         move_waiting: args.move_waiting,
         drop_settings: args.drop_settings.iter().cloned().chain(reset).collect(),
         ..Default::default()

@@ -56,11 +56,6 @@ command = "sh hello.sh"
 retries = 3
 "#;
 
-const DEFAULTS: &str = r#"[defaults]
-# Waiting tasks and retries follow each deploy and rollback.
-revision = "latest"
-"#;
-
 const SCHEDULE: &str = r#"# [schedules.morning]
 # code = "hello"
 # cron = "0 9 * * *"
@@ -104,7 +99,7 @@ pub fn run(args: &InitArgs) -> anyhow::Result<()> {
     let dir = std::env::current_dir().context("cannot find the current directory")?;
     let own_name = || name_from(&dir.file_name().unwrap_or_default().to_string_lossy());
     let name = args.name.clone().unwrap_or_else(own_name);
-    let manifest = format!("name = \"{name}\"\n\n{DEFAULTS}\n{settings}\n{SCHEDULE}");
+    let manifest = format!("name = \"{name}\"\n\n{settings}\n{SCHEDULE}");
     let list = list.filter(|(file, _)| !exists(file));
     for (file, text) in [(MANIFEST, manifest.as_str()), program].into_iter().chain(list) {
         let written = File::create_new(file).and_then(|mut new| new.write_all(text.as_bytes()));

@@ -122,6 +122,7 @@ pub async fn run(command: RouteCommand, access: &Access) -> anyhow::Result<()> {
                     true => format!("queue:{}", own.queue),
                     false => format!("code:{}", own.code),
                 };
+                let target = if own.paused { format!("{target} (paused)") } else { target };
                 let (auth, dedupe) = (own.auth().word(), dash_if_empty(own.dedupe_header()));
                 row![own.method, url_of(route), target, auth, own.rate_per_s(), dedupe]
             });
@@ -150,6 +151,7 @@ fn settings(args: AddArgs) -> RouteSettings {
         Some(Format::FunctionUrl) => EventFormat::FunctionUrl,
     };
     RouteSettings {
+        paused: false,
         method: args.key.method,
         path: args.key.path,
         code: args.code.unwrap_or_default(),

@@ -70,7 +70,7 @@ pub struct Packed {
     pub drops_runtime: bool,
 }
 
-/// What the newest revision starts, for an upload that keeps its settings.
+/// What the newest revision starts, for an upload.
 pub struct Previous {
     pub command: String,
     pub file_name: String,
@@ -81,6 +81,28 @@ pub struct Previous {
 }
 
 impl What {
+    /// Whether it names another program than the command or handler of `previous`.
+    pub fn replaces(&self, previous: &Previous) -> bool {
+        if self.handler.is_some() || self.warm {
+            return false;
+        }
+        if self.command.is_some() || !self.words.is_empty() {
+            return previous.command.is_empty() && !previous.handler.is_empty();
+        }
+        let start = format!("{} {}", previous.command, previous.handler);
+        let is_script =
+            |path: &PathBuf| path.is_file() && (runtime_of(path).is_some() || has_shebang(path));
+        let is_named = |path: &PathBuf| {
+            let mut words =
+                start.split(|char: char| !char.is_alphanumeric() && !"_-".contains(char));
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            words.any(|word| name.split('.').next() == Some(word))
+        };
+        !start.trim().is_empty()
+            && self.files.first().is_some_and(is_script)
+            && !self.files.iter().any(is_named)
+    }
+
     /// Reads the settings, packs the files into a temporary file, and prints warnings.
     pub fn pack(&self, previous: Option<&Previous>) -> anyhow::Result<Packed> {
         if let Some(file) = self.files.iter().find(|file| file.symlink_metadata().is_err()) {

@@ -30,9 +30,14 @@ sys.path.insert(0, os.getcwd())
 runpy.run_module("bessemer.describe", run_name="__main__", alter_sys=True)
 "#;
 
-/// Records the order of several modules. Keep the result until `files` are packed.
-pub fn list_modules(files: &mut Files, names: &[String]) -> anyhow::Result<Option<NamedTempFile>> {
-    if names.len() < 2 {
+/// Records the order of several modules, or the modules for an outbox's sweeper.
+/// Keep the result until `files` are packed.
+pub fn list_modules(
+    files: &mut Files,
+    names: &[String],
+    has_sweeper: bool,
+) -> anyhow::Result<Option<NamedTempFile>> {
+    if names.len() < 2 && !has_sweeper {
         return Ok(None);
     }
     let list = NamedTempFile::new().context("cannot create a temporary file")?;

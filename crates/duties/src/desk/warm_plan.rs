@@ -103,7 +103,7 @@ fn standby_jobs(
         return Ok(jobs);
     };
     let memory = RunnerMemory::of(own.capabilities.as_ref());
-    let policy = ImagePolicy::new(&runners, cluster);
+    let policy = ImagePolicy::new(&runners);
     for code in codes {
         let Some((mut job, settings)) = read_warm::newest_job(rows, code, runner)? else {
             continue;
@@ -118,7 +118,7 @@ fn standby_jobs(
             continue;
         }
         let eligible = policy.eligible(&pool, &Requirements::of(&settings));
-        if eligible.iter().any(|(id, _)| *id == runner) {
+        if eligible.contains(&runner) {
             if let Some(image) = read_work::pinned_image(rows, code, job.revision)? {
                 job.program.image = image;
             }

@@ -130,8 +130,8 @@ fn moves_waiting(
     upload: &Upload,
 ) -> Result<bool, Fault> {
     Ok(upload.moves_waiting
-        || settings.scheduling.runs_latest
-        || (code.row.moved.is_some() && newest(state, code)?.settings.scheduling.runs_latest))
+        || settings.scheduling.runs_latest()
+        || (code.row.moved.is_some() && newest(state, code)?.settings.scheduling.runs_latest()))
 }
 
 /// Whether a registration overwrites the newest revision, because unfinished tasks keep too many.

@@ -31,6 +31,7 @@ const DIRECTIONS: [AlertDirection; 2] = [AlertDirection::Ascending, AlertDirecti
 /// `ACKNOWLEDGES_LATER`. The rest is an index of `WEBHOOK_IDS`.
 const HAS_SECRET: u8 = 1;
 const DELIVERED_ON_202: u8 = 2;
+const PAUSED: u8 = 64;
 const ACKNOWLEDGES_LATER: u8 = 128;
 const WEBHOOK_ID_SHIFT: u8 = 2;
 const WEBHOOK_IDS: [Option<WebhookId>; 3] =
@@ -80,7 +81,7 @@ fn put_subscriber(writer: &mut Writer, subscriber: &Subscriber) {
         Some(false) => ACKNOWLEDGES_LATER,
     };
     let webhook_id = index_of(&WEBHOOK_IDS, &subscriber.webhook_id) << WEBHOOK_ID_SHIFT;
-    writer.u8(has_secret | on_202 | webhook_id);
+    writer.u8(has_secret | on_202 | webhook_id | (u8::from(subscriber.is_paused) * PAUSED));
     subscriber.signing_secret.iter().for_each(|secret| writer.text(secret));
 }
 
@@ -89,7 +90,7 @@ fn take_subscriber(reader: &mut Reader<'_>) -> Result<Subscriber, DecodeError> {
     let (local, headers) = (reader.option(take_destination)?, take_headers(reader)?);
     let (concurrency, rate_per_s, flags) = (reader.var32()?, reader.var32()?, reader.u8()?);
     let webhook_id =
-        WEBHOOK_IDS.get(usize::from((flags & !ACKNOWLEDGES_LATER) >> WEBHOOK_ID_SHIFT));
+        WEBHOOK_IDS.get(usize::from((flags & !(ACKNOWLEDGES_LATER | PAUSED)) >> WEBHOOK_ID_SHIFT));
     Ok(Subscriber {
         name,
         url,
@@ -97,6 +98,7 @@ fn take_subscriber(reader: &mut Reader<'_>) -> Result<Subscriber, DecodeError> {
         headers,
         concurrency,
         rate_per_s,
+        is_paused: flags & PAUSED != 0,
         webhook_id: *webhook_id.ok_or_else(|| reader.unknown(flags))?,
         delivered_on_202: match flags & (DELIVERED_ON_202 | ACKNOWLEDGES_LATER) {
             0 => None,

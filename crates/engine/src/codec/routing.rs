@@ -39,8 +39,9 @@ const FAILED_MESSAGES: u8 = 102;
 const RETRY_HINTS: u8 = 103;
 /// Tag that format 4 added, under the same rule.
 const EVENT_FORMAT: u8 = 104;
-/// Tag that format 6 added, under the same rule.
+/// Tags that format 6 added, under the same rule.
 const THROTTLED_MESSAGES: u8 = 171;
+const PAUSED: u8 = 172;
 
 /// Each is encoded as its index. Only append.
 pub(crate) const REDRIVEN: [Redriven; 5] = {
@@ -179,6 +180,7 @@ fn take_key(reader: &mut Reader<'_>) -> Result<RouteKey, DecodeError> {
 
 pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
     put_key(writer, &route.key);
+    writer.flag_field(PAUSED, route.is_paused);
     match &route.target {
         RouteTarget::Queue(queue) => {
             writer.u8(1);
@@ -214,6 +216,7 @@ pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
 pub(crate) fn take_route(reader: &mut Reader<'_>) -> Result<Route, DecodeError> {
     Ok(Route {
         key: take_key(reader)?,
+        is_paused: reader.flag_field(PAUSED)?,
         target: match reader.u8()? {
             1 => RouteTarget::Queue(QueueName::new(reader.text()?)),
             2 => RouteTarget::Code {

@@ -2,7 +2,7 @@
 //!
 //! They are a prefix (`fields.rs`) of the task's priority, so default options write nothing.
 
-use bessemer_model::work::{TaskOptions, Unique};
+use bessemer_model::work::{EarlyId, TaskOptions, Unique};
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -18,6 +18,7 @@ const ONCE: u8 = 22;
 const RETRY_OF: u8 = 23;
 const ACCEPTS_UNKNOWN: u8 = 24;
 const INHERITED_KEY: u8 = 25;
+const EARLY_ID: u8 = 26;
 
 pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
     put_prefix(writer, |writer| {
@@ -29,6 +30,7 @@ pub(crate) fn put_options(writer: &mut Writer, options: &TaskOptions) {
         writer.field(RETRY_OF, options.retry_of.map(|task| task.0), Writer::var);
         writer.flag_field(ACCEPTS_UNKNOWN, options.accepts_unknown);
         put_text_field(writer, INHERITED_KEY, &options.inherited_key);
+        writer.field(EARLY_ID, options.early_id.as_ref(), put_early_id);
     });
 }
 
@@ -44,9 +46,18 @@ pub(crate) fn take_options(reader: &mut Reader<'_>) -> Result<TaskOptions, Decod
         retry_of: reader.field(RETRY_OF, Reader::var)?.map(TaskId),
         accepts_unknown: reader.flag_field(ACCEPTS_UNKNOWN)?,
         inherited_key: take_text_field(reader, INHERITED_KEY)?,
+        early_id: reader.field(EARLY_ID, take_early_id)?,
     };
     reader.end()?;
     Ok(options)
+}
+
+pub(crate) fn put_early_id(writer: &mut Writer, id: &EarlyId) {
+    writer.raw(&id.0);
+}
+
+pub(crate) fn take_early_id(reader: &mut Reader<'_>) -> Result<EarlyId, DecodeError> {
+    reader.array().map(EarlyId)
 }
 
 fn put_unique(writer: &mut Writer, unique: &Unique) {

@@ -5,8 +5,8 @@
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{
-    Architecture, Capabilities, CodeSettings, GraceDefaults, GraceRequest, Headers, RunnerMemory,
-    TaskDefaults,
+    Architecture, Capabilities, CodeSettings, GraceDefaults, GraceRequest, Headers, RevisionPolicy,
+    RunnerMemory, TaskDefaults,
 };
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, WorkCommand};
 
@@ -43,6 +43,7 @@ const ARCHITECTURE: u8 = 120;
 const DISCONNECT_GRACE: u8 = 130;
 /// Tells `retries = 0` from a revision that sets none.
 const NO_RETRIES: u8 = 170;
+const PINNED: u8 = 173;
 /// Only in a command.
 const LIMITS: u8 = 40;
 const MOVES_WAITING: u8 = 81;
@@ -228,7 +229,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
         settings.program.instance_concurrency.map(u64::from),
         Writer::var,
     );
-    writer.flag_field(RUNS_LATEST, settings.scheduling.runs_latest);
+    writer.flag_field(RUNS_LATEST, settings.scheduling.runs_latest());
     let TaskDefaults { pool, timeout } = &settings.scheduling.defaults;
     writer.field(POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
     writer.field(TIMEOUT, timeout.map(|timeout| timeout.0), Writer::var);
@@ -240,6 +241,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
         Writer::var,
     );
     writer.flag_field(NO_RETRIES, settings.scheduling.retries == Some(0));
+    writer.flag_field(PINNED, settings.scheduling.is_pinned());
 }
 
 pub(crate) fn take_settings_fields(
@@ -264,7 +266,8 @@ pub(crate) fn take_settings_fields(
     settings.scheduling.at_most_once = reader.flag_field(AT_MOST_ONCE)?;
     settings.scheduling.on_abort = reader.field(ON_ABORT, Reader::text)?.map(CodeName::new);
     settings.program.instance_concurrency = reader.field(INSTANCE_CONCURRENCY, Reader::var32)?;
-    settings.scheduling.runs_latest = reader.flag_field(RUNS_LATEST)?;
+    settings.scheduling.revision_policy =
+        reader.flag_field(RUNS_LATEST)?.then_some(RevisionPolicy::Latest);
     settings.scheduling.defaults = TaskDefaults {
         pool: reader.field(POOL, Reader::text)?.map(PoolName::new),
         timeout: reader.field(TIMEOUT, Reader::var)?.map(Millis),
@@ -273,6 +276,10 @@ pub(crate) fn take_settings_fields(
     settings.scheduling.architecture = reader.field(ARCHITECTURE, take_architecture)?;
     settings.scheduling.disconnect_grace = reader.field(DISCONNECT_GRACE, Reader::var)?.map(Millis);
     if reader.flag_field(NO_RETRIES)? && settings.scheduling.retries.replace(0).is_some() {
+        return Err(reader.malformed());
+    }
+    let policy = &mut settings.scheduling.revision_policy;
+    if reader.flag_field(PINNED)? && policy.replace(RevisionPolicy::Pinned).is_some() {
         return Err(reader.malformed());
     }
     Ok(())

@@ -111,6 +111,7 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         }
         (Table::Row, [b'R' | b'<', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
         (Table::Row, [b'=' | b'+', ..]) => Rule::UniqueTasks,
+        (Table::Row, [b'_', ..]) if !is_deleted(rows, number_at(key, 1).ok()?) => Rule::UniqueTasks,
         (Table::Row, [b'A', ..]) if key.get(9) == Some(&b'h') => Rule::Deployments,
         (Table::Index, [b'%', ..]) => Rule::References,
         (Table::Row, [b'*', b'n', ..]) => Rule::Steps,
@@ -122,6 +123,10 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         (Table::Body, _) if !is_package_or_log(rows, key) => Rule::Bodies,
         _ => return None,
     })
+}
+
+fn is_deleted(rows: &Rows, project: u64) -> bool {
+    rows.contains_key(&(Table::Row, crate::tables::garbage::project_key(project)))
 }
 
 fn is_package_or_log(rows: &Rows, key: &[u8]) -> bool {

@@ -18,7 +18,7 @@ use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{number_at, outcomes};
-use crate::task::{by_message, children, expiry, once, retry_of};
+use crate::task::{by_message, children, early_id, expiry, once, retry_of};
 
 /// What a task adds to its project's usage.
 type Amounts = Vec<(&'static str, u64)>;
@@ -45,6 +45,10 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
             checker.require(Rule::Bodies, Table::Body, &task::result_key(id));
         }
         if let Some(entry) = once::key_of(&row) {
+            checker.require_value(Rule::UniqueTasks, Table::Row, &entry, &id.0.to_be_bytes());
+        }
+        for early in &row.flow.early_ids {
+            let entry = early_id::key(row.project, *early);
             checker.require_value(Rule::UniqueTasks, Table::Row, &entry, &id.0.to_be_bytes());
         }
         if let Some(parent) = retry_of::awaited(&row) {

@@ -188,7 +188,7 @@ pub(crate) fn advance(
     let (settings, row) = (settings_of(&place.queue), &delivery.row);
     let (project, queue) = (&place.project.id, &place.queue);
     if settings.kind == PushKind::Unicast {
-        let ids = settings.subscribers.iter().map(|(id, _)| *id);
+        let ids = settings.subscribers.iter().filter(|(_, it)| !it.is_paused).map(|(id, _)| *id);
         let after = ids.clone().position(|id| id == row.channel).map_or(0, |index| index + 1);
         let is_untried = |id: &SubscriberId| {
             !row.tries.iter().any(|it| (it.subscriber, it.round) == (*id, row.round))

@@ -100,7 +100,8 @@ fn fan_out(state: &mut State, place: &mut Place, settings: &PushSettings) -> Res
             ordering::leave(state, &place.project.id, &mut place.queue, key, position)?;
         }
         let only = std::mem::take(&mut row.details.only);
-        let is_meant = |one: &Subscriber| only.is_empty() || only.contains(&one.name);
+        let is_meant =
+            |one: &Subscriber| only.contains(&one.name) || (only.is_empty() && !one.is_paused);
         row.details.lanes = match settings.kind {
             PushKind::Unicast => vec![SHARED],
             PushKind::Multicast => {
@@ -215,7 +216,7 @@ impl Round {
             return Ok(false);
         }
         let mut position = first(state, own.as_ref())?;
-        if position.is_none() && settings.kind == PushKind::Unicast {
+        if position.is_none() && settings.kind == PushKind::Unicast && !subscriber.is_paused {
             let shared = channels::find(&state.rows, store, SHARED)?;
             position = first(state, shared.as_ref())?;
         }

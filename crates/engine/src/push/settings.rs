@@ -174,6 +174,9 @@ fn patch_subscribers(
     match subscribers.len() {
         // IronMQ's text.
         0 => Err(Rejection::setting("Push queues must have at least one subscriber")),
+        _ if subscribers.iter().all(|(_, subscriber)| subscriber.is_paused) => {
+            Err(Rejection::setting("A push queue needs a subscriber that is not paused"))
+        }
         count if count > SUBSCRIBERS_MAX => Err(too_many()),
         _ if bytes > SUBSCRIBERS_BYTES_MAX => Err(Rejection::setting(format!(
             "The names, URLs and headers of the subscribers have {bytes} bytes; the limit is {}",

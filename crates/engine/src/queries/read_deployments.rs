@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::push::Destination;
 use bessemer_model::work::application::{OwnedResource, ResourceKind};
-use bessemer_model::work::deployment::{ChangeAction, DeploymentKind};
+use bessemer_model::work::deployment::{ChangeAction, DeploymentChange, DeploymentKind};
 use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::work::{CodeRef, CodeSettings, LimitsPatch, Program, Upload};
 use bessemer_model::{CodeId, CodeName, Millis, ProjectId, Rejection, WorkCommand};
@@ -59,6 +59,9 @@ pub enum LeftReason {
 #[derive(Default)]
 pub struct RollbackPlan {
     pub steps: Vec<RollbackStep>,
+    /// The triggers that were added, paused or resumed since the target, each with whether it must
+    /// be paused to act as it did then.
+    pub pauses: BTreeMap<OwnedResource, bool>,
     /// By kind and name.
     pub left: BTreeMap<(&'static str, Box<str>), LeftReason>,
     /// The code packages that changed since the target, and match it after the steps.
@@ -176,8 +179,22 @@ impl History {
         let since = later().next().unwrap_or(target).started_at;
         let (mut plan, changed) = (RollbackPlan::default(), changed_codes(later()));
         for change in later().flat_map(|entry| &entry.report.changes) {
-            plan.note_trigger(&change.resource, change.action);
+            let is_pause = *change.field == *DeploymentChange::PAUSED;
+            if is_pause || change.action == ChangeAction::Create {
+                plan.pauses.entry(change.resource.clone()).or_insert(*change.old != *"false");
+            }
+            if !is_pause {
+                plan.note_trigger(&change.resource, change.action);
+            }
         }
+        // What was deleted and created again existed in the target too.
+        plan.pauses.retain(|it, _| {
+            let was_created = |it: &DeploymentChange| it.action == ChangeAction::Create;
+            let mut own =
+                later().flat_map(|entry| &entry.report.changes).filter(|c| c.resource == *it);
+            it.kind != ResourceKind::Code
+                && (!own.clone().any(was_created) || own.next().is_some_and(was_created))
+        });
         let mut added: BTreeSet<&CodeName> = self.codes.keys().collect();
         for then in &target.codes {
             added.remove(&then.name);

@@ -51,6 +51,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     let group = row.flow.group.as_ref().map(|link| link.name.clone());
     for (name, value) in [
         ("TASK_ORIGINAL_ID", original),
+        ("TASK_EARLY_ID", row.flow.early_id.map(|id| id.to_string().into())),
         ("TASK_KEY", Some(row.flow.key.clone()).filter(|key| !key.is_empty())),
         ("TASK_GROUP", group),
         ("TASK_REFERENCE", Some(row.flow.reference.clone()).filter(|name| !name.is_empty())),

@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 use bessemer_model::work::step::Wait;
 use bessemer_model::work::task_group::GroupLink;
 use bessemer_model::work::{
-    Cause, CodeLimits, CodeRef, CodeSettings, HeldTask, NewSchedule, Priority, Requirements,
-    RetryHint, Scheduling, TaskState, Timetable, Took,
+    Cause, CodeLimits, CodeRef, CodeSettings, EarlyId, HeldTask, NewSchedule, Priority,
+    Requirements, RetryHint, Scheduling, TaskState, Timetable, Took,
 };
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PackageId, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -82,6 +82,8 @@ pub struct TaskView {
     pub key: Box<str>,
     /// It has `key` from the task that started it.
     pub inherits_key: bool,
+    /// That of the submit that created its job.
+    pub early_id: Option<EarlyId>,
     pub created_at: Millis,
     /// How long it was to wait at first.
     pub delay: Millis,
@@ -252,6 +254,16 @@ pub fn list_revisions(
 /// The task; `None` when it, or the project, is missing.
 pub fn task(view: &dyn KvRead, project: &ProjectId, id: TaskId) -> Result<Option<TaskView>, Fault> {
     Ok(task_of(view, project, id)?.map(|row| task_view(id, row)))
+}
+
+/// The id of the task that has this early id.
+pub fn early_task(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    id: EarlyId,
+) -> Result<Option<TaskId>, Fault> {
+    let Some(project) = number_of(view, project)? else { return Ok(None) };
+    crate::task::early_id::find(view, project, id)
 }
 
 pub(crate) fn task_of(

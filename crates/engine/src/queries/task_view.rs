@@ -48,6 +48,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         label: row.label,
         key: row.flow.key,
         inherits_key: row.flow.inherits_key,
+        early_id: row.flow.early_id,
         created_at: row.created_at,
         delay: Millis(first_in_line.0.saturating_sub(row.created_at.0)),
         started_at: newest.as_ref().and_then(|attempt| attempt.started_at),

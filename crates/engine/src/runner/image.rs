@@ -1,9 +1,8 @@
 //! Whether a runner may take a task whose code names an image or an architecture, is warm, or has
 //! `lambda_compat`.
 //!
-//! Not here: the preference for container runners, which is a matter of placement.
-//! Invariant: while `image_fallback` is off, no such task is assigned to a runner that is not known
-//! to provide the image.
+//! Placement never proposes a runner that is not known to provide the image. The logs of earlier
+//! releases have such assignments, so they are refused here only if `image_fallback` was off.
 
 use bessemer_model::work::{Architecture, CodeSettings, ImageFit};
 
@@ -25,5 +24,5 @@ pub(crate) fn admit(
         return None;
     }
     let fit = ImageFit::of(known, &settings.program.image);
-    fit.is_eligible(state.core.cluster.image_fallback, false).then_some(fit)
+    (fit == ImageFit::Fits || state.core.cluster.image_fallback).then_some(fit)
 }

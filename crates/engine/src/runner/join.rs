@@ -6,7 +6,7 @@
 
 use bessemer_model::limits::{
     INSTANCE_CONCURRENCY_MAX, RUNNER_ID_BYTES_MAX, RUNNER_POOLS_MAX, RUNNER_SLOTS_MAX,
-    RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX,
+    RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX, WORKER_POOLS_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
 use bessemer_model::work::grace::check_grace;
@@ -64,9 +64,12 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
     let stacks = capabilities.as_ref().map_or(&[][..], |capabilities| &capabilities.stacks);
     let name = offer.worker().and(runner.as_worker()).map_or(runner.as_str(), |(_, name)| name);
     check_length(Named::RunnerId, name, RUNNER_ID_BYTES_MAX)?;
+    let has_more =
+        offer.worker().is_some() && state.is_at_least(bessemer_model::ClusterVersion::V6);
+    let pools_max = if has_more { WORKER_POOLS_MAX } else { RUNNER_POOLS_MAX };
     for (what, count, count_min, count_max) in [
         (Counted::Slots, u64::from(*slots), 0, u64::from(RUNNER_SLOTS_MAX)),
-        (Counted::Pools, pools.len() as u64, 1, RUNNER_POOLS_MAX as u64),
+        (Counted::Pools, pools.len() as u64, 1, pools_max as u64),
         (Counted::Stacks, stacks.len() as u64, 0, RUNNER_STACKS_MAX as u64),
     ] {
         if !(count_min..=count_max).contains(&count) {

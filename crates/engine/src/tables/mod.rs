@@ -30,7 +30,7 @@
 //! `subscription.rs` has `$` in `Row`. `outbox.rs` has `;` in `Row`.
 //! `task/once.rs` has `+` in `Row`. `refill.rs` has `!` in `Row`. `code.rs` has `?` in `Row`.
 //! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`
-//! and `]` in `Row`. `job.rs` has `}` in `Row`.
+//! and `]` in `Row`. `job.rs` has `}` in `Row`. `task/early_id.rs` has `_` in `Row`.
 //! `limit.rs` has `(`, `)`, `<` and `{` in `Row`.
 
 pub mod activity;

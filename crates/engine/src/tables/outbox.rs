@@ -10,6 +10,8 @@ use crate::fault::DecodeError;
 use crate::tables::number_key;
 
 const VERSION: u8 = 1;
+/// Added by format 6: one bit for each status, the first in the lowest.
+const CONTINUOUS: u8 = 1;
 
 pub(crate) const ALL: &[u8] = b";";
 
@@ -27,13 +29,22 @@ pub(crate) fn encode(statuses: &[Reported]) -> Vec<u8> {
         put_status(writer, status);
         writer.var(at.0);
     });
+    let bits = statuses.iter().rfold(0, |bits, (it, _)| bits << 1 | u64::from(it.is_continuous));
+    writer.number_field(CONTINUOUS, bits, 0);
     writer.finish()
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Reported>, DecodeError> {
     let mut reader = Reader::new("outbox row", bytes);
     reader.version(VERSION)?;
-    let statuses = reader.list(|reader| Ok((take_status(reader)?, Millis(reader.var()?))))?;
+    let mut statuses = reader.list(|reader| Ok((take_status(reader)?, Millis(reader.var()?))))?;
+    let mut bits = reader.number_field(CONTINUOUS, 0)?;
+    for (status, _) in &mut statuses {
+        (status.is_continuous, bits) = (bits & 1 == 1, bits >> 1);
+    }
+    if bits != 0 {
+        return Err(reader.malformed());
+    }
     reader.end()?;
     Ok(statuses)
 }

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use bessemer_model::work::task_group::GroupLink;
-use bessemer_model::work::{GrantedGrace, RetryHint, Terms};
+use bessemer_model::work::{EarlyId, GrantedGrace, RetryHint, Terms};
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::task_group::{put_link, take_link};
+use crate::codec::task_options::{put_early_id, take_early_id};
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 use crate::tables::lineage::{Children, ProvenanceRun};
@@ -50,6 +51,8 @@ const INHERITS_KEY: u8 = 155;
 const GRANTED_GRACE: u8 = 210;
 /// Added by format 6.
 const JOB: u8 = 158;
+const EARLY_IDS: u8 = 230;
+const EARLY_ID: u8 = 231;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -104,6 +107,11 @@ pub(crate) struct TaskFlow {
     pub permit: Option<u64>,
     /// Its row in `job.rs`, unless it is the only try of its job.
     pub job: Option<TaskId>,
+    /// That of the submit that created its job. It names the first try.
+    pub early_id: Option<EarlyId>,
+    /// Those that name this try: of its own submit and of those that were merged into it, the
+    /// newest last.
+    pub early_ids: Vec<EarlyId>,
     pub outcome: TaskOutcome,
 }
 
@@ -138,6 +146,7 @@ impl TaskFlow {
             unregistered: None,
             permit: None,
             job: None,
+            early_ids: Vec::new(),
             outcome: self.outcome.for_retry(),
             ..self.clone()
         }
@@ -178,6 +187,8 @@ impl TaskFlow {
         writer.field(PERMIT, self.permit, Writer::var);
         writer.flag_field(INHERITS_KEY, self.inherits_key);
         writer.field(JOB, self.job.map(|job| job.0), Writer::var);
+        put_list_field(writer, EARLY_IDS, &self.early_ids, put_early_id);
+        writer.field(EARLY_ID, self.early_id.as_ref(), put_early_id);
         self.outcome.put_fields(writer);
     }
 
@@ -224,6 +235,8 @@ impl TaskFlow {
             permit: reader.field(PERMIT, Reader::var)?,
             inherits_key: reader.flag_field(INHERITS_KEY)?,
             job: reader.field(JOB, Reader::var)?.map(TaskId),
+            early_ids: take_list_field(reader, EARLY_IDS, take_early_id)?,
+            early_id: reader.field(EARLY_ID, take_early_id)?,
             outcome: TaskOutcome::take_fields(reader)?,
         })
     }

@@ -594,6 +594,7 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     delete_payload(state, id, &row);
     by_message::remove(state, id, &row);
     once::forget(state, &row);
+    super::early_id::forget(state, &row);
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }

@@ -7,6 +7,7 @@ pub(crate) mod cancel;
 pub(crate) mod chain;
 pub(crate) mod children;
 pub(crate) mod delete;
+pub(crate) mod early_id;
 pub(crate) mod expiry;
 pub(crate) mod history;
 pub(crate) mod input;

@@ -25,7 +25,7 @@ use crate::tables::code::Registration;
 use crate::tables::lineage::Child;
 use crate::tables::task_flow::TaskFlow;
 use crate::task::life::{Fresh, begin};
-use crate::task::{cancel, children, expiry, keys, once, retry_of, unique};
+use crate::task::{cancel, children, early_id, expiry, keys, once, retry_of, unique};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -36,10 +36,12 @@ pub(crate) fn apply(
     let (mut each, mut started) = (Vec::with_capacity(tasks.len()), Vec::new());
     for (task, known) in tasks.into_iter().zip(known) {
         let is_child = state.attempt.is_some() && task.options.retry_of.is_none();
+        let early = task.options.early_id;
         let (id, existed) = match known {
             Some(id) => (id, true),
             None => change(state, project, task)?,
         };
+        early_id::attach(state, early, id)?;
         started.extend((is_child && !existed).then_some(Child::Task(id)));
         each.push((id, existed));
     }
@@ -217,6 +219,7 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         inherits_key,
         reference: task.options.reference,
         once: task.options.once,
+        early_id: task.options.early_id,
         expires_at: task.options.expires.map(|after| state.now().after(after)),
         inherits_pool: is_v3 && task.pool.is_inherited(),
         inherits_timeout: is_v3 && task.timeout.is_inherited(),

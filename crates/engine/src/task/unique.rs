@@ -42,6 +42,9 @@ pub(crate) fn check(task: &NewTask, limit: Millis) -> Result<(), Rejection> {
 
 /// Refuses a unique value or an identity for a task that is not submitted directly.
 pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
+    if task.options.early_id.is_some() {
+        return Err(Rejection::setting("Only a task that is submitted directly can have early_id"));
+    }
     if task.options.has_identity() {
         let why = "Only a task that is submitted directly can have reference, once or retry_of";
         return Err(Rejection::setting(why));
@@ -111,6 +114,7 @@ fn replace(
     journal::leave(state, id, &row)?;
     // Earlier tries still point to it.
     new.flow.job = row.flow.job;
+    new.flow.early_ids = std::mem::take(&mut row.flow.early_ids);
     code.row.apply_move(&mut row);
     // Otherwise frequent updates would keep it at the end of its queue.
     let keeps_place = row.state == TaskState::Waiting

@@ -68,6 +68,14 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
 
 pub fn look(world: &World, words: &[&str]) -> Option<String> {
     let mark = |is_inherited| if is_inherited { "~" } else { "" };
+    if let ["early", id] = words {
+        let id = crate::references::early_id(id);
+        let found = read_work::early_task(world.engine.kv(), &world.project, id).unwrap();
+        let name = |task: TaskId| {
+            (1..).map(|at| format!("t{at}")).find(|it| world.number_of(it) == task.0)
+        };
+        return Some(found.and_then(name).unwrap_or("none".into()));
+    }
     if let ["key-of", task] = words {
         let id = TaskId(world.number_of(task));
         let task = read_work::task(world.engine.kv(), &world.project, id).unwrap().unwrap();

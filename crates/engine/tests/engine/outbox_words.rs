@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! outbox-deleted KEY...              reports keys whose rows are deleted
-//! outbox-status NAME WAITING REFUSED
+//! outbox-status NAME WAITING REFUSED [continuous]
 //! ```
 
 use bessemer_engine::read_outbox::statuses;
@@ -19,9 +19,11 @@ pub fn command(words: &[&str]) -> Option<WorkCommand> {
         ["outbox-deleted", keys @ ..] => {
             report.deleted_keys.extend(keys.iter().map(|&key| key.into()))
         }
-        ["outbox-status", name, waiting, refused] => {
+        ["outbox-status", name, waiting, refused, rest @ ..] => {
+            let is_continuous = rest == ["continuous"];
             let (name, waiting, refused) = ((*name).into(), number(waiting), number(refused));
-            report.status = Some(OutboxStatus { name, waiting, refused, ..Default::default() });
+            report.status =
+                Some(OutboxStatus { name, waiting, refused, is_continuous, ..Default::default() });
         }
         _ => return None,
     }
@@ -42,4 +44,17 @@ fn statuses_are_bounded_and_expire() {
     say_all(&mut world, "outbox-status 2 0 0");
     assert_eq!(names(&world, Millis::ZERO), Vec::from_iter((3..=STATUSES_MAX).chain([1])));
     assert_eq!(names(&world, Millis(u64::MAX)), [0; 0]);
+}
+
+#[test]
+fn an_empty_outbox_keeps_its_status_only_for_a_continuous_sweeper() {
+    let mut world = World::new();
+    say_all(
+        &mut world,
+        "outbox-status a 1 0 | outbox-status b 0 0 continuous | outbox-status c 0 0",
+    );
+    let all = statuses(world.engine.kv(), &ProjectId::new("p"), Millis(300_000)).unwrap();
+    let all =
+        Vec::from_iter(all.iter().map(|(it, silence)| (&*it.name, it.is_continuous, silence.0)));
+    assert_eq!(all, [("a", false, 300_000), ("b", true, 300_000)]);
 }

@@ -81,6 +81,7 @@ fn subscriber(word: &str) -> Subscriber {
             "sign" => subscriber.signing_secret = Some(value.into()),
             "done" => subscriber.delivered_on_202 = Some(true),
             "acks" => subscriber.delivered_on_202 = Some(false),
+            "paus" => subscriber.is_paused = true,
             "uniq" => subscriber.webhook_id = Some(WebhookId::Unique),
             "msid" => subscriber.webhook_id = Some(WebhookId::MessageId),
             "head" => subscriber.headers.push((value.into(), "1".into())),
@@ -170,6 +171,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
         ["route", method, path, to, rest @ ..] => {
             let option = |name: &str| rest.iter().find_map(|word| word.strip_prefix(name));
             RoutingCommand::PutRoute(Box::new(Route {
+                is_paused: rest.contains(&"paused"),
                 key: key(method, path),
                 target: match destination(to) {
                     Destination::Queue(queue) => RouteTarget::Queue(queue),

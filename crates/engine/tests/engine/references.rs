@@ -1,7 +1,7 @@
 //! References, requested retries and aborts: their limits, random commands, and transcript words.
 //!
 //! ```text
-//! call job a[*2] [ref=r] [once=o] [of=t1]      a submit with an identity
+//! call job a[*2] [ref=r] [once=o] [of=t1] [early=7] a submit with an identity
 //! ref-put r value [final] [ttl 5s]   ref-part r name value   ref-cancel r [keep]   ref-delete r
 //! ref r   ref-parts r COUNT [PREVIOUS]   ref-usage
 //! ```
@@ -9,7 +9,7 @@
 use bessemer_engine::read_references::{self as reads, ReferenceUsage};
 use bessemer_engine::read_work::{self, Page};
 use bessemer_model::work::reference::{BYTES_MAX, ROWS_MAX, TTL_DEFAULT};
-use bessemer_model::work::{ReferenceChange, TaskState};
+use bessemer_model::work::{EarlyId, ReferenceChange, TaskState};
 use bessemer_model::{Millis, TaskId, WorkCommand};
 use bessemer_seam::kv::{Kv, Table};
 use bessemer_seam::kv_memory::MemoryKv;
@@ -18,6 +18,10 @@ use crate::leftovers::{pass, say_all};
 use crate::operations::Chance;
 use crate::words::{after_word, long, many, number};
 use crate::world::World;
+
+pub fn early_id(word: &str) -> EarlyId {
+    format!("ea{word:0>22}").parse().unwrap()
+}
 
 pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     let ttl = || after_word(words, "ttl").unwrap_or(TTL_DEFAULT);
@@ -28,6 +32,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                 let mut task = crate::work_words::task(code, payload);
                 task.options.reference = given("ref=").unwrap_or_default().into();
                 task.options.once = given("once=").unwrap_or_default().into();
+                task.options.early_id = given("early=").map(|it| early_id(&it));
                 task.options.retry_of = given("of=").map(|name| TaskId(world.number_of(&name)));
                 task
             });
@@ -167,7 +172,7 @@ fn random_line(world: &mut World, chance: &mut Chance) -> String {
     let tasks = read_work::list_tasks(&view, &world.project, &|_| true, &page, 8).unwrap().0;
     let (name, number) = (chance.pick(&["q", "r", "s"]), chance.below(8));
     let payload = chance.pick(&["a", "a", "a+1s", "a~1s", "a@k", "a&u", "a&&u", "a+1s&&u", "a*2"]);
-    let once = chance.pick(&["", "", "once=o", "once=p"]);
+    let once = chance.pick(&["", "", "once=o", "once=p", "early=1", "once=o early=2"]);
     let Some(task) = tasks.get(number as usize).filter(|_| chance.below(4) > 0) else {
         return match chance.below(14) {
             0 => format!("ref-put {name} a ttl 3s"),
@@ -219,4 +224,17 @@ fn random_commands_keep_the_invariants_and_leave_no_row() {
         }
         assert_eq!(world.rows(), "L 1, n 1", "seed {seed}");
     }
+}
+
+#[test]
+fn a_task_keeps_its_own_early_id_and_the_newest_merged_ones() {
+    let mut world = World::new();
+    world.say("code job");
+    for id in 0..=bessemer_model::work::early_id::PER_TASK_MAX {
+        world.say(&format!("call job a once=o early={id}"));
+    }
+    assert_eq!(
+        ["0", "1", "2", "100"].map(|id| world.say(&format!("early {id}"))),
+        ["t1", "none", "t1", "t1"]
+    );
 }

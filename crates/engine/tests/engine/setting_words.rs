@@ -1,5 +1,6 @@
 //! Transcript words for the settings of `code NAME …`.
 
+use bessemer_model::work::RevisionPolicy;
 use bessemer_model::work::{CodeSettings, Program};
 use bessemer_model::{CodeName, Millis, PackageId, PoolName};
 
@@ -48,7 +49,12 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("timeout", time)) => settings.scheduling.defaults.timeout = Some(millis(time)),
             Some(("memory", mib)) => settings.program.memory_mib = Some(number(mib) as u32),
             Some(("image", name)) => settings.program.image = name.into(),
-            None if *word == "latest" => settings.scheduling.runs_latest = true,
+            None if *word == "latest" => {
+                settings.scheduling.revision_policy = Some(RevisionPolicy::Latest)
+            }
+            None if *word == "pinned" => {
+                settings.scheduling.revision_policy = Some(RevisionPolicy::Pinned)
+            }
             None if *word == "old-flags" => settings.program.old_flags = true,
             None if ["keep", "move-waiting"].contains(word) => {}
             None if *word == "warm" => settings.program.warm = true,

@@ -12,7 +12,6 @@ use super::entered::Entered;
 use super::serve::{Frames, StreamHandler};
 use crate::handlers::codes;
 use crate::handlers::following::Following;
-use crate::names::task_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -41,11 +40,12 @@ impl StreamHandler for CreateBackupRequest {
 
 impl StreamHandler for FollowLogRequest {
     async fn open(self, cx: Context, entered: Arc<Entered>) -> Result<Frames<LogPiece>, Refusal> {
+        let task = cx.task_id(&self.task).await?;
         let following = Following {
             service: cx.service,
             token: entered.identity.token().to_owned(),
             project: cx.project,
-            task: task_id(&self.task),
+            task,
             from: self.from,
             ended: false,
         };

@@ -57,7 +57,18 @@ impl Handler for UpdateApplicationRequest {
             registration: self.registration.into(),
             deployment: self.deployment.map(super::deployments::report).transpose()?,
         };
-        cx.service.update_application(&cx.caller, &cx.project, update, cx.key()).await?;
+        let changes = [(resources(self.resume)?, false), (resources(self.pause)?, true)];
+        if update.lock_for == Millis::ZERO && changes.iter().any(|(all, _)| !all.is_empty()) {
+            return Err(Rejection::setting("pause and resume need a lock. Set lock_ms").into());
+        }
+        cx.service.update_application(&cx.caller, &cx.project, update.clone(), cx.key()).await?;
+        for (all, is_paused) in changes {
+            for one in &all {
+                cx.service
+                    .pause_for_release(&cx.caller, &cx.project, &update, one, is_paused)
+                    .await?;
+            }
+        }
         Ok(UpdateApplicationResponse {})
     }
 }

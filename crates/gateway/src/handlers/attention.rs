@@ -73,6 +73,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::ScheduleSkipped => v1::AttentionKind::ScheduleSkipped,
         AttentionKind::OutboxRefused => v1::AttentionKind::OutboxRefused,
         AttentionKind::OutboxWaiting => v1::AttentionKind::OutboxWaiting,
+        AttentionKind::OutboxSilent => v1::AttentionKind::OutboxSilent,
         AttentionKind::WorkerLost => v1::AttentionKind::WorkerLost,
         AttentionKind::DiskFull => v1::AttentionKind::DiskFull,
         AttentionKind::RetentionCut => v1::AttentionKind::RetentionCut,

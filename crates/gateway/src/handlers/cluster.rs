@@ -40,16 +40,21 @@ impl Handler for UpgradeRequest {
 
 impl Handler for GetSettingsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let state = cx.service.configure_cluster(&cx.caller, None, None).await?;
-        Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
+        let state = cx.service.configure_cluster(&cx.caller, None).await?;
+        Ok(ClusterSettings { lease_ms: state.lease.0 })
     }
 }
 
 impl Handler for UpdateSettingsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
+        if self.image_fallback == Some(true) {
+            let why = "A task never runs without its image. If a host stands in for an image, \
+                       declare a stack with that name on its runner";
+            return Err(crate::respond::Refusal::Bad(why.to_owned()));
+        }
         let lease = self.lease_ms.map(Millis);
-        let state = cx.service.configure_cluster(&cx.caller, lease, self.image_fallback).await?;
-        Ok(ClusterSettings { lease_ms: state.lease.0, image_fallback: state.image_fallback })
+        let state = cx.service.configure_cluster(&cx.caller, lease).await?;
+        Ok(ClusterSettings { lease_ms: state.lease.0 })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bessemer_model::push::Destination;
-use bessemer_model::work::{CodeRef, CodeSettings};
+use bessemer_model::work::{CodeRef, CodeSettings, RevisionPolicy};
 use bessemer_model::{CodeName, Rejection};
 use bessemer_service::{CodeView, RevisionView, Service, ServiceError, StoredPackage};
 use bessemer_wire_core::v1::{
@@ -60,11 +60,11 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
         on_workers: settings.program.on_workers,
         at_most_once: settings.scheduling.at_most_once,
         disconnect_grace_ms: settings.scheduling.disconnect_grace.map(|grace| grace.0),
-        revision_policy: if settings.scheduling.runs_latest {
-            v1::RevisionPolicy::Latest.into()
-        } else {
-            0
-        },
+        revision_policy: i32::from(match settings.scheduling.revision_policy {
+            Some(RevisionPolicy::Latest) => v1::RevisionPolicy::Latest,
+            Some(RevisionPolicy::Pinned) => v1::RevisionPolicy::Pinned,
+            None => v1::RevisionPolicy::Unspecified,
+        }),
         instance_concurrency: settings.program.instance_concurrency,
         on_abort: settings.scheduling.on_abort.map(|code| code.to_string()).unwrap_or_default(),
         pool: settings.scheduling.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),

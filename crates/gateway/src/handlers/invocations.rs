@@ -8,7 +8,6 @@ use bessemer_wire_core::v1::{self, GetInvocationRequest, GetTaskResultRequest, I
 
 use super::tasks::{new_task, shown_state};
 use super::{Handled, Handler};
-use crate::names::task_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::results::content_type;
@@ -34,6 +33,7 @@ pub(crate) async fn start(
         ..Default::default()
     };
     let task = new_task(task, &cx.service.quota(&cx.project)?)?;
+    super::payloads::check(cx, &task.code, &task.payload)?;
     let wait = request.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);
     Ok(cx.service.invoke(&cx.caller, &cx.project, task, headers, wait, cx.key()).await?)
 }
@@ -49,8 +49,10 @@ pub(crate) async fn resume(
 }
 
 pub(crate) async fn result(cx: &Context, task: &str) -> Result<TaskResult, Refusal> {
-    let found =
-        cx.service.task_result(&cx.caller, &cx.project, task_id(task), cx.freshness).await?;
+    let found = cx
+        .service
+        .task_result(&cx.caller, &cx.project, cx.task_id(task).await?, cx.freshness)
+        .await?;
     found.ok_or(Refusal::NoResult)
 }
 

@@ -16,7 +16,6 @@ use serde_json::Value;
 use super::tasks::{shown_state, times};
 use super::{Handled, Handler};
 use crate::arguments;
-use crate::names::task_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -25,7 +24,7 @@ const QUOTED_FAILURES_MAX: usize = 3;
 
 impl Handler for GetTaskLineageRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        lineage(cx, Start::Task(task_id(&self.task))).await
+        lineage(cx, Start::Task(cx.task_id(&self.task).await?)).await
     }
 }
 

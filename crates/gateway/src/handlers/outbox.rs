@@ -53,6 +53,7 @@ impl Handler for ReportOutboxRequest {
             refused: status.refused,
             oldest_age: Millis(status.oldest_age_ms),
             error: status.error.into(),
+            is_continuous: status.continuous,
         });
         let deleted_keys = self.deleted_keys.into_iter().map(Box::from).collect();
         cx.service

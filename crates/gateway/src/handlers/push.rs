@@ -140,6 +140,7 @@ fn subscribers(given: Vec<v1::Subscriber>) -> Result<Vec<Subscriber>, Refusal> {
             rate_per_s: given.rate_per_s,
             signing_secret: given.signing_secret.filter(|name| !name.is_empty()).map(Into::into),
             delivered_on_202: given.delivered_on_202,
+            is_paused: given.paused,
             webhook_id: match listed("webhook_id", given.webhook_id)? {
                 Some(v1::WebhookId::Unique) => Some(WebhookId::Unique),
                 Some(v1::WebhookId::MessageId) => Some(WebhookId::MessageId),
@@ -186,6 +187,7 @@ fn shown_subscriber(subscriber: &Subscriber) -> v1::Subscriber {
         rate_per_s: subscriber.rate_per_s,
         signing_secret: subscriber.signing_secret.as_deref().map(str::to_owned),
         delivered_on_202: Some(subscriber.is_delivered_on_202()),
+        paused: subscriber.is_paused,
         webhook_id: match subscriber.has_unique_ids() {
             true => v1::WebhookId::Unspecified.into(),
             false => v1::WebhookId::MessageId.into(),

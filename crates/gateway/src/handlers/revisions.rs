@@ -7,13 +7,15 @@ use std::collections::BTreeSet;
 use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::cause::RETRY_DELAY_MAX_DEFAULT;
-use bessemer_model::work::{CodeRef, CodeSettings, Program, Scheduling, TaskDefaults, Upload};
+use bessemer_model::work::{
+    CodeRef, CodeSettings, Program, RevisionPolicy, Scheduling, TaskDefaults, Upload,
+};
 use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire_core::v1::{
     self, MoveWaitingTasksRequest, MoveWaitingTasksResponse, PutCodeRequest, PutCodeResponse,
-    RevisionPolicy, RollbackCodeRequest, RollbackCodeResponse,
+    RollbackCodeRequest, RollbackCodeResponse,
 };
 
 use super::tokens::permissions;
@@ -71,8 +73,11 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
             architecture: architecture.transpose().map_err(Refusal::Bad)?,
             at_most_once: given.at_most_once,
             disconnect_grace: given.disconnect_grace_ms.map(Millis),
-            runs_latest: listed("revision_policy", given.revision_policy)?
-                == Some(RevisionPolicy::Latest),
+            revision_policy: match listed("revision_policy", given.revision_policy)? {
+                Some(v1::RevisionPolicy::Latest) => Some(RevisionPolicy::Latest),
+                Some(v1::RevisionPolicy::Pinned) => Some(RevisionPolicy::Pinned),
+                Some(v1::RevisionPolicy::Unspecified) | None => None,
+            },
             on_abort: Some(given.on_abort).filter(|code| !code.is_empty()).map(CodeName::new),
             defaults: TaskDefaults {
                 pool: Some(pool(&given.pool)).filter(|pool| !pool.is_inherited()),
@@ -161,14 +166,10 @@ impl Handler for PutCodeRequest {
 /// `PutCode`, with the package in `spool` instead of `body`.
 pub(crate) async fn put(
     cx: &Context,
-    mut body: PutCodeRequest,
+    body: PutCodeRequest,
     spool: Option<Spool>,
 ) -> Result<PutCodeResponse, Refusal> {
     let given = body.settings.unwrap_or_default();
-    // `keep_settings` would otherwise take the default for an omitted setting.
-    if given.revision_policy == i32::from(RevisionPolicy::Pinned) {
-        body.drop_settings.push("revision_policy".into());
-    }
     let has_retry_delay = given.retry_delay_ms.is_some();
     let settings = CodeSettings { git_commit: body.git_commit.into(), ..settings(given)? };
     let upload = Upload {
@@ -185,6 +186,10 @@ pub(crate) async fn put(
     let has_delay = has_retry_delay || retry_delay.max(retry_delay_max) > Millis::ZERO;
     if new.settings.scheduling.retries() > 0 && !has_delay {
         new.settings.scheduling.retry_delay_max = RETRY_DELAY_MAX_DEFAULT;
+    }
+    // A function on workers always runs the code of the worker that takes its task.
+    if merged.scheduling.revision_policy.is_none() && !new.settings.program.on_workers {
+        new.settings.scheduling.revision_policy = Some(RevisionPolicy::Latest);
     }
     // `/2` stores a file name beside a command, so both may be kept together.
     let is_kept = new.keep.is_some()

@@ -89,6 +89,7 @@ fn route(given: RouteSettings, quota: &Quota) -> Result<Route, Refusal> {
         auth,
         rate_per_s: given.rate_per_s.unwrap_or(ROUTE_RATE_DEFAULT),
         dedupe_header,
+        is_paused: given.paused,
     })
 }
 
@@ -101,6 +102,7 @@ fn shown(cx: &Context, route: Route) -> HttpRoute {
         rate_per_s: Some(route.rate_per_s),
         // Also when it is empty, so that putting what was listed changes nothing.
         dedupe_header: Some(route.dedupe_header.unwrap_or_default().into()),
+        paused: route.is_paused,
         ..RouteSettings::default()
     };
     match route.target {

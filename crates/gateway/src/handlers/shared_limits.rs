@@ -13,7 +13,7 @@ use bessemer_wire_core::v1::{
 use super::code_limits::{own_burst, patch, rate};
 use super::codes::named;
 use super::{Handled, Handler};
-use crate::names::{per_page, task_id};
+use crate::names::per_page;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -157,7 +157,7 @@ impl Handler for ListCodeKeySettingsRequest {
 
 impl Handler for BackOffRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (task, duration) = (task_id(&self.task), Millis(self.duration_ms));
+        let (task, duration) = (cx.task_id(&self.task).await?, Millis(self.duration_ms));
         let command = LimitCommand::BackOff { task, only_key: self.only_key, duration };
         cx.service.change_limit(&cx.caller, &cx.project, command, cx.key()).await?;
         Ok(BackOffResponse {})

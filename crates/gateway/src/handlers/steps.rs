@@ -11,7 +11,6 @@ use bessemer_wire_core::v1::{
 };
 
 use super::{Handled, Handler};
-use crate::names::task_id;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -22,7 +21,7 @@ impl Handler for ListStepsRequest {
         let wrong = |_| Refusal::Bad("previous must be the next of an earlier response".into());
         let from =
             if self.previous.is_empty() { 0 } else { self.previous.parse().map_err(wrong)? };
-        let task = task_id(&self.task);
+        let task = cx.task_id(&self.task).await?;
         let page = cx.service.steps(&cx.caller, &cx.project, task, from, cx.freshness).await?;
         let steps = page.steps.into_iter().map(|it| if self.preview { cut(it) } else { it });
         Ok(ListStepsResponse {
@@ -36,7 +35,7 @@ impl Handler for ListStepsRequest {
 
 impl Handler for SaveStepRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let task = task_id(&self.task);
+        let task = cx.task_id(&self.task).await?;
         let (attempt, value) = (cx.caller.attempt_of(task)?, json_text(self.value)?);
         let run_time = self.run_ms.map(Millis);
         if run_time.is_some_and(|time| time > STEP_WAIT_MAX) {
@@ -59,7 +58,8 @@ impl Handler for BeginWaitRequest {
             v1::StepKind::Signal => StepKind::Signal,
             v1::StepKind::Tasks => StepKind::Tasks,
         };
-        let (task, timeout) = (task_id(&self.task), self.timeout_ms.map_or(STEP_WAIT_MAX, Millis));
+        let (task, timeout) =
+            (cx.task_id(&self.task).await?, self.timeout_ms.map_or(STEP_WAIT_MAX, Millis));
         let (attempt, group) = (cx.caller.attempt_of(task)?, self.group.into());
         write(cx, task, self.name, StepAction::Wait { attempt, kind, timeout, group }).await
     }
@@ -68,7 +68,7 @@ impl Handler for BeginWaitRequest {
 impl Handler for SignalTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let value = json_text(self.value)?;
-        write(cx, task_id(&self.task), self.name, StepAction::Signal { value }).await
+        write(cx, cx.task_id(&self.task).await?, self.name, StepAction::Signal { value }).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! Retrying and cancelling several tasks in one request.
 
+use bessemer_model::work::EarlyId;
 use bessemer_model::{PoolName, TaskId};
 use bessemer_service::{BulkAction, RetryOptions};
 use bessemer_wire_core::v1::{BulkCancelTasksRequest, BulkRetryTasksRequest, BulkTasksResponse};
@@ -8,13 +9,19 @@ use super::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
-pub(super) fn task_ids(tasks: &[String]) -> Result<Vec<TaskId>, Refusal> {
+pub(super) async fn task_ids(cx: &Context, tasks: &[String]) -> Result<Vec<TaskId>, Refusal> {
     let (count, max) = (tasks.len(), BulkAction::TASKS_MAX);
     if !(1..=max).contains(&count) {
         return Err(Refusal::Bad(format!("tasks has {count} ids; it must have 1 to {max}")));
     }
-    let wrong = |index: usize| Refusal::Bad(format!("tasks[{index}] is not a task id"));
-    tasks.iter().enumerate().map(|(index, id)| id.parse().map_err(|_| wrong(index))).collect()
+    let mut ids = Vec::new();
+    for (index, id) in tasks.iter().enumerate() {
+        if id.parse::<TaskId>().is_err() && id.parse::<EarlyId>().is_err() {
+            return Err(Refusal::Bad(format!("tasks[{index}] is not a task id")));
+        }
+        ids.push(cx.task_id(id).await?);
+    }
+    Ok(ids)
 }
 
 async fn change(
@@ -22,7 +29,7 @@ async fn change(
     tasks: &[String],
     action: BulkAction,
 ) -> Result<BulkTasksResponse, Refusal> {
-    let ids = task_ids(tasks)?;
+    let ids = task_ids(cx, tasks).await?;
     let outcome = cx.service.change_tasks(&cx.caller, &cx.project, ids, &action).await?;
     Ok(BulkTasksResponse {
         changed: outcome.changed.len() as u32,

@@ -9,7 +9,6 @@ use bessemer_wire_core::v1::{
 
 use super::task_bulk::task_ids;
 use super::{Handled, Handler};
-use crate::names::task_id;
 use crate::pipeline::Context;
 
 fn retained(kept: Retained) -> Option<RetainedTasks> {
@@ -36,14 +35,16 @@ impl Handler for GetTaskHistoryRequest {
 
 impl Handler for DeleteTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        cx.service.delete_task(&cx.caller, &cx.project, task_id(&self.task), cx.key()).await?;
+        cx.service
+            .delete_task(&cx.caller, &cx.project, cx.task_id(&self.task).await?, cx.key())
+            .await?;
         Ok(DeleteTaskResponse {})
     }
 }
 
 impl Handler for BulkDeleteTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (ids, action) = (task_ids(&self.tasks)?, BulkAction::Delete);
+        let (ids, action) = (task_ids(cx, &self.tasks).await?, BulkAction::Delete);
         let outcome = cx.service.change_tasks(&cx.caller, &cx.project, ids, &action).await?;
         let kept = outcome.kept.iter();
         Ok(BulkDeleteTasksResponse {

@@ -28,6 +28,8 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
         delay_max: given.delay_max_ms.map(Millis),
     };
     let unique = Some(unique).filter(|unique| *unique != Unique::default());
+    let early_id = (!given.early_id.is_empty()).then(|| given.early_id.parse()).transpose();
+    let why = "early_id must be ea and 22 hexadecimal digits in lower case";
     Ok(NewTask {
         code: CodeName::new(given.code),
         payload: given.payload.into(),
@@ -46,6 +48,7 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
             retry_of: (!given.retry_of.is_empty()).then(|| task_id(&given.retry_of)),
             accepts_unknown: given.accept_unknown,
             inherited_key: given.inherited_key.into(),
+            early_id: early_id.map_err(|()| Refusal::Bad(why.to_owned()))?,
         },
     })
 }
@@ -69,8 +72,9 @@ pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
 impl Handler for SubmitTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let quota = cx.service.quota(&cx.project)?;
-        let tasks =
+        let tasks: Vec<NewTask> =
             self.tasks.into_iter().map(|task| new_task(task, &quota)).collect::<Result<_, _>>()?;
+        tasks.iter().try_for_each(|task| super::payloads::check(cx, &task.code, &task.payload))?;
         let tasks = cx.service.submit_each(&cx.caller, &cx.project, tasks, cx.key()).await;
         let tasks = tasks.map_err(Refusal::of_submit)?;
         let (ids, existed): (Vec<TaskId>, Vec<bool>) = tasks.into_iter().unzip();
@@ -153,6 +157,7 @@ pub(super) fn task(view: TaskView) -> Task {
         label: view.label.into(),
         key: view.key.into(),
         is_key_inherited: view.inherits_key,
+        early_id: view.early_id.map(|id| id.to_string()).unwrap_or_default(),
         created_at_ms: view.created_at.0,
         started_at_ms: view.started_at.map(|at| at.0),
         ended_at_ms: view.ended_at.map(|at| at.0),
@@ -251,7 +256,7 @@ pub(super) fn shown_error(document: &[u8]) -> Option<v1::TaskError> {
 
 impl Handler for GetTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (id, wait) = (task_id(&self.task), Millis(self.wait_ms));
+        let (id, wait) = (cx.task_id(&self.task).await?, Millis(self.wait_ms));
         let (view, payload) =
             cx.service.task_after(&cx.caller, &cx.project, id, wait, cx.freshness).await?;
         let attempts = view.attempts.iter().cloned().map(attempt).collect();
@@ -271,7 +276,7 @@ impl Handler for GetTaskRequest {
 
 impl Handler for ExplainTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let id = task_id(&self.task);
+        let id = cx.task_id(&self.task).await?;
         let spent = cx.service.explain(&cx.caller, &cx.project, id, cx.freshness).await?;
         let part = |spent: &Spent| {
             let part = match spent.part {
@@ -401,14 +406,16 @@ pub(crate) async fn hint(
 
 impl Handler for CancelTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        cx.service.cancel_task(&cx.caller, &cx.project, task_id(&self.task), cx.key()).await?;
+        cx.service
+            .cancel_task(&cx.caller, &cx.project, cx.task_id(&self.task).await?, cx.key())
+            .await?;
         Ok(CancelTaskResponse {})
     }
 }
 
 impl Handler for RetryTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (task, delay) = (task_id(&self.task), Millis(self.delay_ms));
+        let (task, delay) = (cx.task_id(&self.task).await?, Millis(self.delay_ms));
         let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
         let options = bessemer_service::RetryOptions {
             delay,
@@ -431,7 +438,7 @@ pub(crate) fn percent(asked: u32) -> Result<u8, Refusal> {
 
 impl Handler for SetProgressRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let task = task_id(&self.task);
+        let task = cx.task_id(&self.task).await?;
         let percent = percent(self.percent)?;
         cx.service
             .set_progress(&cx.caller, &cx.project, task, percent, &self.message, cx.key())

@@ -16,7 +16,6 @@ use crate::iron::loose::{Number, Text};
 use crate::iron::shapes::{Object, parse};
 use crate::iron::time;
 use crate::json::Capped;
-use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 use crate::{trace_context, webhook};
@@ -138,8 +137,8 @@ pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
     Ok(Reply::ok(&Hooked { id: id.to_string(), msg: "Queued up." }))
 }
 
-fn task(call: &Call) -> TaskId {
-    task_id(call.name("task"))
+async fn task(call: &Call) -> Result<TaskId, Refusal> {
+    call.task_id(call.name("task")).await
 }
 
 #[derive(Serialize)]
@@ -237,7 +236,7 @@ fn show<'a>(project: &'a ProjectId, task: &'a TaskView, payload: Option<&'a [u8]
 }
 
 pub(super) async fn get(call: Call) -> Result<Reply, Refusal> {
-    let (project, id) = (call.project(), task(&call));
+    let (project, id) = (call.project(), task(&call).await?);
     let (mut found, payload) =
         call.service.task(&call.caller, &project, id, Freshness::Current).await?;
     if found.message.is_empty() {
@@ -290,7 +289,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
 
 /// Both streams as they came; the same for `outlog`.
 pub(super) async fn log(call: Call) -> Result<Reply, Refusal> {
-    let (project, id) = (call.project(), task(&call));
+    let (project, id) = (call.project(), task(&call).await?);
     match call.service.task_log(&call.caller, &project, id, Freshness::Current).await? {
         Some(log) => Ok(Reply::text(log)),
         // The Node client looks for the word `log`, and asks again.
@@ -300,7 +299,11 @@ pub(super) async fn log(call: Call) -> Result<Reply, Refusal> {
 
 /// A task that has ended stays as it is. Iron's clients cancel without looking, and expect success.
 pub(super) async fn cancel(call: Call) -> Result<Reply, Refusal> {
-    match call.service.cancel_task(&call.caller, &call.project(), task(&call), call.key()).await {
+    match call
+        .service
+        .cancel_task(&call.caller, &call.project(), task(&call).await?, call.key())
+        .await
+    {
         Ok(()) | Err(ServiceError::Rejected(Rejection::TaskEnded { .. })) => {
             Ok(Reply::ok(&Msg { msg: "Cancelled" }))
         }
@@ -319,7 +322,7 @@ pub(super) async fn progress(call: Call) -> Result<Reply, Refusal> {
     let body: ProgressBody = parse(&call.body)?;
     let percent = percent(body.percent.count().unwrap_or(0))?;
     let (project, message) = (call.project(), body.msg.or_empty());
-    let (task, key) = (task(&call), call.key());
+    let (task, key) = (task(&call).await?, call.key());
     call.service.set_progress(&call.caller, &project, task, percent, &message, key).await?;
     Ok(Reply::ok(&Msg { msg: "Progress set" }))
 }
@@ -335,7 +338,7 @@ pub(super) async fn retry(call: Call) -> Result<Reply, Refusal> {
     let body: RetryBody = parse(&call.body)?;
     let delay = body.delay.seconds().unwrap_or(Millis::ZERO);
     Bounds::V3.check_delay(delay)?;
-    let (project, task) = (call.project(), task(&call));
+    let (project, task) = (call.project(), task(&call).await?);
     let options = bessemer_service::RetryOptions { delay, ..Default::default() };
     let (id, _) =
         call.service.retry_task(&call.caller, &project, task, options, call.key()).await?;

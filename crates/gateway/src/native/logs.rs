@@ -17,7 +17,6 @@ use http::{HeaderName, HeaderValue};
 
 use crate::call::Call;
 use crate::handlers::following::Following;
-use crate::names::task_id;
 use crate::reply::Reply;
 use crate::respond::Refusal;
 
@@ -43,7 +42,7 @@ pub(super) async fn log(mut call: Call) -> Result<Reply, Refusal> {
     let last = header(LAST_EVENT).and_then(|id| id.parse().ok());
     let from = call.query.whole("from")?.unwrap_or(0);
     let from = if events { last.unwrap_or(from) } else { from };
-    let (project, task) = (call.project(), task_id(call.name("task")));
+    let (project, task) = (call.project(), call.task_id(call.name("task")).await?);
     if !events && !call.query.is("follow") {
         return now(&call, from).await;
     }
@@ -70,7 +69,8 @@ async fn now(call: &Call, from: u64) -> Result<Reply, Refusal> {
         let max = Duration::from_millis(WAIT_MAX.0);
         return Err(ServiceError::WaitOutOfRange { max }.into());
     }
-    let (project, task, freshness) = (call.project(), task_id(call.name("task")), call.freshness);
+    let (project, task, freshness) =
+        (call.project(), call.task_id(call.name("task")).await?, call.freshness);
     let (service, caller) = (&call.service, &call.caller);
     let wait = Duration::from_millis(wait);
     let first = service.log_after(caller, &project, task, from, freshness, wait).await?;

@@ -100,12 +100,9 @@ async fn a_blocked_upgrade_names_the_nodes_and_the_remedy() {
 async fn settings_are_shown_and_changed() {
     let server = Server::start().await;
     let path = "/v1/cluster/settings";
-    assert_eq!(
-        server.call("GET", path, "").await.json(),
-        json!({"lease_ms": 10_000, "image_fallback": true})
-    );
+    assert_eq!(server.call("GET", path, "").await.json(), json!({"lease_ms": 10_000}));
     let changed = server.call("PATCH", path, r#"{"lease_ms":30000}"#).await;
-    assert_eq!(changed.json(), json!({"lease_ms": 30_000, "image_fallback": true}));
+    assert_eq!(changed.json(), json!({"lease_ms": 30_000}));
     let too_short = server.call("PATCH", path, r#"{"lease_ms":0}"#).await;
     assert_eq!(problem(&too_short, 400), "TimeOutOfRange");
     let misspelled = server.call("PATCH", path, r#"{"lease":30000}"#).await;

@@ -23,11 +23,14 @@ pub enum ResourceKind {
     Subscriber,
     Schedule,
     Route,
+    /// The pause of a queue or a schedule that left the manifest, which a later release may end. A
+    /// pause by hand has no owner. Needs cluster version 6.
+    Pause,
 }
 
 impl ResourceKind {
-    pub const ALL: [Self; 5] =
-        [Self::Code, Self::Queue, Self::Subscriber, Self::Schedule, Self::Route];
+    pub const ALL: [Self; 6] =
+        [Self::Code, Self::Queue, Self::Subscriber, Self::Schedule, Self::Route, Self::Pause];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -36,6 +39,7 @@ impl ResourceKind {
             ResourceKind::Subscriber => "subscriber",
             ResourceKind::Schedule => "schedule",
             ResourceKind::Route => "route",
+            ResourceKind::Pause => "pause",
         }
     }
 }
@@ -55,13 +59,20 @@ impl FromStr for ResourceKind {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OwnedResource {
     pub kind: ResourceKind,
-    /// `QUEUE/NAME` for a subscriber, and `METHOD PATH` for a route.
+    /// `QUEUE/NAME` for a subscriber, `METHOD PATH` for a route, and `KIND NAME` for a pause.
     pub name: Box<str>,
 }
 
 impl OwnedResource {
     pub fn code(name: &CodeName) -> OwnedResource {
         OwnedResource { kind: ResourceKind::Code, name: name.as_str().into() }
+    }
+
+    /// What an application owns while it has paused this resource. A route or a subscriber needs
+    /// none, because no command pauses those by hand.
+    pub fn pause(&self) -> Option<OwnedResource> {
+        matches!(self.kind, ResourceKind::Queue | ResourceKind::Schedule)
+            .then(|| OwnedResource { kind: ResourceKind::Pause, name: self.to_string().into() })
     }
 }
 
@@ -94,6 +105,12 @@ pub struct ApplicationUpdate {
 }
 
 impl ApplicationUpdate {
+    /// Whether it names a `ResourceKind::Pause`.
+    pub fn names_pause(&self) -> bool {
+        let changed = self.deployment.iter().flat_map(|it| &it.changes).map(|it| &it.resource);
+        self.own.iter().chain(&self.disown).chain(changed).any(|it| it.kind == ResourceKind::Pause)
+    }
+
     /// Checks the bounds of every field: `SettingInvalid`, `OverQuota`.
     pub fn check(&self) -> Result<(), Rejection> {
         check_identifier("application name", &self.name)?;

@@ -177,16 +177,6 @@ impl ImageFit {
             Some(_) => ImageFit::OnHost,
         }
     }
-
-    /// Whether the runner may take the task. `fallback` is the cluster setting `image_fallback`;
-    /// `pool_has_fit` is whether the image fits any live runner of the task's pool.
-    pub fn is_eligible(self, fallback: bool, pool_has_fit: bool) -> bool {
-        match self {
-            ImageFit::Fits => true,
-            ImageFit::Unknown => fallback,
-            ImageFit::OnHost => fallback && !pool_has_fit,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -203,15 +193,5 @@ mod tests {
         assert_eq!(ImageFit::of(Some(&engine), "app:1"), ImageFit::Fits);
         assert_eq!(ImageFit::of(Some(&host), "app:1"), ImageFit::OnHost);
         assert_eq!(ImageFit::of(None, "app:1"), ImageFit::Unknown);
-    }
-
-    #[test]
-    fn the_host_is_the_last_resort() {
-        assert!(ImageFit::OnHost.is_eligible(true, false));
-        assert!(!ImageFit::OnHost.is_eligible(true, true));
-        assert!(!ImageFit::OnHost.is_eligible(false, false));
-        assert!(ImageFit::Unknown.is_eligible(true, true));
-        assert!(!ImageFit::Unknown.is_eligible(false, false));
-        assert!(ImageFit::Fits.is_eligible(false, true));
     }
 }

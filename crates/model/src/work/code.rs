@@ -112,10 +112,19 @@ pub struct Scheduling {
     pub warm_min: u32,
     /// That of the package's native code; `None` if it runs on any. Needs cluster version 4.
     pub architecture: Option<Architecture>,
-    /// Tasks start with the newest revision: this upload and the next one move all that wait. Needs
-    /// cluster version 4.
-    pub runs_latest: bool,
+    /// `None` acts as `Pinned`, but the next upload through `/v1` replaces it with `Latest`.
+    pub revision_policy: Option<RevisionPolicy>,
     pub defaults: TaskDefaults,
+}
+
+/// Which revision a waiting task runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RevisionPolicy {
+    /// The newest when it was created. Needs cluster version 6.
+    Pinned,
+    /// The newest when it starts: this upload and the next one move all tasks that wait. Needs
+    /// cluster version 4.
+    Latest,
 }
 
 /// What an upload does besides storing its revision.
@@ -132,6 +141,15 @@ pub struct Upload {
 }
 
 impl Scheduling {
+    pub fn runs_latest(&self) -> bool {
+        self.revision_policy == Some(RevisionPolicy::Latest)
+    }
+
+    /// Whether an upload has asked for that.
+    pub fn is_pinned(&self) -> bool {
+        self.revision_policy == Some(RevisionPolicy::Pinned)
+    }
+
     /// The retries of a task that does not ask for one.
     pub fn retries(&self) -> u32 {
         self.retries.unwrap_or(0)

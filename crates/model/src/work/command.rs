@@ -191,6 +191,16 @@ impl WorkCommand {
             }
             WorkCommand::TaskGroup(command) if command.has_callback_options() => ClusterVersion::V6,
             _ if self.has_task(|task| !task.options.inherited_key.is_empty()) => ClusterVersion::V6,
+            _ if self.has_task(|task| task.options.early_id.is_some()) => ClusterVersion::V6,
+            WorkCommand::ReportOutbox(report)
+                if report.status.as_ref().is_some_and(|status| status.is_continuous) =>
+            {
+                ClusterVersion::V6
+            }
+            WorkCommand::UpdateApplication(update) if update.names_pause() => ClusterVersion::V6,
+            WorkCommand::PutCode { settings, .. } if settings.scheduling.is_pinned() => {
+                ClusterVersion::V6
+            }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
                 if known.grace_request.is_some() =>
             {
@@ -251,7 +261,7 @@ impl WorkCommand {
             _ if self.uses_shared_slots() => ClusterVersion::V4,
             WorkCommand::MoveWaitingTasks { .. } => ClusterVersion::V4,
             WorkCommand::PutCode { settings, upload, .. }
-                if settings.scheduling.runs_latest || upload.moves_waiting =>
+                if settings.scheduling.runs_latest() || upload.moves_waiting =>
             {
                 ClusterVersion::V4
             }

@@ -85,6 +85,16 @@ pub struct DeploymentChange {
 }
 
 impl DeploymentChange {
+    /// The `field` of a change that pauses or resumes a resource.
+    pub const PAUSED: &str = "paused";
+
+    /// The change that pauses or resumes a resource.
+    pub fn of_pause(resource: OwnedResource, is_paused: bool) -> DeploymentChange {
+        let [old, new] = [!is_paused, is_paused].map(|value| value.to_string().into());
+        let plain = DeploymentChange::of(ChangeAction::Update, resource);
+        DeploymentChange { field: Self::PAUSED.into(), old, new, ..plain }
+    }
+
     /// A change that names no setting.
     pub fn of(action: ChangeAction, resource: OwnedResource) -> DeploymentChange {
         let (field, old, new) = Default::default();

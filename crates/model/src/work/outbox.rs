@@ -35,6 +35,8 @@ pub struct OutboxStatus {
     pub oldest_age: Millis,
     /// Why one of the rows was refused. It can contain application data.
     pub error: Box<str>,
+    /// Its sweeper reports regularly, so its silence is a problem. Needs cluster version 6.
+    pub is_continuous: bool,
 }
 
 impl OutboxReport {

@@ -43,7 +43,7 @@ pub struct Offer {
     pub boot: u64,
     /// 0..=`RUNNER_SLOTS_MAX` tasks at once; 0 when it leaves.
     pub slots: u32,
-    /// Whose tasks it takes: 1..=`RUNNER_POOLS_MAX`.
+    /// Whose tasks it takes: 1..=`RUNNER_POOLS_MAX`, or `WORKER_POOLS_MAX` from cluster version 6 on.
     pub pools: Vec<PoolName>,
     /// `None` from a runner that is too old to report them.
     pub capabilities: Option<Capabilities>,

@@ -3,7 +3,7 @@
 use crate::ids::{CodeName, MessageId, PoolName, TaskId};
 use crate::trace::TraceContext;
 use crate::units::Millis;
-use crate::work::RetryHint;
+use crate::work::{EarlyId, RetryHint};
 
 /// Higher goes first: 0, 1 or 2.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -61,13 +61,18 @@ pub struct TaskOptions {
     /// The key of a task without `key`, to which no per-key limit applies. If it is empty, the
     /// task inherits the key of the task whose token submits it. Needs cluster version 6.
     pub inherited_key: Box<str>,
+    /// Names the task that this submit creates or is merged into. Needs cluster version 6.
+    pub early_id: Option<EarlyId>,
 }
 
 impl TaskOptions {
-    /// Whether it has `reference`, `once` or `retry_of`. They need cluster version 4, and are only
-    /// valid in `SubmitTasks`.
+    /// Whether it has `reference`, `once`, `retry_of` or `early_id`. They need at least cluster
+    /// version 4, and are only valid in `SubmitTasks`.
     pub fn has_identity(&self) -> bool {
-        !self.reference.is_empty() || !self.once.is_empty() || self.retry_of.is_some()
+        !self.reference.is_empty()
+            || !self.once.is_empty()
+            || self.retry_of.is_some()
+            || self.early_id.is_some()
     }
 
     pub fn is_default(&self) -> bool {

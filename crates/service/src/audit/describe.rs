@@ -345,7 +345,7 @@ fn code(change: Change, settings: &CodeSettings, upload: &Upload) -> Change {
         .with("on_abort", settings.scheduling.on_abort.as_ref())
         .with("at_most_once", settings.scheduling.at_most_once.then_some(true))
         .with("disconnect_grace_ms", settings.scheduling.disconnect_grace.map(|grace| grace.0))
-        .with("revision_policy", settings.scheduling.runs_latest.then_some("latest"))
+        .with("revision_policy", settings.scheduling.runs_latest().then_some("latest"))
         .with("move_waiting", upload.moves_waiting.then_some(true))
 }
 

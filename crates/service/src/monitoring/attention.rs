@@ -84,6 +84,7 @@ pub enum AttentionKind {
     ScheduleSkipped,
     OutboxRefused,
     OutboxWaiting,
+    OutboxSilent,
     RetentionCut,
     PushesFailed,
 }
@@ -300,7 +301,12 @@ impl Search<'_> {
                 let item = self.add(subject, status.refused, None, detail.to_owned());
                 item.error = Some(status.error.to_string()).filter(|error| !error.is_empty());
             }
-            if status.waiting > 0 && age >= OLD_AGE {
+            if status.is_continuous && silence >= OLD_AGE {
+                let detail = "No sweeper reads the application's outbox, so committed jobs may \
+                              wait there. Check the workers' output and their database.";
+                let subject = (AttentionKind::OutboxSilent, name);
+                self.add(subject, status.waiting, Some(silence), detail.to_owned());
+            } else if status.waiting > 0 && age >= OLD_AGE {
                 let cause = match silence >= OLD_AGE {
                     true => {
                         "Its sweeper has stopped reporting; start a worker that has the outbox."

@@ -46,6 +46,7 @@ kinds! {
     WorkerLost => "worker_lost",
     OutboxRefused => "outbox_refused",
     OutboxWaiting => "outbox_waiting",
+    OutboxSilent => "outbox_silent",
     RetentionCut => "retention_cut",
     DiskFull => "disk_full",
 }
@@ -61,6 +62,7 @@ const ALWAYS_COMPLETE: &[&str] = &[
     "nodes_differ",
     "outbox_refused",
     "outbox_waiting",
+    "outbox_silent",
     "retention_cut",
     "disk_full",
 ];

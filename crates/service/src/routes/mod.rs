@@ -143,7 +143,7 @@ impl Service {
     ) -> Result<RouteMatch, ServiceError> {
         self.catch_up_for(project, Freshness::Current).await?;
         let mut routes = self.look(project, |rows| read_routing::routes(rows, project))?;
-        routes.retain(|route| route.key.matches_path(path));
+        routes.retain(|route| !route.is_paused && route.key.matches_path(path));
         let best = |method: &str| {
             let ranked = routes.iter().filter_map(|one| Some((one.key.rank(method, path)?, one)));
             ranked.max_by(|a, b| a.0.cmp(&b.0)).map(|(_, route)| Box::new(route.clone()))

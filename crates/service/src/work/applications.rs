@@ -89,6 +89,8 @@ fn may_own(
             name.match_indices('/').try_for_each(|(at, _)| may_manage(Some(&name[..at])))
         }
         ResourceKind::Queue | ResourceKind::Subscriber => may_manage(Some(&**name)),
+        // It only lets a release resume what that release declares.
+        ResourceKind::Pause => Ok(()),
         ResourceKind::Route => may_manage_routes(caller, project),
         ResourceKind::Schedule => {
             let id = read_work::named_schedule(view, project, name)?;

@@ -53,14 +53,12 @@ impl Service {
         let code = CodeRef::Name(name.clone());
         let mut moves = upload.moves_waiting;
         if !moves
-            && settings.scheduling.runs_latest
+            && settings.scheduling.runs_latest()
             && !settings.program.on_workers
             && caller.permissions().is_some()
         {
             moves = self.current_code(project, &code).await?.is_some_and(|before| {
-                let is_pinned =
-                    !(before.settings.scheduling.runs_latest || before.settings.program.on_workers);
-                is_pinned && before.waiting + before.running > 0
+                before.settings.scheduling.is_pinned() && before.waiting + before.running > 0
             });
         }
         if moves { self.may_move(caller, project, &code).await } else { Ok(()) }

@@ -70,7 +70,7 @@ const SETTINGS: &[Setting] = &[
     setting!("pool", scheduling.defaults.pool, IronUpload::Keeps),
     setting!("timeout_ms", scheduling.defaults.timeout, IronUpload::Keeps),
     setting!("memory_mib", program.memory_mib, IronUpload::Keeps),
-    setting!("revision_policy", scheduling.runs_latest, IronUpload::Keeps),
+    setting!("revision_policy", scheduling.revision_policy, IronUpload::Keeps),
     setting!("architecture", scheduling.architecture, IronUpload::Replaces),
 ];
 
@@ -201,7 +201,9 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use bessemer_model::push::Destination;
-    use bessemer_model::work::{Architecture, Priority, Program, Scheduling, TaskDefaults};
+    use bessemer_model::work::{
+        Architecture, Priority, Program, RevisionPolicy, Scheduling, TaskDefaults,
+    };
     use bessemer_model::{CodeName, Millis, PoolName, QueueName};
 
     use super::*;
@@ -241,7 +243,7 @@ mod tests {
                 warm_min: 1,
                 at_most_once: true,
                 disconnect_grace: Some(Millis(9)),
-                runs_latest: true,
+                revision_policy: Some(RevisionPolicy::Latest),
                 on_abort: Some(CodeName::new("aborted")),
                 architecture: Some(Architecture::Aarch64),
                 defaults: TaskDefaults {
@@ -312,7 +314,7 @@ mod tests {
                 warm_min,
                 at_most_once: true,
                 disconnect_grace: Some(Millis(9)),
-                runs_latest: true,
+                revision_policy: Some(RevisionPolicy::Latest),
                 on_abort: Some(CodeName::new("aborted")),
                 defaults,
                 ..given.clone().scheduling

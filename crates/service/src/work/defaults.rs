@@ -44,6 +44,18 @@ impl Service {
         defaults
     }
 
+    /// Whether the code's tasks get their payload as parsed JSON. An unknown code counts, because
+    /// only functions are submitted before they exist.
+    pub fn parses_payloads(
+        &self,
+        project: &ProjectId,
+        code: &CodeName,
+    ) -> Result<bool, ServiceError> {
+        let code = CodeRef::Name(code.clone());
+        let found = self.look(project, |rows| read_work::code(rows, project, &code))?;
+        Ok(found.is_none_or(|code| code.settings.program.warm))
+    }
+
     /// A warning if no runner could take tasks with these defaults.
     pub fn defaults_warning(
         &self,
@@ -97,10 +109,9 @@ impl Service {
         needs: &Requirements,
     ) -> Result<PoolMemory<'a>, ServiceError> {
         let mut runners = self.look(project, read_work::runners)?;
-        let cluster = self.groups.of_project(project).consensus.cluster();
-        let policy = ImagePolicy::new(&runners, &cluster);
+        let policy = ImagePolicy::new(&runners);
         let eligible = policy.eligible(pool, needs);
-        runners.retain(|it| it.offered() > 0 && eligible.iter().any(|(id, _)| **id == it.id));
+        runners.retain(|it| it.offered() > 0 && eligible.contains(&&it.id));
         let limit_mib = self.look(project, |rows| read_pools::limits(rows, pool))?.memory_mib;
         Ok(PoolMemory { pool, limit_mib, runners })
     }

@@ -16,9 +16,12 @@ use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, Resour
 use bessemer_model::work::deployment::{
     ChangeAction, DeploymentChange, DeploymentKind, DeploymentReport,
 };
-use bessemer_model::{CodeName, Command, Millis, ProjectId, Rejection, WorkCommand};
+use bessemer_model::{
+    ClusterVersion, CodeName, Command, Millis, ProjectId, Rejection, WorkCommand,
+};
 use bessemer_seam::kv::KvRead;
 
+use super::release_pauses::pause_command;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
@@ -161,7 +164,7 @@ impl Service {
         lock: &ApplicationUpdate,
     ) -> Result<Rollback, ServiceError> {
         let mut rollback = self.plan_rollback(caller, project, request).await?;
-        if rollback.plan.steps.is_empty() {
+        if rollback.plan.steps.is_empty() && rollback.plan.pauses.is_empty() {
             return Ok(rollback);
         }
         let record = |report: &DeploymentReport| {
@@ -174,7 +177,13 @@ impl Service {
         let refused =
             self.restore(caller, project, lock, &rollback.plan.steps, request.move_waiting).await?;
         for (step, _) in &refused {
-            rollback.report.changes.retain(|it| *it.resource.name != *step.to.name.as_str());
+            rollback.report.changes.retain(|it| it.resource != OwnedResource::code(&step.to.name));
+        }
+        // A renamed schedule must never run twice, and a queue always needs an active subscriber.
+        let mut pauses = Vec::from_iter(&rollback.plan.pauses);
+        pauses.sort_by_key(|(it, is_paused)| (it.kind == ResourceKind::Schedule) != **is_paused);
+        for (resource, is_paused) in pauses {
+            self.pause_for_release(caller, project, lock, resource, *is_paused).await?;
         }
         rollback.report.complete = refused.is_empty();
         record(&rollback.report).await?;
@@ -223,6 +232,7 @@ impl Service {
         request: &RollbackRequest<'_>,
     ) -> Result<Rollback, ServiceError> {
         caller.may_do(Deploy, project, request.application)?;
+        let mut commands = Vec::new();
         let mut rollback = {
             let view = self.view(project, Freshness::Current).await?;
             let history = self.history_of(view.as_ref(), project, request.application)?;
@@ -232,6 +242,21 @@ impl Service {
             })?;
             let mut plan = history.plan(view.as_ref(), target)?;
             plan.since = undone_since(view.as_ref(), &history, target, &plan)?;
+            // Workers keep the triggers of the release that they run.
+            let can_pause = self.version_of(project) >= ClusterVersion::V6
+                && !history.is_for_workers(view.as_ref(), target.number)?;
+            let wanted =
+                if can_pause { std::mem::take(&mut plan.pauses) } else { Default::default() };
+            plan.pauses.clear();
+            for (resource, is_paused) in &wanted {
+                if let Some(command) =
+                    pause_command(view.as_ref(), project, resource, *is_paused, &wanted)?
+                {
+                    plan.left.remove(&(resource.kind.name(), resource.name.clone()));
+                    plan.pauses.insert(resource.clone(), *is_paused);
+                    commands.push(command);
+                }
+            }
             let report = DeploymentReport {
                 kind: DeploymentKind::Rollback,
                 git_commit: target.report.git_commit.clone(),
@@ -242,8 +267,10 @@ impl Service {
             let environment = target.environment.clone();
             Rollback { plan, report, deployment: 0, moved: 0, waiting: 0, environment }
         };
-        for step in &rollback.plan.steps {
-            let command = Command::Work(step.command(request.move_waiting));
+        let steps =
+            rollback.plan.steps.iter().map(|it| Command::Work(it.command(request.move_waiting)));
+        commands.extend(steps);
+        for command in commands {
             self.authorize_command(caller, project, &command).await?;
         }
         for (name, id) in &rollback.plan.codes {
@@ -253,7 +280,7 @@ impl Service {
             }
             let step = rollback.plan.steps.iter().find(|step| step.to.id == *id);
             let (count, runs_latest) = match step.filter(|step| step.creates_revision()) {
-                Some(step) => (step.from.waiting, step.to.settings.scheduling.runs_latest),
+                Some(step) => (step.from.waiting, step.to.settings.scheduling.runs_latest()),
                 None => (self.waiting_on_older_revisions(project, *id)?, false),
             };
             if request.move_waiting || runs_latest {
@@ -348,6 +375,9 @@ fn changes(
         }
         all.extend(found);
     }
+    all.extend(
+        plan.pauses.iter().map(|(it, paused)| DeploymentChange::of_pause(it.clone(), *paused)),
+    );
     for one in &mut all {
         one.by_hand = by_hand.iter().any(|it| it.resource == one.resource && it.field == one.field);
     }
@@ -359,9 +389,10 @@ fn hide_values(caller: &Caller, changes: &mut [DeploymentChange]) {
     for change in changes {
         let is_visible = match change.resource.kind {
             ResourceKind::Code | ResourceKind::Queue => caller.sees(&change.resource.name),
-            ResourceKind::Subscriber | ResourceKind::Schedule | ResourceKind::Route => {
-                caller.may_read_cluster().is_ok()
-            }
+            ResourceKind::Subscriber
+            | ResourceKind::Schedule
+            | ResourceKind::Route
+            | ResourceKind::Pause => caller.may_read_cluster().is_ok(),
         };
         if !is_visible {
             *change = DeploymentChange::of(change.action, change.resource.clone());

@@ -21,6 +21,7 @@ mod packages;
 mod pools;
 mod preview;
 mod references;
+mod release_pauses;
 mod revisions;
 pub(crate) mod runners;
 mod schedules;

@@ -98,13 +98,16 @@ impl Service {
         new: NewRevision<'_>,
         key: Option<&str>,
     ) -> Result<Revised, ServiceError> {
-        let NewRevision { name, mut settings, mut upload, package, keep } = new;
+        let NewRevision { name, mut settings, mut upload, package, mut keep } = new;
         let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
         self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
-        if settings.scheduling.retries == Some(0)
-            && self.groups.of_project(project).consensus.cluster().version < ClusterVersion::V6
-        {
-            settings.scheduling.retries = None;
+        // Version 5 cannot tell these values from omitted ones.
+        if self.version_of(project) < ClusterVersion::V6 {
+            settings.scheduling.retries.take_if(|retries| *retries == 0);
+            if settings.scheduling.is_pinned() {
+                settings.scheduling.revision_policy = None;
+                keep.iter_mut().for_each(|keep| keep.except.push("revision_policy".into()));
+            }
         }
         if let PackageChange::New(package) = package {
             // The command is authorized too, but a forbidden upload must not store its package.

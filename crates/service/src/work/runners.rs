@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_duties::ImagePolicy;
 use bessemer_engine::read_work::{self, RunnerView, TaskView};
-use bessemer_model::work::{Architecture, CodeSettings, ImageFit, Requirements};
+use bessemer_model::work::{Architecture, CodeSettings, Requirements};
 use bessemer_model::{PoolName, ProjectId};
 
 use crate::failure::ServiceError;
@@ -31,8 +31,7 @@ impl Service {
         Ok(Some(stacks).filter(|stacks| !stacks.is_empty()))
     }
 
-    /// Says so if the code names an image and there are pools in which its tasks would run on the
-    /// host, or wait, because they have no container runner.
+    /// A warning if tasks with these settings wait in some pools, which have no container runner.
     pub fn image_warning(
         &self,
         project: &ProjectId,
@@ -43,29 +42,18 @@ impl Service {
             return Ok(None);
         }
         let runners = self.look(project, read_work::runners)?;
-        let cluster = self.groups.of_project(project).consensus.cluster();
-        let policy = ImagePolicy::new(&runners, &cluster);
+        let policy = ImagePolicy::new(&runners);
         let live = runners.iter().filter(|runner| !runner.lost);
         let mut pools: BTreeSet<&PoolName> = live.flat_map(|runner| &runner.pools).collect();
         let needs = Requirements { image: image.clone(), ..Requirements::default() };
-        pools.retain(|pool| {
-            policy.eligible(pool, &needs).iter().all(|(_, fit)| *fit == ImageFit::OnHost)
-        });
+        pools.retain(|pool| policy.eligible(pool, &needs).is_empty());
         if pools.is_empty() {
             return Ok(None);
         }
         let pools = pools.iter().map(|pool| pool.as_str()).collect::<Vec<&str>>().join(", ");
-        let consequence = match cluster.image_fallback {
-            true => format!(
-                "run on the host, without image {image}. Set container_engine on a runner, or forbid \
-                 this with `bessemer cluster settings --image-fallback false`"
-            ),
-            false => {
-                format!("wait for one that can run image {image}. Set container_engine on a runner")
-            }
-        };
         Ok(Some(format!(
-            "No runner of pool {pools} has a container engine, so tasks there {consequence}"
+            "No runner of pool {pools} has a container engine, so tasks there wait for one that can \
+             run image {image}. Set container_engine on a runner, or declare a stack of that name"
         )))
     }
 
@@ -88,8 +76,7 @@ impl Service {
         needs: &Requirements,
     ) -> Result<Option<String>, ServiceError> {
         let runners = self.look(project, read_work::runners)?;
-        let cluster = self.groups.of_project(project).consensus.cluster();
-        let policy = ImagePolicy::new(&runners, &cluster);
+        let policy = ImagePolicy::new(&runners);
         let (eligible, image) = (policy.eligible(pool, needs), &needs.image);
         let serving = runners.iter().filter(|runner| !runner.lost && runner.pools.contains(pool));
         let matching =
@@ -107,8 +94,7 @@ impl Service {
         } else if eligible.is_empty() {
             Some(format!(
                 "Image {image} needs a container runner, and pool {pool} has none. Set \
-                 container_engine on a runner; the cluster setting image_fallback forbids running \
-                 on the host"
+                 container_engine on a runner, or declare a stack of that name"
             ))
         } else {
             Some(format!("Image {image} needs a free slot on a container runner of pool {pool}"))

@@ -121,16 +121,33 @@ impl Service {
         submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 
-    /// An outbox row can have inherited keys while the cluster is still at version 5. Its tasks then
-    /// get none, as those that a task submits directly.
+    /// The task that has this early id. It checks no permission, so the caller must not show the
+    /// result before it has been allowed to use that task.
+    pub async fn early_task(
+        &self,
+        project: &ProjectId,
+        id: bessemer_model::work::EarlyId,
+        freshness: Freshness,
+    ) -> Result<Option<TaskId>, ServiceError> {
+        let find = || self.look(project, |rows| read_work::early_task(rows, project, id));
+        if let Some(task) = find()? {
+            return Ok(Some(task));
+        }
+        self.catch_up_for(project, freshness).await?;
+        Ok(find()?)
+    }
+
+    /// An outbox row can have inherited keys and early ids while the cluster is still at version 5.
+    /// Its tasks then get neither, because a refusal would hold back committed jobs.
     pub(super) fn drop_unsupported_keys<'a>(
         &self,
         project: &ProjectId,
         tasks: impl IntoIterator<Item = &'a mut NewTask>,
     ) {
-        for task in tasks.into_iter().filter(|task| !task.options.inherited_key.is_empty()) {
-            if self.version_of(project) < ClusterVersion::V6 {
-                task.options.inherited_key = Box::default();
+        for NewTask { options, .. } in tasks {
+            let is_newer = !options.inherited_key.is_empty() || options.early_id.is_some();
+            if is_newer && self.version_of(project) < ClusterVersion::V6 {
+                (options.inherited_key, options.early_id) = Default::default();
             }
         }
     }

@@ -103,7 +103,11 @@ impl Guard {
                 self.report(&Said::RunsFrom(boot_time()));
                 self.report(&Said::Ready);
             }
-            Step::Answered { answer, has_log } => {
+            Step::Answered { answer, has_log, wants_replacement } => {
+                // Before the answer, after which the runner would send the next attempt.
+                if wants_replacement {
+                    self.report(&Said::Draining);
+                }
                 if has_log {
                     self.report(&Said::HasLog);
                 }

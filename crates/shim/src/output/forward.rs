@@ -1,4 +1,4 @@
-//! Passes a command's own output on to the standard error that the guard has from its worker.
+//! Passes a process's output between tasks on to the standard error that the guard has from its worker.
 //!
 //! Invariant: a slow or closed standard error never delays the guard. Output is dropped instead.
 

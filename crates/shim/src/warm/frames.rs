@@ -59,6 +59,11 @@ impl Instance {
                 }
             }
             Call::Drain if self.settings.is_command => self.shared.request_drain(),
+            // A loader that is healthy, unlike one that is about to exit after an error.
+            Call::Drain if frame.body == b"replace" => {
+                self.wants_replacement = true;
+                self.shared.request_drain();
+            }
             Call::Drain if !self.is_running() => {
                 self.explain_idle_end("an uncaught error");
                 return Step::End(How::Abandoned);
@@ -96,6 +101,9 @@ impl Instance {
             self.output.allow_separation();
         }
         if !self.settings.is_command {
+            if self.has_operator {
+                self.output.forward_idle_output();
+            }
             return step;
         }
         let process = self.peer.and_then(|peer| peer.process);
@@ -166,7 +174,6 @@ impl Instance {
     /// No task's log can say why a worker's loader has ended between tasks, so the worker does.
     fn explain_idle_end(&self, cause: &str) {
         if self.has_operator && self.is_ready && !self.is_retired {
-            self.output.forward_idle_output();
             let text = format!("a process of the application has ended between tasks ({cause})");
             self.output.tell_operator(&text);
         }

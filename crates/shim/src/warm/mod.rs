@@ -64,6 +64,7 @@ pub(crate) enum Step {
     Answered {
         answer: Answer,
         has_log: bool,
+        wants_replacement: bool,
     },
     End(How),
 }
@@ -98,6 +99,8 @@ pub(crate) struct Instance {
     pub is_ready: bool,
     /// Its loader wants no further attempt.
     is_draining: bool,
+    /// The application has asked for a new process, by sending SIGTERM to itself.
+    wants_replacement: bool,
     start_error: Option<String>,
     notes: usize,
     /// Set once it is ready.
@@ -134,6 +137,7 @@ impl Instance {
             has_raised_limit: false,
             is_ready: false,
             is_draining: false,
+            wants_replacement: false,
             start_error: None,
             notes: 0,
             programs: None,
@@ -310,7 +314,8 @@ impl Instance {
             return Step::End(How::Answered(answer));
         }
         self.become_idle(Some(answer.clone()));
-        Step::Answered { answer, has_log: self.output.take_written() }
+        let (has_log, wants_replacement) = (self.output.take_written(), self.wants_replacement);
+        Step::Answered { answer, has_log, wants_replacement }
     }
 
     /// Returns whether the instance must be replaced for its memory.

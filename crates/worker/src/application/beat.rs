@@ -7,9 +7,6 @@ use std::time::UNIX_EPOCH;
 use bessemer_deploy::app::{Id, Kind, Spec};
 use bessemer_deploy::plan::{Change, Plan, Step};
 
-/// Starts the prefix of every Celery application.
-pub const PREFIX: &str = "beat.";
-
 pub fn has_prefix(id: &Id, prefix: &str) -> bool {
     id.kind == Kind::Schedule && id.name.starts_with(prefix)
 }

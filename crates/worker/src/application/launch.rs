@@ -8,7 +8,7 @@ use bessemer_deploy::build::python::Python;
 use bessemer_deploy::build::{Language, Source, invalid, node, read};
 use rustix::fs::{Access, access};
 
-const DJANGO_SETTINGS: &str = "DJANGO_SETTINGS_MODULE";
+pub const DJANGO_SETTINGS: &str = "DJANGO_SETTINGS_MODULE";
 /// The SDK's module that loads a Celery application.
 pub const CELERY_MODULE: &str = "bessemer.celery._entry";
 

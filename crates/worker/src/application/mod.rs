@@ -5,7 +5,10 @@
 
 mod beat;
 mod launch;
+mod name;
 mod register;
+mod release;
+mod unnamed;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +23,7 @@ use serde_json::{Map, Value, json};
 use self::launch::CELERY_MODULE;
 pub use self::launch::{Launch, Modules};
 pub use self::register::run_time_ms_max;
+pub use self::release::CurrentFile;
 use crate::hello::Hello;
 use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::terminal::warn;
@@ -31,9 +35,6 @@ use bessemer_deploy::manifest::{MANIFEST, read_manifest};
 use bessemer_deploy::origin::git_commit;
 use bessemer_deploy::plan::Options;
 use bessemer_deploy::{keys, triggers};
-
-/// Without a manifest. A directory's name would change between releases and machines.
-const NAME_DEFAULT: &str = "worker";
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct ApplicationArgs {
@@ -53,7 +54,8 @@ pub struct ApplicationArgs {
     /// Apply the overrides of this environment of the manifest.
     #[arg(long, value_name = "NAME")]
     env: Option<String>,
-    /// Name of the application. Default: that of the manifest, or "worker".
+    /// Name of the application. Default: that of the manifest, or else the name of the project or of
+    /// the first module.
     #[arg(long, value_name = "NAME", value_parser = checked_name)]
     app: Option<String>,
     /// Name of this version of the code, such as an image tag. Default: the git commit, or else a
@@ -129,6 +131,7 @@ pub struct Found {
     dir: PathBuf,
     /// The manifest lists modules that this worker does not load.
     is_partial: bool,
+    has_manifest: bool,
 }
 
 /// One version of an application.
@@ -148,7 +151,8 @@ pub struct Registration {
     options: Options,
     /// Also if the cluster knows the digest.
     applies: bool,
-    is_partial: bool,
+    /// Neither a manifest nor `--app` names the application.
+    has_derived_name: bool,
 }
 
 impl ApplicationArgs {
@@ -181,9 +185,10 @@ impl ApplicationArgs {
             );
             return Err(ended(Exit::Usage, why));
         }
-        let root = match self.file.is_some() || self.env.is_some() || path.exists() {
+        let has_manifest = self.file.is_some() || self.env.is_some() || path.exists();
+        let mut root = match has_manifest {
             true => read_manifest(&path, self.env.as_deref().unwrap_or_default())?,
-            false => Node::from_json("bessemer worker", json!({"name": NAME_DEFAULT})),
+            false => Node::from_json("bessemer worker", json!({})),
         };
         let (mut source, mut is_partial) =
             (codes::source(&root, root.get("package"), &path), false);
@@ -194,7 +199,14 @@ impl ApplicationArgs {
         // The manifest's modules are for `deploy`, or for other workers.
         is_partial |= !self.command.is_empty() && !source.modules.is_empty();
         let launch = Launch::find(&source, self.python.as_deref(), &self.command)?;
-        Ok(Found { launch, args: self, root, dir: source.dir, is_partial })
+        if !has_manifest && self.app.is_none() {
+            // One project's workers get different names if they load different modules, and their
+            // functions must still be able to call each other.
+            let (name, allow) =
+                (name::derive(&launch, self.celery.as_deref()), ["invoke:*", "read:*"]);
+            root = Node::from_json(&root.at, json!({"name": name, "defaults": {"allow": allow}}));
+        }
+        Ok(Found { launch, args: self, root, dir: source.dir, is_partial, has_manifest })
     }
 }
 
@@ -262,10 +274,11 @@ impl Found {
             VersionId::new(&app.name, &name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
         let version = WorkerVersion { id, git_commit: git_commit.into() };
         let ApplicationArgs { apply: applies, take_over, adopt, switch_env, .. } = self.args;
+        let has_derived_name = !self.has_manifest && self.args.app.is_none();
+        let adopt = adopt || has_derived_name;
         let options = Options { take_over, adopt, switch_env, ..Options::default() };
-        let (runtime, is_partial) = (described.runtime, self.is_partial);
         Ok(Registration {
-            runtime,
+            runtime: described.runtime,
             handlers,
             pools,
             configured,
@@ -275,7 +288,7 @@ impl Found {
             digest,
             options,
             applies,
-            is_partial,
+            has_derived_name,
         })
     }
 
@@ -315,18 +328,18 @@ impl Found {
             name: root.text("name"),
             at: root.place("name").to_owned(),
             environment: self.args.env.clone().unwrap_or_default(),
+            has_manifest: self.has_manifest,
             ..App::default()
         };
         triggers::add(&mut app, &root, &mut problems);
         let is_foreign =
             |name: &String| !is_own(name) && (self.is_partial || root.get("code").has(name));
-        app.resources.retain(|id, resource| {
-            beat::has_prefix(id, beat::PREFIX)
-                || !resource
-                    .references
-                    .iter()
-                    .any(|it| it.to.kind == Kind::Code && is_foreign(&it.to.name))
+        let foreign = app.resources.extract_if(.., |id, resource| {
+            let mut targets = resource.references.iter().map(|it| &it.to);
+            !id.is_of_beat() && targets.any(|to| to.kind == Kind::Code && is_foreign(&to.name))
         });
+        app.foreign =
+            foreign.flat_map(|(id, it)| [it.spec.subscribers(), vec![id]].concat()).collect();
         if root.enabled("notifications").next().is_some() {
             warn(
                 "a worker does not apply the manifest's [notifications]; create them once with \

@@ -1,9 +1,10 @@
-//! Writes a worker's registration to the cluster: a deploy without a zip and without pruning, apart
-//! from the schedules of `--beat`.
+//! Writes a worker's registration to the cluster: a deploy without a zip, which deletes nothing but
+//! the schedules of `--beat`.
 //!
 //! Invariants: a digest is recorded after its whole plan was applied; a recorded version only
 //! creates missing functions, so a restarted old worker does not undo newer settings.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bessemer_connection::exit::{Exit, code_of, ended, has_code, is_unavailable};
@@ -11,11 +12,13 @@ use bessemer_connection::session::Session;
 use bessemer_connection::terminal::{escaped, warn};
 use bessemer_deploy::app::{Id, Kind, Spec};
 use bessemer_deploy::apply::Applier;
-use bessemer_deploy::live::{Live, applications};
+use bessemer_deploy::diff::differences;
+use bessemer_deploy::live::Live;
 use bessemer_deploy::lock::Lock;
-use bessemer_deploy::plan::{CELERY_HANDLER, Plan, Step};
+use bessemer_deploy::plan::{CELERY_HANDLER, Change, Plan, Step};
 use bessemer_wire_core::v1;
 
+use super::release::Standing;
 use super::{Registration, beat};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(300);
@@ -36,20 +39,37 @@ pub async fn run_time_ms_max(session: &mut Session) -> anyhow::Result<Option<u64
     }
 }
 
-/// What a registration must write, and the state of the cluster that it was derived from.
+/// What a registration writes if its version was registered before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Missing,
+    /// Everything but limits that were changed by hand.
+    Rollback,
+    All,
+}
+
+/// What a registration must write.
 struct Planned {
     plan: Plan,
-    /// Whether this version of the application was registered before.
-    is_known: bool,
+    /// Whether that makes this release the current one.
+    takes_lead: bool,
 }
 
 impl Registration {
     /// Waits for the cluster and the application's lock without a limit. Reports to standard error.
     pub async fn register(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        self.register_as(session, if self.applies { Scope::All } else { Scope::Missing }).await
+    }
+
+    pub(super) async fn register_as(
+        &mut self,
+        session: &mut Session,
+        scope: Scope,
+    ) -> anyhow::Result<()> {
         let mut has_waited = false;
         loop {
             let started = Instant::now();
-            let Err(error) = self.attempt(session).await else { return Ok(()) };
+            let Err(error) = self.attempt(session, scope).await else { return Ok(()) };
             // After `ResourceOwned`, the next plan either shares that resource or names its owner.
             let races = ["ApplicationLocked", "ApplicationLockLost", "ResourceOwned"];
             if !races.iter().any(|it| has_code(&error, it)) && !is_unavailable(&error) {
@@ -66,12 +86,13 @@ impl Registration {
         }
     }
 
-    async fn attempt(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let Planned { mut plan, is_known } = self.plan(session).await?;
-        if !is_known || !plan.is_empty() {
+    async fn attempt(&mut self, session: &mut Session, scope: Scope) -> anyhow::Result<()> {
+        self.release_from_unnamed(session).await?;
+        let Planned { mut plan, takes_lead } = self.plan(session, scope).await?;
+        if takes_lead || !plan.is_empty() {
             let lock = Lock::take(session.clone(), &self.app, Duration::ZERO).await?;
             let result = tokio::select! {
-                result = self.apply(session.clone(), lock.clone()) => result,
+                result = self.apply(session.clone(), lock.clone(), scope) => result,
                 error = lock.clone().lost() => Err(error),
             };
             lock.release().await;
@@ -79,10 +100,6 @@ impl Registration {
         }
         self.offer_aborts(std::mem::take(&mut plan.shared_aborts));
         plan.warnings.iter().for_each(|warning| warn(&escaped(warning)));
-        plan.kept.retain(|id| !beat::has_prefix(id, beat::PREFIX));
-        for id in plan.kept.iter().filter(|id| id.kind != Kind::Code && !self.is_partial) {
-            warn(&escaped(&format!("{id} is no longer declared; delete it if it is not needed")));
-        }
         Ok(())
     }
 
@@ -92,46 +109,58 @@ impl Registration {
         self.handlers.extend(names.into_iter().map(|name| (name, CELERY_HANDLER.to_owned())));
     }
 
-    async fn apply(&self, mut session: Session, mut lock: Lock) -> anyhow::Result<Plan> {
-        let plan = self.plan(&mut session).await?.plan;
+    async fn apply(
+        &self,
+        mut session: Session,
+        mut lock: Lock,
+        scope: Scope,
+    ) -> anyhow::Result<Plan> {
+        let Planned { plan, takes_lead } = self.plan(&mut session, scope).await?;
         let mut applier =
             Applier::new(session, lock.clone(), &self.app, self.version.git_commit.to_string());
         applier.worker_version = Some(self.version.id.name().to_owned());
         applier.run(&plan, |step| eprintln!("{}", escaped(&step.line()))).await?;
-        lock.record_registration(self.digest.clone()).await?;
+        if takes_lead {
+            lock.record_registration(self.record()).await?;
+        }
         Ok(plan)
     }
 
     /// An application owns a function before it creates it, and only one that exists can be shared.
     async fn read_live(&self, session: &mut Session) -> anyhow::Result<Live> {
-        let started = Instant::now();
+        // When each claim was first seen. A long registration keeps making new ones.
+        let mut claims = BTreeMap::<Id, Instant>::new();
         loop {
+            let started = Instant::now();
             let live = Live::read(session, &self.app, false).await?;
             let tasks = self.handlers.iter().filter(|(_, handler)| *handler == CELERY_HANDLER);
-            let is_claimed = tasks.map(|(name, _)| Kind::Code.named(name)).any(|id| {
-                !live.exists(&id) && live.owners.get(&id).is_some_and(|it| *it != self.app.name)
+            let claimed = tasks.map(|(name, _)| Kind::Code.named(name)).filter(|id| {
+                !live.exists(id) && live.owners.get(id).is_some_and(|it| *it != self.app.name)
             });
-            if !is_claimed || started.elapsed() >= CLAIM_WAIT_MAX {
+            let seen = |id: Id| (id.clone(), claims.get(&id).copied().unwrap_or_else(Instant::now));
+            claims = claimed.map(seen).collect();
+            if claims.is_empty() || claims.values().any(|seen| *seen + CLAIM_WAIT_MAX <= started) {
                 return Ok(live);
             }
             tokio::time::sleep(RETRY_DELAY_MIN).await;
         }
     }
 
-    async fn plan(&self, session: &mut Session) -> anyhow::Result<Planned> {
+    async fn plan(&self, session: &mut Session, scope: Scope) -> anyhow::Result<Planned> {
         // Before the resources, which then include all that this registration wrote.
-        let is_known = applications(session)
-            .await?
-            .iter()
-            .any(|it| it.name == self.app.name && it.registrations.contains(&self.digest));
+        let standing = self.standing(session).await?;
         let live = self.read_live(session).await?;
         let mut planned = Plan::new(&self.app, &live, self.options);
         if let (Ok(plan), Some(prefix)) = (&mut planned, &self.configured.beat_prefix) {
             beat::adjust(plan, prefix);
         }
         let switches = live.environment.as_ref().is_some_and(|it| *it != self.app.environment);
-        if self.applies || switches || !is_known {
-            return Ok(Planned { plan: planned?, is_known });
+        // Another worker may have made the rollback meanwhile.
+        let rolls_back = scope == Scope::Rollback && standing == Standing::Superseded;
+        if scope == Scope::All || rolls_back || switches || standing == Standing::New {
+            let mut plan = planned?;
+            plan.steps.retain(|step| !(rolls_back && undoes_only_manual_change(step, &live)));
+            return Ok(Planned { plan, takes_lead: standing != Standing::Current });
         }
         let is_missing = |id: &Id| {
             let found = live.resources.get(id);
@@ -156,7 +185,7 @@ impl Registration {
                 differences.join("; ")
             ));
         }
-        Ok(Planned { plan, is_known })
+        Ok(Planned { plan, takes_lead: false })
     }
 
     /// A token that may only work is enough if all functions are registered.
@@ -201,4 +230,10 @@ impl Registration {
         ));
         Ok(())
     }
+}
+
+fn undoes_only_manual_change(step: &Step, live: &Live) -> bool {
+    let Change::Update { old, new } = &step.change else { return false };
+    let changes = differences(&step.id, old, new, &live.changed_by_hand);
+    !changes.is_empty() && changes.iter().all(|change| change.by_hand)
 }

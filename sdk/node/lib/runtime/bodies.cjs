@@ -6,31 +6,25 @@ const { inspect } = require("node:util");
 const TRACE_END_LENGTH = 32_768;
 const MESSAGE_LENGTH_MAX = 40_000;
 
-/** Logs the first number of a JSON text that a double cannot hold. @param {string} json */
-function noteRounding(json) {
-  if (!/\d[\d.]{15}|\d[eE][+-]?\d{3}/.test(json)) return;
-  const digits = (/** @type {string} */ text) =>
-    text.replace(/e.*|\D/gi, "").match(/[1-9](\d*[1-9])?/)?.[0] ?? "";
-  for (const [token] of json.replace(/\\./g, "").matchAll(/"[^"]*"|-?\d[\d.e+-]*/gi)) {
-    if (token[0] === '"') continue;
-    const [given, kept] = [token, String(Number(token))].map(digits);
-    // Other languages print a double with up to 17 digits.
-    if (given === kept || (kept && /[.e]/i.test(token) && given.length <= 17)) continue;
-    console.error(
-      `[bessemer] The number ${token.slice(0, 64)} was rounded to ${Number(token)}. Send it as a string.`,
-    );
-    return;
-  }
+/** As `JSON.parse`, but an integer that a double would change is a bigint. @param {string} json */
+function parseJson(json) {
+  const value = JSON.parse(json);
+  if (!/(?:^|[\s:,[-])\d{16}/.test(json)) return value;
+  const mark = `${require("node:crypto").randomUUID()}:`;
+  let isInString = false;
+  const marked = json.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    if (isInString || !/^-?\d{16,}$/.test(token) || String(Number(token)) === token) return token;
+    return `"${mark}${token}"`;
+  });
+  if (marked === json) return value;
+  return JSON.parse(marked, (_, one) =>
+    typeof one === "string" && one.startsWith(mark) ? BigInt(one.slice(mark.length)) : one,
+  );
 }
 
 /** @type {(isJson: boolean, body: Uint8Array) => unknown} */
-function decodeEvent(isJson, body) {
-  if (!isJson) return body;
-  const json = body.toString();
-  const event = JSON.parse(json);
-  noteRounding(json);
-  return event;
-}
+const decodeEvent = (isJson, body) => (isJson ? parseJson(body.toString()) : body);
 
 /** @type {(result: unknown) => string | Uint8Array} */
 const encodeResult = (result) =>
@@ -59,4 +53,4 @@ function report(error) {
   return JSON.stringify({ errorType, errorMessage, stackTrace, bessemerRetry, bessemerCause });
 }
 
-module.exports = { decodeEvent, encodeResult, report };
+module.exports = { decodeEvent, encodeResult, parseJson, report };

@@ -99,6 +99,8 @@ class Session {
 
   /** @param {import("./stream.cjs").Address} address @param {Listener} listener */
   open(address, listener) {
+    // This ends the import, whose changes to schedules belong to the release.
+    Reflect.set(globalThis, Symbol.for("bessemer.serving"), true);
     /** @type {import("./stream.cjs").OnFrame} */
     const onFrame = (kind, id, meta, body) => {
       if (kind === "event") this.#start(id, meta, body, listener);

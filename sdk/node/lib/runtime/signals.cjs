@@ -61,10 +61,19 @@ function deliver(name) {
 /**
  * Holds back a SIGTERM that a supervisor sent to every process, so that running tasks finish. The
  * application's listeners, or the default action, apply to `STOP_SIGNAL` instead.
+ * @param {() => void} replace Asks for a new process, when this one sends SIGTERM to itself.
  * @returns {() => void} Ends the shield, and delivers a SIGTERM that it has held back.
  */
-function shieldFromSigterm() {
+function shieldFromSigterm(replace) {
   let isPending = false;
+  // A signal does not name its sender, and would arrive only after the task's answer.
+  const { kill } = process;
+  /** @type {typeof kill} */
+  const noticeKill = (pid, signal) => {
+    if (pid === process.pid && ["SIGTERM", 15].includes(signal ?? "SIGTERM")) replace();
+    return kill.call(process, pid, signal);
+  };
+  process.kill = noticeKill;
   const release = intercept(["SIGTERM"], () => {
     isPending = true;
   });
@@ -88,6 +97,7 @@ function shieldFromSigterm() {
   process.on("newListener", onAdded).on("removeListener", onRemoved);
   return () => {
     process.off("newListener", onAdded).off("removeListener", onRemoved).off(STOP_SIGNAL, stop);
+    if (process.kill === noticeKill) process.kill = kill;
     release();
     if (isPending) deliver("SIGTERM");
   };

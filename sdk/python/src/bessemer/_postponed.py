@@ -12,10 +12,11 @@ import time
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from . import _releases
 from ._client import LOG, Client
 from ._config import DESCRIBING, setting
 from ._context import ATTEMPT
-from ._errors import Error, Rejected
+from ._errors import Error, Rejected, Unavailable
 from ._functions import DEFINED
 from ._io import BLOCKING, Io, run
 
@@ -59,6 +60,7 @@ def begin(name: str, change: Change) -> None:
 
 def resume() -> None:
     """Applies the changes of a `describe` that has turned out to be the only import."""
+    _releases.start_watching()
     for name in list(WAITING):
         threading.Thread(target=apply_all, args=[name], daemon=True).start()
 
@@ -82,6 +84,8 @@ def apply(change: Change, deadline: float) -> None:
     while True:
         try:
             return run(change(BLOCKING))
+        except Unavailable:
+            pass  # The change must outlast an outage, as the worker does.
         except Rejected as error:
             if error.code != "CodeMissing" or time.monotonic() > deadline:
                 raise

@@ -1,7 +1,8 @@
 """Named schedules that a program creates, changes and deletes.
 
 The cluster forgets a schedule a week after its last run. So that `set` does not start it again, a
-reference keeps the fingerprint of the definition that `set` last applied.
+reference keeps the fingerprint of the definition that `set` last applied. A second one lists
+the definitions that imports have applied, so that an earlier release does not restore its own.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from datetime import datetime, timedelta, tzinfo
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, cast
 
 from . import _operations as operations
-from . import _postponed
+from . import _postponed, _releases
 from . import _schemas as schemas
 from ._client import Client
 from ._context import default_client
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 REFERENCE = "bessemer.schedule."
+EARLIER, EARLIER_MAX = "/imports", 16
 DAY_MS = 86_400_000
 # The first is the cluster's maximum, and the second outlasts its memory of an ended schedule.
 REMEMBERED_MS, DELETED_MS = 366 * DAY_MS, 8 * DAY_MS
@@ -157,11 +159,11 @@ class Schedule:
 
     def delete(self) -> None:
         """Cancels its future runs, if it exists. Its tasks continue."""
-        run(self._change(BLOCKING, self._delete))
+        run(self._replace(BLOCKING, "deleted", self._delete))
 
     async def adelete(self) -> None:
         """Cancels its future runs, if it exists. Its tasks continue."""
-        await self._change(ASYNCIO, self._delete)
+        await self._replace(ASYNCIO, "deleted", self._delete)
 
     async def _send(self, io: Io, request: Request[Any], expected: str | None = None) -> Any:
         """Returns None for a rejection with the `expected` code."""
@@ -191,6 +193,26 @@ class Schedule:
                 raise
             _postponed.begin(self.name, change)
 
+    async def _replace(self, io: Io, fingerprint: str, change: Change, code: str = "") -> None:
+        """As `_change`, unless an import would restore a definition that has been replaced."""
+        if not _releases.is_importing():
+            _releases.CHANGES.pop(self.name, None)
+            return await self._change(io, change, code)
+
+        async def imported(io: Io) -> list[str]:
+            return (await self._recall(io, EARLIER) or "").split()
+
+        async def apply(io: Io) -> None:
+            await change(io)
+            others = [one for one in await imported(io) if one != fingerprint]
+            listed = " ".join([*others[-EARLIER_MAX:], fingerprint])
+            await self._remember(io, listed, REMEMBERED_MS, EARLIER)
+
+        is_skipped = fingerprint in (await imported(io))[:-1]
+        _releases.remember(self.name, lambda: run(self._change(BLOCKING, apply, code)), is_skipped)
+        if not is_skipped:
+            await self._change(io, apply, code)
+
     async def _pause(self, io: Io) -> None:
         await self._send(io, operations.pause_schedule(self.name))
 
@@ -203,15 +225,16 @@ class Schedule:
         with contextlib.suppress(Rejected):
             await self._remember(io, deletion_mark(await self._read(io)), DELETED_MS)
 
-    async def _remember(self, io: Io, value: str, ttl_ms: int) -> None:
+    async def _remember(self, io: Io, value: str, ttl_ms: int, suffix: str = "") -> None:
         """Does nothing if the token or the cluster does not allow references, as in eager mode."""
         with contextlib.suppress(Rejected, ConfigurationError):
             body: schemas.PutReferenceRequest = {"value": value, "ttl_ms": ttl_ms}
-            await self._send(io, operations.put_reference(REFERENCE + self.name, body))
+            await self._send(io, operations.put_reference(REFERENCE + self.name + suffix, body))
 
-    async def _recall(self, io: Io) -> str | None:
+    async def _recall(self, io: Io, suffix: str = "") -> str | None:
+        request = operations.get_reference(REFERENCE + self.name + suffix)
         try:
-            reference = await self._send(io, operations.get_reference(REFERENCE + self.name))
+            reference = await self._send(io, request)
         except Rejected:
             return None
         return cast("str | None", reference.get("value"))
@@ -226,7 +249,8 @@ class Schedule:
         body: Any = {"name": self.name, "task": call._task(), **api_fields(timing, Timing)}
         if not body.keys() & {"every_ms", "cron", "start_at_ms"}:
             raise ValueError("A schedule needs every, cron or start_at.")
-        await self._change(io, lambda io: self._define(io, body), call._code)
+        fingerprint = digest(definition(body))
+        await self._replace(io, fingerprint, lambda io: self._define(io, body), call._code)
 
     async def _define(self, io: Io, body: Any) -> None:
         found, remembered = await self._read(io), await self._recall(io)

@@ -36,6 +36,7 @@ class NewTask(TypedDict):
     key: NotRequired[str | None]
     accept_unknown: NotRequired[bool | None]
     inherited_key: NotRequired[str | None]
+    early_id: NotRequired[str | None]
 
 
 class Attempt(TypedDict):
@@ -133,6 +134,7 @@ class Task(TypedDict):
     arguments: NotRequired[str]
     key: NotRequired[str]
     is_key_inherited: NotRequired[bool]
+    early_id: NotRequired[str]
     group: NotRequired[str]
     group_index: NotRequired[int]
     expires_at_ms: NotRequired[int]
@@ -251,6 +253,7 @@ class NewTaskGroupMember(TypedDict):
     key: NotRequired[str | None]
     accept_unknown: NotRequired[bool | None]
     inherited_key: NotRequired[str | None]
+    early_id: NotRequired[str | None]
     name: NotRequired[str | None]
 
 
@@ -377,6 +380,7 @@ class NewTaskOutput(TypedDict):
     key: NotRequired[str]
     accept_unknown: NotRequired[bool]
     inherited_key: NotRequired[str]
+    early_id: NotRequired[str]
 
 
 class Schedule(TypedDict):
@@ -444,6 +448,7 @@ class SubscriberOutput(TypedDict):
     signing_secret: NotRequired[str]
     delivered_on_202: NotRequired[bool]
     webhook_id: NotRequired[Literal["unique", "message_id"]]
+    paused: NotRequired[bool]
 
 
 class PushSettings(TypedDict):
@@ -534,6 +539,7 @@ class Subscriber(TypedDict):
     signing_secret: NotRequired[str | None]
     delivered_on_202: NotRequired[bool | None]
     webhook_id: NotRequired[Literal["unique", "message_id"] | None]
+    paused: NotRequired[bool | None]
 
 
 class PushPatch(TypedDict):
@@ -672,6 +678,7 @@ class OutboxStatus(TypedDict):
     refused: NotRequired[int | None]
     oldest_age_ms: NotRequired[int | None]
     error: NotRequired[str | None]
+    continuous: NotRequired[bool | None]
 
 
 class SendOutboxRowsResponse(TypedDict):

@@ -91,6 +91,9 @@ def main() -> None:
             described["pools"] = sorted(EXTRA_POOLS)
         if source := os.environ.get("BESSEMER_DESCRIBE_SOURCE"):
             described["warnings"] = sorted(set(missing_imports(source)))
+        outbox = sys.modules.get("bessemer.outbox._outbox")
+        if outbox and outbox.SWEPT and os.environ.get("BESSEMER_WORKER") != "1":
+            described["outbox_sweeper"] = "bessemer.outbox._deployed.sweep"
         if celery := sys.modules.get("bessemer.celery._entry"):
             more = celery.describe()
             described.update(more, functions=found + more["functions"])

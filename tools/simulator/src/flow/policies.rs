@@ -12,8 +12,8 @@ use bessemer_engine::Fault;
 use bessemer_engine::read_work::{self, Page};
 use bessemer_history::event::Applied;
 use bessemer_model::work::{
-    Cause, CodeSettings, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch, NewTask,
-    PolicyPatch, Program, Upload,
+    Cause, CodeSettings, EarlyId, End, Event, KeyPatch, LimitCommand, LimitScope, LimitsPatch,
+    NewTask, PolicyPatch, Program, Upload,
 };
 use bessemer_model::{
     CodeName, Command, Millis, Outcome, ProjectId, Quota, Request, RetryKey, RunnerId, TaskId,
@@ -63,6 +63,9 @@ impl Client {
                 if *self.rng.pick(&[true, false, false, false]) {
                     task.options.inherited_key = std::mem::take(&mut task.options.key);
                 }
+                // Few ids, so that they also move from task to task.
+                let early_id = EarlyId([self.rng.below(40) as u8; 11]);
+                task.options.early_id = Some(early_id).filter(|id| id.0[0] < 10);
                 task
             }));
             let outcome = self.work_there(WorkCommand::SubmitTasks { tasks: tasks.clone() }).await;

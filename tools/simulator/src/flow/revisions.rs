@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bessemer_engine::{Fault, read_work};
 use bessemer_history::event::Applied;
-use bessemer_model::work::{CodeRef, CodeSettings, End, NewTask, Program, Scheduling, Upload};
+use bessemer_model::work::{
+    CodeRef, CodeSettings, End, NewTask, Program, RevisionPolicy, Scheduling, Upload,
+};
 use bessemer_model::{CodeName, Command, Millis, Outcome, TaskId, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
 use serde_json::json;
@@ -61,7 +63,7 @@ impl Client {
             program: Program { command: REVISED.into(), ..Program::default() },
             scheduling: Scheduling {
                 architecture: *self.rng.pick(&super::architectures::ALL),
-                runs_latest: self.rng.below(5) == 0,
+                revision_policy: (self.rng.below(5) == 0).then_some(RevisionPolicy::Latest),
                 retries: Some(RETRIES),
                 retry_delay: RETRY_DELAY,
                 retry_delay_max: RETRY_DELAY_MAX,
@@ -92,7 +94,7 @@ pub(super) fn steps(log: &[Applied], history: &History) -> Vec<Step> {
             (WorkCommand::PutCode { name, settings, upload }, _)
                 if is_new && name.as_str() == REVISED =>
             {
-                let (is_latest, moves) = (settings.scheduling.runs_latest, upload.moves_waiting);
+                let (is_latest, moves) = (settings.scheduling.runs_latest(), upload.moves_waiting);
                 steps.push(Step::Uploaded { is_latest, moves });
             }
             (WorkCommand::MoveWaitingTasks { code }, _)

@@ -238,10 +238,13 @@ fn summarize(
         print(escaped(&format!("keep {id}: not in the manifest; --prune deletes it")));
     }
     let count = |action| plan.ids(action).count() + notifications.names(action).count();
-    let counts = ["create", "update", "delete"].map(|action| match count(action) {
+    let counted = |action| match count(action) {
         count if dry_run => format!("{count} to {action}"),
         count => format!("{count} {action}d"),
-    });
+    };
+    let rare = ["pause", "resume"].into_iter().filter(|action| count(action) > 0);
+    let counts =
+        Vec::from_iter(["create", "update", "delete"].into_iter().chain(rare).map(counted));
     let start = if dry_run { "plan for" } else { "deployed" };
     print(format!("{start} {name}: {}, {unchanged} unchanged", counts.join(", ")));
 }

@@ -21,6 +21,7 @@ const KINDS = {
   worker_lost: ["warn", "Lost worker holds tasks", () => ["workers", []]],
   outbox_refused: ["bad", "Outbox jobs refused"],
   outbox_waiting: ["warn", "Outbox jobs waiting"],
+  outbox_silent: ["warn", "Outbox sweeper silent"],
   nodes_differ: ["bad", "Nodes differ in a setting"],
   schedule_missed: ["warn", "Schedule missed", (id) => ["schedules", [id]]],
   schedule_skipped: ["warn", "Schedule skips runs", (id) => ["schedules", [id]]],

@@ -181,8 +181,14 @@ impl Fixture {
             reply: None,
             event_format: None,
         };
-        let route =
-            Route { key, target, auth: RouteAuth::Token, rate_per_s: 0, dedupe_header: None };
+        let route = Route {
+            key,
+            target,
+            auth: RouteAuth::Token,
+            rate_per_s: 0,
+            dedupe_header: None,
+            is_paused: false,
+        };
         self.service().put_route(Caller::admin(), self.project(), route, None).await.unwrap();
         code.to_owned()
     }

@@ -226,14 +226,14 @@ function complete(task, handler, event, context) {
     // A concurrent task may be waiting for a later one, or for its signal.
     if (!task.isShared) whenLoopIsEmpty(task, stuck);
     const returned = handler(event, Object.assign(context, { succeed, fail, done }), done);
-    // A wrapper hides the parameters, and may return the timer or request that calls back later.
-    const isHandle =
-      handler.length === 0 &&
-      returned instanceof Object &&
-      ![Object, Array].includes(returned.constructor);
+    const isInstance = returned instanceof Object && ![Object, Array].includes(returned.constructor);
+    // An arrow function returns the timer or request whose callback will report the outcome.
+    const isHandle = isInstance && typeof (returned.on ?? returned.unref) === "function";
     if (typeof returned?.then === "function") returned.then(succeed, fail);
     else if (handler.length >= 3) return;
-    else if (returned === undefined || isHandle)
+    else if (returned === undefined || isHandle) whenLoopIsEmpty(task, () => done(lateError));
+    // A wrapper hides the parameters, so its handler may be about to call back.
+    else if (isInstance && handler.length === 0)
       whenLoopIsEmpty(task, () => done(lateError, returned));
     else succeed(returned);
   });
@@ -342,7 +342,7 @@ async function runTask(task, body) {
 async function main() {
   blockOnOutput();
   steerLoggers();
-  shieldFromSigterm();
+  shieldFromSigterm(() => isServing && stream.send("drain", "-", "replace"));
   const isSmall = Number(env.AWS_LAMBDA_FUNCTION_MEMORY_SIZE) < WATCHDOG_MEMORY_MIB_MIN;
   explainTimeouts(() => env._HANDLER, !isSmall);
   await load(String(env._HANDLER));

@@ -193,6 +193,7 @@ impl Pool {
 
     fn is_usable(&self, instance: &mut Instance) -> bool {
         !instance.is_spent
+            && !instance.worker.is_draining
             && instance.tasks < self.settings.tasks_max
             && instance.started_at.elapsed() < self.settings.age_max
             && instance.endpoint == self.api.current()

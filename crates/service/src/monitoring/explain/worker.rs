@@ -126,11 +126,10 @@ impl Diagnosis<'_> {
         let mut needs = Requirements::of(&code.settings);
         needs.newer_setting = needs.newer_setting.or(worker.batch.map(|_| "batch"));
         let all = read_work::runners(self.view)?;
-        let cluster = service.groups.of_project(project).consensus.cluster();
-        let policy = ImagePolicy::new(&all, &cluster);
+        let policy = ImagePolicy::new(&all);
         let eligible = policy.eligible(pool, &needs);
         let serving = all.iter().filter(|it| !it.lost && it.slots > 0 && it.pools.contains(pool));
-        let fitting = serving.clone().filter(|it| eligible.iter().any(|(id, _)| **id == it.id));
+        let fitting = serving.clone().filter(|it| eligible.contains(&&it.id));
         let slots: u64 = fitting.clone().map(|it| u64::from(it.offered())).sum();
         let (memory, mib) =
             (service.pool_memory(project, pool, &needs)?, code.settings.program.memory_mib);

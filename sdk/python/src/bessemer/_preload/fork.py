@@ -121,7 +121,8 @@ class Forker:
             os.close(program)
             os.close(release)
             atexit._clear()
-            exit_after(lambda: self.run_tasks(variables), joins_threads=self.lifecycle.joins_threads)
+            joins_threads = self.lifecycle.joins_threads
+            exit_after(lambda: self.run_tasks(variables), joins_threads=joins_threads)
         os.setpgid(process, process)
         os.set_blocking(guard.fileno(), True)
         os.dup2(guard.fileno(), 0)

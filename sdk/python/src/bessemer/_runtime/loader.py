@@ -12,6 +12,7 @@ import signal
 import socket
 import sys
 import warnings
+from collections.abc import Callable
 from typing import Any
 
 from .connection import Connection, Disconnected
@@ -87,7 +88,10 @@ def log_request_ids(handlers: Handlers) -> None:
     formatter.formatMessage = format_with_id
 
 
-def main(is_forked: bool = False) -> None:
+def main(
+    is_forked: bool = False,
+    around_start: Callable[[], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
+) -> None:
     """A fork of a preloaded application has its logging and patches, and has SIGTERM blocked."""
     worker_modules = os.environ.pop("_BESSEMER_MODULES", "").splitlines()
     vars(sys)["_bessemer_modules"] = worker_modules  # `bessemer.django.setup` reads them.
@@ -114,7 +118,8 @@ def main(is_forked: bool = False) -> None:
         make_sleep_interruptible(undo)
     session = Session(connection, handlers, undo)
     try:
-        handlers.start()
+        with around_start():
+            handlers.start()
     except Exception as error:
         connection.send("error", "-", report(error))
         # The other side closes the connection. An earlier exit could overtake the report.
@@ -123,6 +128,7 @@ def main(is_forked: bool = False) -> None:
         sys.exit(1)
     # The other side already knows the functions, from the package or from `bessemer.describe`.
     session.greet({})
+    shield.notice_own_sigterm(undo, connection)
     try:
         session.run()
     except Disconnected as error:

@@ -38,6 +38,7 @@ class Session:
         self.directories = [os.getcwd()]
 
     def greet(self, hello: dict[str, Any]) -> None:
+        vars(sys)["_bessemer_is_serving"] = True  # This ends the import, for `Schedule.set`.
         restore_directory(self.directories)
         self.directories.insert(0, os.getcwd())  # A module may have chosen another one.
         flush_output()  # Otherwise the first task's log would start with the start's output.

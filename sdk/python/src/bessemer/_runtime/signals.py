@@ -10,6 +10,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
+from .connection import Connection
 from .patches import replace
 
 # SIGSTKFLT, which the runner sends after SIGTERM when it stops a task.
@@ -43,6 +44,28 @@ class SigtermShield:
             after_in_parent=lambda: self.mask(signal.SIG_UNBLOCK),
             after_in_child=lambda: self.mask(signal.SIG_UNBLOCK),
         )
+
+    def notice_own_sigterm(self, undo: contextlib.ExitStack, connection: Connection) -> None:
+        """Asks for a new process when this one sends SIGTERM to itself, to give memory back.
+
+        A handler cannot tell who sent the signal, and may run only after a thread's task has ended.
+        """
+        own, kill, raise_signal = os.getpid(), os.kill, signal.raise_signal
+
+        def notice(pid: int, number: int) -> None:
+            if self.is_active and (pid, number) == (own, signal.SIGTERM):
+                connection.send("drain", "-", b"replace")
+
+        def noticing_kill(pid: int, number: int) -> None:
+            notice(pid, number)
+            kill(pid, number)
+
+        def noticing_raise(number: int) -> None:
+            notice(os.getpid(), number)
+            raise_signal(number)
+
+        replace(undo, os, "kill", noticing_kill)
+        replace(undo, signal, "raise_signal", noticing_raise)
 
     def mask(self, how: int) -> None:
         if not self.is_closed:  # Python cannot unregister a fork hook.

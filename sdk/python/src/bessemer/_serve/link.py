@@ -7,6 +7,7 @@ import json
 import os
 import socket
 from pathlib import Path
+from typing import Any
 
 from .._config import Config, setting
 from .._errors import ConfigurationError, Error, Unavailable
@@ -46,6 +47,11 @@ class Link(Session):
             print_stacks_at_timeout(undo, functions.print_awaited)
         if attach:
             self.connection.send("attach", VERSION, attach)
+
+    def greet(self, hello: dict[str, Any]) -> None:
+        super().greet(hello)
+        if self.shield:
+            self.shield.notice_own_sigterm(self.undo, self.connection)
 
     def open_pool(self) -> Pool:
         self.pool = Pool(self.connection, self.functions, self.undo, self.is_attached)
