@@ -21,7 +21,7 @@ soak       2760 whether resources level off under all protocols, tasks, pushes a
 recovery   3000 failover time for each kind of leader fault; needs root
 jobs       1500 Python jobs relative to five other job systems; its containers need root and Docker
 preload     120 CPU time and memory of a preloaded pretalx worker relative to Celery; needs root
-outbox      240 a transaction with the outbox relative to submit_on_commit, and a backlog relative to submit_all
+outbox      240 a transaction with the outbox relative to on_commit, and a backlog relative to submit_all
 flow        300 many keys, a new key beside a backlog, and a large task group
 capacity    900 10,000,000 tasks through a restart, a catch-up and a restore, and their cost to others
 shared_limits 300 the job rate under a shared limit relative to a function's own limit

@@ -1,0 +1,64 @@
+"""Keeps an earlier release from undoing a newer one's changes to schedules at its import.
+
+`Schedule` skips a change that would restore an earlier definition. The worker creates a file for a
+few seconds when its release has turned out to be the current one: `start` just after its start, and
+`rollback` once no other release has had workers for ten minutes. The change is repeated then.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from ._client import LOG, Client
+from ._config import DESCRIBING
+from ._errors import Error
+
+VARIABLE = "_BESSEMER_CURRENT_FILE"
+POLL_SECONDS = 1
+# By the schedule's name: the import's last change, and whether it was skipped.
+CHANGES: dict[str, tuple[Callable[[], None], bool]] = {}
+WATCHING = threading.Lock()
+
+if hasattr(os, "register_at_fork"):
+    # The parent repeats its changes, and a child has no thread that would.
+    os.register_at_fork(after_in_child=CHANGES.clear)
+
+
+def is_importing() -> bool:
+    """Whether this is a worker's process that does not serve tasks yet."""
+    is_serving = "_bessemer_is_serving" in vars(sys)
+    return VARIABLE in os.environ and not is_serving and not Client._substitute
+
+
+def remember(name: str, change: Callable[[], None], is_skipped: bool) -> None:
+    CHANGES[name] = change, is_skipped
+    if DESCRIBING not in os.environ:
+        start_watching()
+
+
+def start_watching() -> None:
+    if CHANGES and WATCHING.acquire(blocking=False):
+        threading.Thread(target=watch, args=[Path(os.environ[VARIABLE])], daemon=True).start()
+
+
+def watch(file: Path) -> None:
+    previous = ""
+    while True:
+        occasion = ""
+        with contextlib.suppress(OSError):
+            occasion = file.read_text()
+        if occasion and occasion != previous:
+            for name, (change, is_skipped) in list(CHANGES.items()):
+                try:
+                    if is_skipped or occasion == "rollback":
+                        change()
+                except Error as error:
+                    LOG.error("Cannot change the schedule %s: %s", name, error)
+        previous = occasion
+        time.sleep(POLL_SECONDS)
