@@ -29,7 +29,7 @@ exports.SETTINGS = {
   onAbort: options.NAME,
   atMostOnce: options.FLAG,
   disconnectGraceMs: options.DURATION,
-  revision: options.oneOf(["pinned", "latest"]),
+  revision: options.oneOf(["latest", "pinned"]),
 };
 
 /** The fields of PutCode, without `limits`. @param {TaskSettings} given */

@@ -70,7 +70,7 @@ export interface TaskSettings {
    * A dead worker's task reruns that much later. Default: the time that the task has run, from
    * 1 to 10 minutes. */
   disconnectGraceMs?: number;
-  /** With latest, a task runs the revision that is the newest when it starts. Default: pinned,
-   * the newest when it is submitted. */
-  revision?: "pinned" | "latest";
+  /** With pinned, a task runs the revision that was the newest when it was submitted. Default:
+   * latest, the newest when it starts. */
+  revision?: "latest" | "pinned";
 }

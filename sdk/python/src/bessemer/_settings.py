@@ -84,9 +84,9 @@ class Settings(TypedDict, total=False):
     """How long a task keeps running while its worker cannot reach the cluster. Seconds, a
     timedelta, or text such as "30s". A dead worker's task reruns that much later. Default:
     the time that the task has run, from 1 to 10 minutes."""
-    revision: Literal["pinned", "latest"]
-    """With latest, a task runs the revision that is the newest when it starts. Default: pinned,
-    the newest when it is submitted."""
+    revision: Literal["latest", "pinned"]
+    """With pinned, a task runs the revision that was the newest when it was submitted. Default:
+    latest, the newest when it starts."""
 
 
 # The kind of each value, or the words that it may be.
@@ -116,7 +116,7 @@ SETTING_KINDS: dict[str, str | list[str]] = {
     "on_abort": "text",
     "at_most_once": "flag",
     "disconnect_grace": "duration",
-    "revision": ["pinned", "latest"],
+    "revision": ["latest", "pinned"],
 }
 # The fields of PutCode that are not named as their settings.
 RENAMED = {

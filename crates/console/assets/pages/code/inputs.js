@@ -72,7 +72,7 @@ export const SETTING_INPUTS = {
   on_abort: { label: "On abort", type: "text", placeholder: "No code package" },
   at_most_once: { label: "Fail a lost task instead of running it again", type: "checkbox" },
   disconnect_grace_ms: { label: "Disconnect grace", type: "duration", placeholder: "1 to 10 minutes" },
-  revision_policy: { label: "Revision of waiting tasks", type: "select", options: ["pinned", "latest"] },
+  revision_policy: { label: "Revision of waiting tasks", type: "select", options: ["latest", "pinned"] },
   pool: { label: "Default pool", type: "text", placeholder: "default" },
   timeout_ms: { label: "Default timeout", type: "duration", min: 1000, placeholder: "Project maximum" },
 };
