@@ -118,8 +118,8 @@ impl World {
 
     async fn join(&self, runner: &str, slots: u32) -> u64 {
         let pools = vec![PoolName::new("default")];
-        let offer =
-            Offer { runner: RunnerId::new(runner), boot: 1, slots, pools, capabilities: None };
+        let capabilities = Some(Capabilities { containers: true, ..Capabilities::default() });
+        let offer = Offer { runner: RunnerId::new(runner), boot: 1, slots, pools, capabilities };
         self.desk.join(offer).await.expect("heard").incarnation
     }
 
@@ -264,7 +264,7 @@ async fn reports_are_split_at_1000_messages_and_can_be_resent_after_a_part() {
     (0..12).for_each(|_| world.node.post(&world.project, "mail", &["a"; 100]));
     world.work_in_batches("mail", Some(100));
     let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
-    let capabilities = Some(Capabilities::default());
+    let capabilities = Some(Capabilities { containers: true, ..Capabilities::default() });
     world.desk.join(Offer { runner, boot: 1, slots: 12, pools, capabilities }).await.unwrap();
     let mut reports = Vec::new();
     for HeldTask { task, .. } in world.held("a", 12).await {
@@ -374,7 +374,7 @@ async fn a_runner_keeps_its_tasks_for_the_longest_lease_that_it_may_hold() {
             .unwrap();
     };
     let offer = Offer {
-        capabilities: None,
+        capabilities: Some(Capabilities { containers: true, ..Capabilities::default() }),
         runner: RunnerId::new("silent"),
         boot: 1,
         slots: 2,
@@ -461,7 +461,7 @@ async fn cron_expressions_are_planned_for_as_long_as_they_last() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
+async fn tasks_with_an_image_wait_for_a_container_runner() {
     let world = World::start();
     let join = async |runner: &str, slots, containers| {
         let capabilities = Some(Capabilities { containers, ..Capabilities::default() });
@@ -476,17 +476,14 @@ async fn tasks_with_an_image_wait_for_a_container_runner_while_there_is_one() {
     join("engine", 1, true).await;
     let tasks = world.submit(2);
     assert_eq!(world.held("engine", 1).await[0].task, tasks[0]);
-    // The host stays idle until the lease of the container runner has expired.
-    for _ in 0..5 {
+    // The host stays idle, even after the lease of the container runner has expired.
+    for _ in 0..15 {
         tokio::time::sleep(Duration::from_secs(1)).await;
         join("host", 9, false).await;
         world.held("host", 0).await;
     }
-    for _ in 0..10 {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        join("host", 9, false).await;
-    }
-    world.held("host", 2).await;
+    join("second", 2, true).await;
+    world.held("second", 2).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -494,7 +491,7 @@ async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_igno
     let world = World::start();
     let upload = |writable_root| {
         let settings = CodeSettings {
-            program: Program { image: "any".into(), writable_root, ..Program::default() },
+            program: Program { command: "true".into(), writable_root, ..Program::default() },
             ..Default::default()
         };
         let (name, settings) = (CodeName::new("hello"), Box::new(settings));
@@ -504,7 +501,8 @@ async fn a_runner_without_capabilities_gets_no_task_whose_settings_it_would_igno
     let demanding = world.submit(1);
     upload(false);
     let plain = world.submit(1);
-    world.join("old", 1).await;
+    let (runner, pools) = (RunnerId::new("old"), vec![PoolName::new("default")]);
+    world.desk.join(Offer { runner, boot: 1, slots: 1, pools, capabilities: None }).await.unwrap();
     assert_eq!(world.held("old", 1).await[0].task, plain[0]);
 
     let (runner, pools) = (RunnerId::new("new"), vec![PoolName::new("default")]);

@@ -147,7 +147,8 @@ struct Round {
     /// Those whose runners were read.
     fleets: BTreeSet<Fleet>,
     runners: Vec<Candidate>,
-    /// Some live runner has containers or stacks, so a task with an image may have to wait for it.
+    /// Some live runner has containers or stacks. Below cluster version 6, a task with an image
+    /// runs on a host unless this is so.
     has_images: bool,
     /// Pools with a vacancy on a runner that is unavailable or silent.
     degraded_pools: BTreeSet<PoolName>,
@@ -371,9 +372,10 @@ impl Round {
         if !code.row.on_workers {
             let settings = settings_of(&state.rows, code.id, task.revision)?;
             let needs = Requirements::of(&settings);
+            let needs_image = self.has_images || state.is_at_least(ClusterVersion::V6);
             let all_fit = all().map(|it| it.row.capabilities.as_ref()).all(|known| {
                 needs.are_supported_by(known)
-                    && (!self.has_images || ImageFit::of(known, &needs.image) == ImageFit::Fits)
+                    && (!needs_image || ImageFit::of(known, &needs.image) == ImageFit::Fits)
             });
             // Placement keeps reserved slots on particular runners, and only on those that respond.
             let is_degraded =

@@ -27,7 +27,8 @@ fn apply(world: &mut World, batch: &Batch) -> Result<Told, Fault> {
 /// of tasks that the entry assigned, and the start of the hash chain.
 fn at_version_4(setup: &str, entry: &str) -> (usize, String) {
     let mut world = World::empty();
-    say_all(&mut world, &format!("init 4 | project | code f | join a 9 | refill | {setup}"));
+    say_all(&mut world, "init 4 | project | code f image=image | join a 9");
+    say_all(&mut world, &format!("refill | {setup}"));
     let parts = vec![part(&mut world, entry)];
     let batch = Batch { stamp: world.now(), parts };
     let told = apply(&mut world, &batch).unwrap_or_else(|fault| panic!("{entry}: {fault}"));
@@ -39,9 +40,10 @@ fn at_version_4(setup: &str, entry: &str) -> (usize, String) {
 fn a_queue_can_get_its_trigger_in_the_entry_that_upgrades() {
     for to in [5, 6] {
         let entry = format!("put q worker=f | upgrade {to} | submit f a");
-        assert_eq!(at_version_4("tick", &entry).0, 1, "a new queue");
-        assert_eq!(at_version_4("put q", &entry).0, 1, "an empty queue");
-        assert_eq!(at_version_4("post q x", &entry).0, 0, "the message is ahead of the task");
+        let assigned = |setup| at_version_4(&format!("code f | {setup}"), &entry).0;
+        assert_eq!(assigned("tick"), 1, "a new queue");
+        assert_eq!(assigned("put q"), 1, "an empty queue");
+        assert_eq!(assigned("post q x"), 0, "the message is ahead of the task");
     }
 }
 

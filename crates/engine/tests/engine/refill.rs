@@ -129,9 +129,10 @@ fn a_warm_runner_is_preferred_unless_it_gave_the_task_back() {
 }
 
 #[test]
-fn an_image_does_not_fall_back_to_a_host_while_a_container_runner_is_busy() {
+fn an_image_does_not_fall_back_to_a_host() {
     let steps = [("submit f a b", "t1@a"), ("host b 1", "placer")];
-    expect(&mut world("code f | engine a 1"), &steps);
+    expect(&mut world("code f image=app | engine a 1"), &steps);
+    expect(&mut world("code f image=app | host b 1"), &[("submit f a", "placer")]);
 }
 
 #[test]

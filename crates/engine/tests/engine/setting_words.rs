@@ -12,7 +12,7 @@ use crate::world::World;
 
 pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
     let mut settings = CodeSettings {
-        program: Program { image: "image".into(), ..Program::default() },
+        program: Program { command: "run".into(), ..Program::default() },
         ..CodeSettings::default()
     };
     for word in words {
@@ -48,7 +48,9 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             }
             Some(("timeout", time)) => settings.scheduling.defaults.timeout = Some(millis(time)),
             Some(("memory", mib)) => settings.program.memory_mib = Some(number(mib) as u32),
-            Some(("image", name)) => settings.program.image = name.into(),
+            Some(("image", name)) => {
+                (settings.program.image, settings.program.command) = (name.into(), "".into());
+            }
             None if *word == "latest" => {
                 settings.scheduling.revision_policy = Some(RevisionPolicy::Latest)
             }
@@ -59,7 +61,7 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             None if ["keep", "move-waiting"].contains(word) => {}
             None if *word == "warm" => settings.program.warm = true,
             None if *word == "workers" => {
-                (settings.program.on_workers, settings.program.warm, settings.program.image) =
+                (settings.program.on_workers, settings.program.warm, settings.program.command) =
                     (true, true, "".into());
             }
             None if *word == "lambda" => settings.program.lambda_compat = true,

@@ -30,7 +30,7 @@ pub fn open(world: &World) {
 pub async fn submit(world: &World, code: &str, package: Option<&[u8]>) -> TaskId {
     let (service, project) = (&world.service, &world.project);
     let settings = CodeSettings {
-        program: Program { image: "any".into(), ..Program::default() },
+        program: Program { command: "true".into(), ..Program::default() },
         ..CodeSettings::default()
     };
     let name = CodeName::new(code);

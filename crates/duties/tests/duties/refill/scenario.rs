@@ -132,7 +132,9 @@ impl Scenario {
     pub fn new(seed: u64, version: ClusterVersion) -> Scenario {
         let mut rng = Rng(seed);
         let features = FEATURES.iter().filter(|(_, percent)| rng.percent(*percent));
-        let features = features.map(|(feature, _)| *feature).collect();
+        // Before version 6, refill gives an image to a host if no runner has containers.
+        let is_compared = |feature: &Feature| *feature != Images || version >= ClusterVersion::V6;
+        let features = features.map(|(feature, _)| *feature).filter(is_compared).collect();
         let projects = Vec::from_iter((1..=rng.between(1, 3)).map(|number| format!("p{number}")));
         let mut scenario = Scenario {
             node: Node::new(version),
