@@ -11,8 +11,10 @@ from unittest import mock
 import django
 import django.test
 from asgiref.sync import async_to_sync
+from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
+from django.core.signals import request_finished, request_started
 from django.db import DatabaseError, connection, connections, transaction
 
 import bessemer
@@ -240,6 +242,46 @@ class PlainSubmits(WithCluster):
                     connections[outer].run_on_commit.clear()
         command("retry", "--all")
         self.assertEqual(self.new(), [["bare"], ["default"], ["second"]])
+
+    def test_a_request_does_not_wait_for_a_database_that_it_has_not_used(self):
+        def request(view):
+            request_started.send(None)
+            try:
+                with transaction.atomic(other):
+                    with transaction.atomic():
+                        view()
+                    connections[other].run_on_commit.clear()  # The process dies here.
+            finally:
+                request_finished.send(None)
+
+        def order():
+            Order.objects.create(number=Order.objects.count())
+            confirm.submit(other)
+            with rolled_back(other):
+                confirm.submit(0)
+
+        for other in "second", "bare":
+            with contextlib.ExitStack() as stack:
+                for alias in "default", other:
+                    stack.enter_context(
+                        mock.patch.dict(connections.settings[alias], ATOMIC_REQUESTS=True)
+                    )
+                apps.get_app_config("bessemer_outbox").ready()
+                request(order)
+                with self.assertRaises(ZeroDivisionError):
+                    request(lambda: confirm.submit(0) and 1 / 0)
+                if other == "bare":
+                    request(lambda: confirm.submit("nothing written"))
+        command("retry", "--all")
+        self.assertEqual(self.new(), [["bare"], ["nothing written"], ["second"]])
+
+    def test_a_failing_hook_or_submit_drops_no_other_job(self):
+        with self.assertRaises(ZeroDivisionError), self.assertLogs("bessemer", "ERROR"):
+            with transaction.atomic("bare"):
+                transaction.on_commit(lambda: 1 / 0, "bare")
+                bessemer.function("misspelled").submit()
+                confirm.submit(1)
+        self.assertEqual(self.new(), [[1]])
 
     def test_a_manual_savepoint_without_an_outbox(self):
         with transaction.atomic("bare"):

@@ -17,7 +17,9 @@ from asgiref.sync import AsyncToSync
 from django.conf import settings
 from django.db import connections
 
+from .._client import LOG
 from .._context import running_attempt
+from .._errors import Unavailable
 from .._io import BLOCKING, Io
 
 T = TypeVar("T")
@@ -87,6 +89,7 @@ class Callback:
         if self.trigger:
             watch(connection, str(self.trigger[0]))
         if self.trigger or connection.in_atomic_block:
+            survive_failing_hooks(connection)
             connection.run_on_commit.append((EarlierSavepoints(connection), self, False))
         else:
             self()
@@ -99,6 +102,40 @@ class Callback:
     def is_dropped(self) -> bool:
         waiting = (entry[1] for entry in reversed(self.connection.run_on_commit))
         return not self.has_run and self not in waiting
+
+
+@contextlib.contextmanager
+def finishing(waiting: list[Any]) -> Iterator[None]:
+    """If a hook raises, runs the callbacks among the hooks that are still `waiting`."""
+    try:
+        yield
+    except Exception as first:
+        rest, error = [one[1] for one in waiting if isinstance(one[1], Callback)], first
+        # During an outage, each further callback would wait for its own timeout.
+        while rest and not isinstance(error, Unavailable):
+            try:
+                rest.pop(0)()
+            except Exception as failure:
+                LOG.exception("A submit or a step of a committed transaction has failed.")
+                error = failure
+        if rest:
+            LOG.error("%d further submits or steps were not sent at the commit.", len(rest))
+        raise
+
+
+def survive_failing_hooks(connection: Any) -> None:
+    """Django drops the hooks after one that raises, although the transaction has committed."""
+    if hasattr(plain := connection.run_and_clear_commit_hooks, "runs_callbacks"):
+        return
+
+    @functools.wraps(plain)
+    def run() -> None:
+        connection.validate_no_atomic_block()
+        with finishing(connection.run_on_commit):
+            plain()
+
+    vars(run)["runs_callbacks"] = True
+    connection.run_and_clear_commit_hooks = run
 
 
 def watch(connection: Any, method: str) -> None:
@@ -115,8 +152,9 @@ def watch(connection: Any, method: str) -> None:
         if due:
             connection.run_on_commit = kept
             with autocommit(connection):
-                for entry in due:
-                    entry[1]()
+                with finishing(due):
+                    while due:
+                        due.pop(0)[1]()
 
     vars(commit)["runs_callbacks"] = True
     setattr(connection, method, commit)

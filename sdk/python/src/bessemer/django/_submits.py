@@ -26,6 +26,7 @@ from ..outbox._work import Batch, Prepared, calls_of, prepare
 from ..outbox._writer import Wait, wait_blocking
 from ._commits import Callback, is_open, open_connections, where_open
 from ._handles import handles_of
+from ._requests import without_unused
 from .outbox._database import DjangoOutbox, Target, target_of
 
 # MySQL refuses a statement of more than 16 MiB by default, and escaping may double the size.
@@ -57,6 +58,7 @@ class Submission:
 
     def join(self, among: Sequence[Any]) -> None:
         """Raises now, while the transactions can be rolled back, whatever would fail later."""
+        among = without_unused(among, target_of)
         targets = [target_of(one, is_required=self.needs_outbox) for one in among]
         if self.needs_outbox:
             self.row = self.prepared.row()
