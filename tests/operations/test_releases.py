@@ -1,5 +1,7 @@
 """What a release owns: its name, the triggers that it declares, and the schedules that it sets."""
 
+import sys
+
 import pytest
 
 from testkit import wait_until
@@ -168,6 +170,23 @@ class Names(Base):
             self.assertEqual(second.process.wait(60), 2)
             self.assertIn("belongs to the application billing", second.output())
 
+    def test_a_directory_tells_generic_modules_apart_unless_it_is_a_release(self):
+        def start_in(directory):
+            self.work = root / directory
+            self.work.mkdir(parents=True)
+            return self.service("", "tasks", TASKS)
+
+        root = self.work
+        start_in("billing").ready()
+        start_in("v2/billing").ready()
+        self.assertEqual(self.code("report")["application"], "billing")
+        self.assertEqual(start_in("mail").process.wait(60), 2)
+        self.output("code", "delete", "report", "--yes")
+        self.output("app", "forget", "billing")
+        for directory in "releases/20270105", "shop-green":
+            start_in(directory).ready()
+        self.assertEqual(self.code("report")["application"], "tasks")
+
     def test_functions_leave_the_application_worker_and_still_call_each_other(self):
         caller = "import bessemer\n@bessemer.task\ndef ask():\n    return bessemer.function('report').invoke()"
         self.service("", "reports", TASKS, "--app", "worker").ready().stop()
@@ -215,6 +234,9 @@ class SchedulesAtImport(Base):
     def test_an_earlier_python_release_undoes_nothing_until_it_is_alone(self):
         self.file, self.source = "tasks.py", PYTHON_SCHEDULE
         self.check()
+        (self.work / "web.py").write_text(PYTHON_SCHEDULE.format("v1", 1))
+        self.execute(sys.executable, "-c", "import web")
+        self.assertEqual(self.hour(), 2)
 
     @pytest.mark.slow
     def test_an_earlier_node_release_undoes_nothing_until_it_is_alone(self):

@@ -21,7 +21,8 @@ from testkit.wait import under_load, until_applied, wait_until
 @contextlib.contextmanager
 def temporary_directory(parent: str | None = None) -> Iterator[pathlib.Path]:
     """Tolerates files that a task still writes while it is removed."""
-    directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-", dir=parent))
+    # A worker may be named after a directory that has no digit, which must not happen by chance.
+    directory = pathlib.Path(tempfile.mkdtemp("0", "bessemer-test-", parent))
     try:
         yield directory
     finally:

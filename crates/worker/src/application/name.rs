@@ -1,7 +1,7 @@
 //! Names an application that has neither a manifest nor `--app`.
 //!
-//! Invariant: the name does not depend on the directory's path, which differs between releases and
-//! machines.
+//! A name must differ between services, and stay the same between releases and machines. The
+//! directory is the least stable source, so it only replaces a name that many services have.
 
 use std::path::Path;
 
@@ -13,9 +13,34 @@ use super::version::release_name;
 /// The application of every such worker before release 0.6, and of one that offers no name.
 pub const UNNAMED: &str = "worker";
 
+/// Modules and directories that say nothing about the service.
+const GENERIC: [&str; 14] = [
+    "tasks", "jobs", "worker", "workers", "main", "index", "app", "src", "code", "config", "core",
+    "project", "server", "settings",
+];
+/// Directories that hold one release of a service, apart from those that have a digit.
+const RELEASES: [&str; 8] =
+    ["old", "new", "blue", "green", "current", "next", "previous", "release"];
+
 /// The name of the project, or else of the Django project, the first module or the program.
 pub fn derive(launch: &Launch, celery: Option<&str>) -> String {
-    let name = project(launch).or_else(|| match &launch.modules {
+    let name = project(launch).or_else(|| match program(launch, celery) {
+        Some(name) if GENERIC.contains(&&*name) => directory(&launch.dir).or(Some(name)),
+        name => name,
+    });
+    name.map(|name| release_name(&name)).filter(|it| !it.is_empty()).unwrap_or(UNNAMED.into())
+}
+
+fn directory(dir: &Path) -> Option<String> {
+    let name = dir.canonicalize().ok()?.file_name()?.to_str()?.to_lowercase();
+    let is_stable = !name.starts_with("tmp")
+        && !name.contains(|char: char| char.is_ascii_digit())
+        && !name.split(['-', '_', '.']).any(|word| RELEASES.contains(&word));
+    (is_stable && !GENERIC.contains(&&*name)).then_some(name)
+}
+
+fn program(launch: &Launch, celery: Option<&str>) -> Option<String> {
+    match &launch.modules {
         Some(modules) => {
             let is_django = modules.names[0].starts_with("bessemer.django.");
             let own = modules.names.iter().find(|name| !name.starts_with("bessemer."));
@@ -29,8 +54,7 @@ pub fn derive(launch: &Launch, celery: Option<&str>) -> String {
             let file = launch.words.iter().rfind(|word| launch.dir.join(word).is_file());
             file.or(launch.words.first()).map(|word| stem(word))
         }
-    });
-    name.map(|name| release_name(&name)).filter(|it| !it.is_empty()).unwrap_or(UNNAMED.into())
+    }
 }
 
 fn is_node(launch: &Launch) -> bool {

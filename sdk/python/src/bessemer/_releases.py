@@ -12,12 +12,14 @@ import os
 import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable
 from pathlib import Path
 
 from ._client import LOG, Client
 from ._config import DESCRIBING
 from ._errors import Error
+from ._functions import DEFINED
 
 VARIABLE = "_BESSEMER_CURRENT_FILE"
 POLL_SECONDS = 1
@@ -31,12 +33,22 @@ if hasattr(os, "register_at_fork"):
 
 
 def is_importing() -> bool:
-    """Whether this is a worker's process that does not serve tasks yet."""
-    is_serving = "_bessemer_is_serving" in vars(sys)
-    return VARIABLE in os.environ and not is_serving and not Client._substitute
+    """Whether the caller is code that each worker of the release runs before it serves tasks."""
+    if Client._substitute or "_bessemer_is_serving" in vars(sys):
+        return False
+    if VARIABLE in os.environ:
+        return True
+    frames = (frame for frame, _ in traceback.walk_stack(None))
+    importing = (
+        one.f_globals.get("__name__") for one in frames if one.f_code.co_name == "<module>"
+    )
+    module = next(importing, None)
+    return module != "__main__" and any(one.__module__ == module for one in list(DEFINED.values()))
 
 
 def remember(name: str, change: Callable[[], None], is_skipped: bool) -> None:
+    if VARIABLE not in os.environ:
+        return
     CHANGES[name] = change, is_skipped
     if DESCRIBING not in os.environ:
         start_watching()
