@@ -330,6 +330,6 @@ class Node(NodeLayoutTest):
         denied = package | {"allowScripts": {"application": False}}
         self.write({"package.json": json.dumps(denied)})
         self.bessemer("deploy", env=env)
-        package |= {"allowScripts": {"top": True}, "scripts": {"prepare": "husky || true"}}
+        package |= {"allowScripts": {"top": True}, "scripts": {"prepare": "is-ci || husky"}}
         self.write({"package.json": json.dumps(package)})
         self.deploy(env=env)

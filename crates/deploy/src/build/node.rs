@@ -602,9 +602,11 @@ fn remove_unfit(root: &Path, inventory: &Value, platform: Option<Platform>) -> a
 
 /// False for a script that only installs git hooks or checks the package manager.
 fn may_change_package(script: &str) -> bool {
-    let harmless = ["husky", "lefthook", "simple-git-hooks", "only-allow", "true"];
+    let harmless = ["husky", "lefthook", "simple-git-hooks", "only-allow", "true", "is-ci", "cd"];
+    let sets_hooks = |it: &str| ["node .husky/", "git config "].iter().any(|x| it.starts_with(x));
     let mut programs = script
         .split(['&', '|', ';'])
+        .filter(|command| !sets_hooks(command.trim_start()))
         .filter_map(|command| command.split_whitespace().find(|word| *word != "npx"));
     programs.any(|program| !harmless.contains(&program))
 }
