@@ -66,7 +66,8 @@ pub struct Packed {
     pub package: Option<File>,
     /// What was printed as warnings while packing.
     pub warnings: Vec<String>,
-    /// The previous runtime must not be kept: it was inferred, and the file now has a `#!` line.
+    /// The previous runtime must not be kept: it was inferred and the file now has a `#!` line, or
+    /// the handler's file is in another language.
     pub drops_runtime: bool,
 }
 
@@ -128,6 +129,11 @@ impl What {
                 if !handler.is_empty() || (self.warm && (is_zip(first) || has_entry(first))) =>
             {
                 contents_of = (self.files.len() == 1 && has_entry(first)).then_some(&**first);
+                let loaders = (
+                    runtime_of(first).and_then(runtimes::loader_of),
+                    previous.and_then(|previous| runtimes::loader_of(&previous.runtime)),
+                );
+                drops_runtime = matches!(loaders, (Some(new), Some(old)) if new != old);
             }
             Some(first) => {
                 (contents_of, drops_runtime) = self.choose_file(first, previous, &mut settings)?
