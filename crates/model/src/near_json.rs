@@ -8,7 +8,9 @@ pub fn starts_like_json(text: &str) -> bool {
     let text = after_comments(fenced.unwrap_or(text)).trim_start_matches(['\'', '`']);
     let is_quote = |char| "\"'“‘\\".contains(char);
     let is_word = |char: char| char.is_alphanumeric() || "_$+-.".contains(char);
-    let Some(rest) = text.strip_prefix(['{', '[']).map(after_comments) else { return false };
+    let Some(rest) = text.strip_prefix(['{', '[']).map(after_comments) else {
+        return ["\"args\":", "\"kwargs\":"].iter().any(|key| text.starts_with(key));
+    };
     let after_word = rest.trim_start_matches(is_word);
     let (word, after_word) = (&rest[..rest.len() - after_word.len()], after_word.trim_start());
     if text.starts_with('{') {
@@ -16,15 +18,12 @@ pub fn starts_like_json(text: &str) -> bool {
         return is_key || rest.is_empty() || rest.starts_with(|char| is_quote(char) || char == '}');
     }
     let names = ["true", "false", "null", "True", "False", "None", "NaN", "Infinity", "undefined"];
-    let is_value = names.contains(&word.trim_start_matches('-'))
-        || (!word.is_empty() && word.trim_start_matches('-').chars().all(is_number));
+    let is_number =
+        word.contains(|char: char| char.is_ascii_digit()) && word.parse::<f64>().is_ok();
+    let is_value = is_number || names.contains(&word.trim_start_matches('-'));
     rest.starts_with(|char| is_quote(char) || char == '{')
         || rest.strip_prefix('[').is_some_and(|it| !it.starts_with(char::is_alphabetic))
         || (is_value && (after_word.starts_with(',') || ["", "]"].contains(&after_word)))
-}
-
-fn is_number(char: char) -> bool {
-    char.is_ascii_digit() || char == '.'
 }
 
 fn after_comments(mut text: &str) -> &str {
@@ -58,10 +57,14 @@ mod tests {
             "[1, 2,]",
             "[NaN]",
             "['a']",
+            r#""kwargs": {"dry_run": true}}"#,
         ] {
             assert!(starts_like_json(text), "{text}");
         }
         for text in ["", "acme", "[INFO] done", "[1] note", "{name}", "{{name}}", "# a", "[::1]"] {
+            assert!(!starts_like_json(text), "{text}");
+        }
+        for text in ["[10.0.0.1]", "[1.2.3]", "[...]"] {
             assert!(!starts_like_json(text), "{text}");
         }
     }

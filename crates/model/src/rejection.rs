@@ -421,6 +421,8 @@ impl fmt::Display for Rejection {
             Rejection::CodeMissing { code } => {
                 write!(f, "Code {code} not found; upload it first")
             }
+            // The gateway passes this id for text that names no task.
+            Rejection::TaskMissing { task: TaskId(0) } => write!(f, "Task not found"),
             Rejection::TaskMissing { task } => write!(f, "Task {task} not found"),
             Rejection::TaskEnded { task } => write!(f, "Task {task} has ended"),
             Rejection::StepInvalid { why } => f.write_str(why),
