@@ -129,10 +129,11 @@ class History(ApplicationTest):
     @pytest.mark.slow
     def test_a_rollback_names_what_it_leaves_and_follows_running_tasks(self) -> None:
         gate = self.source / "gate"
-        self.deploy("true", "max_concurrency = 8")
+        pinned = 'revision = "pinned"\nmax_concurrency = 8\n'
+        self.deploy("true", pinned)
         self.deploy(
             f"for _ in $(seq 3000); do [ -e {gate} ] && break; sleep 0.1; done; exit 1",
-            'max_concurrency = 8\nenv = { KEY = "not for history" }\n[queues.receipts]',
+            pinned + 'env = { KEY = "not for history" }\n[queues.receipts]',
         )
         self.cli("code", "limits", "charge", "--max-concurrency", 2)
         self.submit("charge", 2, delay_ms=DAY_MS)

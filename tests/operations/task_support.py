@@ -93,7 +93,7 @@ class OwnNode:
     def submit(self, command: str | None = None, *options: str) -> str:
         """Uploads `command` as a new revision, if there is one, and starts a task."""
         if command is not None:
-            self.bessemer("code", "upload", "job", "--command", command, *options)
+            self.bessemer("code", "upload", "job", "--drop=env", "--command", command, *options)
         tasks = {"tasks": [{"code_name": "job"}]}
         created = self.ok(self.node.call("POST", "/2/projects/p/tasks", tasks, self.token))
         return created["tasks"][0]["id"]

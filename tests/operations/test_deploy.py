@@ -42,7 +42,7 @@ on_success = "code:second job" #
 on_failure = "queue:failed" #
 on_abort = "second job" #
 at_most_once = true #
-revision = "latest" #
+revision = "pinned" #
 [code."second job"]
 handler = "lambda_job.handler"
 image = "example" #

@@ -73,6 +73,8 @@ class Settings(HandlerTest):
             ("go.zip --handler main", {"command": "./bootstrap", "handler": "main"}),
             ("job.py --warm -- client", {"command": "client"}),
         ]:
+            if not arguments.startswith("--handler"):
+                self.call("DELETE", f"{self.v1}/codes/job")
             self.upload(*arguments.split())
             self.assertEqual(self.starts(), expected | {"warm": True}, arguments)
 
@@ -82,7 +84,8 @@ class Settings(HandlerTest):
         self.upload(".", "--keep-settings", "--retries", "1")
         status, _ = self.upload_to_iron(zip_of({"job.py": JOB}), runtime="", file_name="job.py")
         self.assertEqual((status, self.starts()), (200, PYTHON | {"warm_min": 1}))
-        self.assertIn("handler, warm, warm_min", self.upload("job.py").stderr)
+        self.files({"other.py": ""})
+        self.assertIn("handler, warm, warm_min", self.upload("other.py").stderr)
         self.bessemer("code", "rollback", "job")
         self.upload("--keep-settings", "--warm-min", "0")
         self.assertEqual(self.starts(), PYTHON)

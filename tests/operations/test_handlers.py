@@ -75,7 +75,8 @@ class HandlerTest(ProjectTest):
         if not (path := self.work / file).exists() or path.read_text() != source:
             path.write_text(source)
         options = ("--handler", handler, "--env", self.mark, *options)
-        self.bessemer("code", "upload", name, file, *options)
+        # Tests that share a project must not inherit each other's settings.
+        self.bessemer("code", "upload", name, file, "--drop=secrets", "--drop=allow", *options)
 
     def upload_functions(self, files, *handlers):
         """Each gets a code package of its own name, with the same zip."""

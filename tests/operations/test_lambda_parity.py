@@ -58,7 +58,7 @@ exports.two = (event, context) => eval(event);
 RESULTS = [
     '[Decimal("1234567890123456789"), Decimal("3"), Decimal("0.10"), Decimal("-1E+400")]',
     '[Decimal("-NaN"), Decimal("Infinity")]',
-    '{"mean": float("nan"), "min": -float("inf")}',
+    'dict(mean=float("nan"), min=-float("inf"))',
     "[2**70, 1e22, -0.0, Level.LOW, True, None, (1,), {}]",
     r'{1: "é😀\0", 2.5: "\ud83d", None: b"caf\xc3\xa9", False: 0, b"key": Decimal(1)}',
     "b'[1]'",

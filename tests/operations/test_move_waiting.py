@@ -14,12 +14,15 @@ class MoveWaiting(BuildTest):
         body = {"tasks": [{"code": "job", **options}]}
         return self.ok(self.call("POST", f"{self.v1}/tasks", body))["ids"][0]
 
+    def put_pinned(self, command: str) -> None:
+        self.put_code("job", command, revision_policy="pinned")
+
     def get(self, path: str) -> dict:
         return self.ok(self.call("GET", f"{self.v1}/{path}"))
 
     def test_a_rollback_reports_the_backlog_and_a_move_changes_only_its_revision(self):
-        self.put_code("job", "echo good")
-        self.put_code("job", "exit 1")
+        self.put_pinned("echo good")
+        self.put_pinned("exit 1")
         self.bessemer("code", "pause", "job")
         waiting, delayed = self.submit(), self.submit(delay_ms=DAY_MS, pool="gpu", key="k")
         before = self.get(f"tasks/{delayed}")
@@ -42,8 +45,8 @@ class MoveWaiting(BuildTest):
         self.assertIn("moved 1 waiting task", self.bessemer("deploy").stderr)
         self.bessemer("code", "resume", "hello")
         self.assertEqual(self.log_of(task), "fixed\n")
-        for flags, policy in ((), "latest"), (("--revision", "pinned"), None):
-            self.bessemer("code", "upload", "hello", "--keep-settings", *flags)
+        for flags, policy in ((), "latest"), (("--revision", "pinned"), "pinned"):
+            self.bessemer("code", "upload", "hello", *flags)
             self.assertEqual(self.get("codes/hello").get("revision_policy"), policy)
         self.assertEqual(self.ended(task)["revision"], 2)
 
@@ -51,22 +54,21 @@ class MoveWaiting(BuildTest):
     def test_both_sdks_declare_the_policy(self):
         root = self.work
         for language, file, option in (
-            ("python", "tasks.py", 'revision="latest"'),
-            ("node", "tasks.mjs", 'revision: "latest"'),
+            ("python", "tasks.py", 'revision="pinned"'),
+            ("node", "tasks.mjs", 'revision: "pinned"'),
         ):
             self.work = root / language
             self.work.mkdir()
             self.bessemer("init", language, "--name", "app")
-            manifest, source = self.work / "bessemer.app.toml", self.work / file
-            manifest.write_text(manifest.read_text().replace('"latest"', '"pinned"'))
+            source = self.work / file
             source.write_text(source.read_text().replace("retries", f"{option}, retries"))
             self.bessemer("deploy")
-            self.assertEqual(self.get("codes/hello")["revision_policy"], "latest")
+            self.assertEqual(self.get("codes/hello")["revision_policy"], "pinned")
 
     @pytest.mark.slow
     def test_the_flag_works_at_the_limit_of_revisions(self):
         for _ in range(100):
-            self.put_code("job", "true")
+            self.put_pinned("true")
             self.submit(delay_ms=DAY_MS)
         self.assertIn("--move-waiting", self.run_cli("code", "rollback", "job").stderr)
         for command in ("rollback", "job"), ("upload", "job", "--keep-settings"):
@@ -74,14 +76,14 @@ class MoveWaiting(BuildTest):
             self.assertIn("moved 100 waiting tasks", done.stderr)
 
     def test_a_move_needs_the_permissions_to_cancel_and_submit(self):
-        self.put_code("job", "true")
-        self.put_code("job", "true")
+        self.put_pinned("true")
+        self.put_pinned("true")
         self.submit(delay_ms=DAY_MS, pool="gpu")
         latest = ("PUT", "", {"command": "true", "revision_policy": "latest"})
         moves = [
             ("POST", "/move-waiting", {}),
             ("POST", "/rollback", {"move_waiting": True}),
-            ("PUT", "", {"command": "true", "move_waiting": True}),
+            ("PUT", "", {"command": "true", "revision_policy": "pinned", "move_waiting": True}),
             latest,
         ]
 

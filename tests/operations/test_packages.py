@@ -138,7 +138,7 @@ class Packing(PackageTest):
             self.assertRegex(self.upload(folder, status=2).stderr, f"{folder} .*--command")
         self.upload("app", "--runtime", "python")
         self.assertEqual((self.info()["file_name"], self.output_of("job")), ("app", "1\n"))
-        self.assertIn("--command", self.upload(status=2).stderr)
+        self.assertIn("--command", self.bessemer("code", "upload", "new", status=2).stderr)
 
     def test_what_runs_a_file(self):
         self.files({"a.sh": "#!/bin/bash\n", "b.py": "\ufeff#!/bin/env python3\n", "c.py": ""})
@@ -226,25 +226,25 @@ class Revisions(PackageTest):
         settings = ["--env", "TOKEN=secret", "--config", "config", "--retries", "2"]
         self.upload("job.sh", *settings, "--max-concurrency", "3", "--", "sh", "job.sh", "-v")
         self.files({"job.sh": 'echo two "$TOKEN" "$@"'})
-        (warning,) = self.upload("job.sh", "--keep-settings", "--env", "B=1").stderr.splitlines()
+        (warning,) = self.upload("job.sh", "--env", "B=1").stderr.splitlines()
         self.assertIn('can see the environment variable "TOKEN"', warning)
         self.assertEqual(self.output_of("job"), "two secret -v\n")
 
-        done = self.upload("job.sh")
+        self.files({"other.sh": 'echo other "$TOKEN" "$B"'})
+        done = self.upload("other.sh")
         self.assertEqual(done.stdout, "revision 3\n")
-        self.assertIn("command, config, concurrency_max, retries, ", done.stderr)
-        self.assertIn("retry_delay_max_ms, env.B, env.TOKEN", done.stderr)
-        self.assertNotIn("secret", done.stderr)
+        self.assertIn("dropped from the previous revision: command\n", done.stderr)
+        self.assertEqual((self.info()["retries"], self.output_of("job")), (2, "other secret 1\n"))
         back = self.bessemer("code", "rollback", "job")
         self.assertEqual(back.stdout, "revision 4, a copy of revision 2\n")
         self.assertEqual(self.output_of("job"), "two secret -v\n")
         self.bessemer("code", "rollback", "job", "--revision", "1")
         self.assertEqual(self.output_of("job"), "one secret -v\n")
 
-        done = self.upload("--keep-settings", "--retries", "0", "--drop", "env.TOKEN")
-        self.assertIn("revision: retries, env.TOKEN\n", done.stderr)
+        self.upload("--retries", "0", "--drop", "env.TOKEN")
+        self.assertFalse(self.info().get("retries"))
         self.assertEqual((self.info()["config"], self.output_of("job")), ("text", "one  -v\n"))
-        self.assertIn("retrys", self.upload("--keep-settings", "--drop", "retrys", status=2).stderr)
+        self.assertIn("retrys", self.upload("--drop", "retrys", status=2).stderr)
 
     def test_the_file_to_run_and_its_runtime_are_kept(self):
         self.files({"app/start": "echo one", "app/main.py": ""})
@@ -264,9 +264,8 @@ class Revisions(PackageTest):
             self.assertEqual(self.upload(name, *options).stderr, "")
             self.assertEqual((self.info().get("runtime", ""), self.output_of("job")), ("", "b\n"))
         self.upload("s.sh", "--runtime", "bash")
-        self.upload("s.sh", "--keep-settings")
+        self.upload("s.sh")
         self.assertEqual(self.info()["runtime"], "bash")
-        self.assertIn("revision: runtime;", self.upload("s.sh").stderr)
 
     def test_a_folder_that_the_environment_names_stays(self):
         self.files({"bin/tool": "#!/bin/sh\necho found\n"})

@@ -156,7 +156,7 @@ class Results(RunnerCases, ProjectTest):
         handed_to = self.ended(self.invoke("step", b"input").task)["handed_to"]
         path = f"{self.v1}/queues/{handed_to['queue']}/messages/{handed_to['message']}"
         self.assertEqual(self.ok(self.call("GET", path))["body"], "input")
-        self.assertIn("on_failure", self.run_cli(*upload).stderr)
+        self.output(*upload, "--drop", "on_failure")
         self.assertEqual(destinations(), [None, None])
 
         for wrong in ["next", "queue:", "code:step", "code:none"]:

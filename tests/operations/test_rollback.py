@@ -7,7 +7,7 @@ import pytest
 
 from testkit import ClusterTest, ProjectTest, wait_until
 
-JOB = 'code.job.file = "job.sh"\n'
+JOB = 'code.job.file = "job.sh"\ncode.job.revision = "pinned"\n'
 
 
 class Rollback(ProjectTest):
@@ -88,7 +88,7 @@ class Rollback(ProjectTest):
         text = JOB + 'queues.q.worker.code = "job"\n'
         text += 'queues.q.dead_letter = { queue = "dead", max_reservations = 1 }\n'
         self.deploy("true", text + 'code.gone.file = "job.sh"')
-        self.deploy("false", text + 'code.job.revision = "latest"', "--prune", "--yes")
+        self.deploy("false", text.replace("pinned", "latest"), "--prune", "--yes")
         self.bessemer("queue", "post", "q", "body")
         self.ended(wait_until("the delivery", 60, lambda: self.get("tasks")["tasks"])[0]["id"])
         group = {"name": "album", "seal": True, "tasks": [{"code": "job"}]}
@@ -175,7 +175,7 @@ class Rollback(ProjectTest):
         def fill(revisions: int) -> None:
             self.submit()
             for _ in range(revisions):
-                self.put_code("job", "false")
+                self.put_code("job", "false", revision_policy="pinned")
                 self.submit()
 
         self.deploy("echo good")

@@ -47,7 +47,8 @@ class TaskLimits(ProjectTest):
             ("upload job --keep-settings --drop concurrency_max", None),
             ("limits job --max-concurrency 1", 1),
             ("upload job --max-concurrency 2 -- true", 2),
-            ("upload job -- true", None),
+            ("upload job -- true", 2),
+            ("upload job --drop concurrency_max", None),
             ("rollback job", 2),
         ]:
             warnings = self.bessemer("code", *line.split()).stderr

@@ -130,7 +130,7 @@ class TokenTest(ProjectTest):
         self.assertEqual(first.split(), ["200", "201", "403", self.project, "***"])
         self.refused(UNAUTHORIZED, "queue", "post", "results", "x", token=reversed_token[::-1])
 
-        self.output("code", "upload", "caller", "--command", script)
+        self.output("code", "upload", "caller", "--drop", "allow")
         first, _ = self.output("task", "submit", "caller", "--follow").splitlines()
         self.assertEqual(first.split(), ["200", "403", "403", "***"])
 

@@ -183,7 +183,12 @@ def client(url, **options):
         (lambda: bessemer.task(secrets="KEY"), "secrets must be a list"),
         (lambda: bessemer.group([notify(7)]), "Expected function.call"),
         (lambda: bessemer.group([]).then(publish, {1}), "argument album has the type set"),
-        (lambda: bessemer.group([echo.options(member=1).call()] * 2).submit(), "Two members"),
+        (
+            lambda: bessemer.group(
+                [echo.options(member=1, client=client("localhost")).call()] * 2
+            ).submit(),
+            "Two members",
+        ),
         (lambda: bessemer.Queue("q").post({"a": b""}), "body['a'] has the type bytes"),
         (lambda: notify.submit(7), "No cluster is configured"),
         (lambda: client("ftp://localhost"), "is not https://host:port"),

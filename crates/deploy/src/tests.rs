@@ -122,7 +122,7 @@ fn targets_are_created_first_and_deleted_last() {
         plan(&Live::default(), text),
         "create code b; create queue q; create code a; create schedule s"
     );
-    assert_eq!(plan(&deployed(text), ""), "");
+    assert_eq!(plan(&deployed(text), ""), "pause schedule s; pause queue q");
     assert_eq!(
         plan_with(&deployed(text), "", "", PRUNE),
         "delete schedule s; delete queue q; delete code a; delete code b"
@@ -150,7 +150,7 @@ fn what_is_in_use_is_not_pruned() {
     let one = "queues.q.subscribers.a.queue = 'x'\n";
     let mut live = deployed(&format!("{one}queues.q.subscribers.b.queue = 'y'"));
     live.backlog.insert(Kind::Subscriber.named("q/b"), 2);
-    assert_eq!(plan(&live, one), "");
+    assert_eq!(plan(&live, one), "pause subscriber q/b");
     assert!(plan_with(&live, one, "", PRUNE).contains("--force"));
     let forced = plan_with(&live, one, "", Options { force: true, ..PRUNE });
     assert_eq!(forced, "delete subscriber q/b: has 2 messages");

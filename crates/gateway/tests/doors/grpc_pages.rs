@@ -18,6 +18,7 @@ async fn put_large(server: &Server, code: &str) {
         command: "c".repeat(TEXT_BYTES - 100),
         config: "c".repeat(TEXT_BYTES),
         env: [("E".to_owned(), "e".repeat(TEXT_BYTES - 100))].into(),
+        revision_policy: RevisionPolicy::Pinned.into(),
         ..CodeSettings::default()
     };
     let (project, code, settings) = ("p".into(), code.into(), Some(settings));

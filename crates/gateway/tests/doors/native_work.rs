@@ -72,7 +72,7 @@ async fn a_code_from_upload_to_deletion() {
         json!({"name": "hello", "revision": 2, "file_name": "hello.sh", "runtime": "sh",
             "env": {"A": "1", "B": "2"}, "retries": 2, "retry_delay_ms": 5, "concurrency_max": 3,
             "priority": "high", "package_bytes": zip.len(), "paused": false, "waiting": 0, "running": 0,
-            "package_checksum": blake3::hash(&zip).to_string(),
+            "package_checksum": blake3::hash(&zip).to_string(), "revision_policy": "latest",
             "created_at_ms": null, "changed_at_ms": null})
     );
     for query in ["", "?revision=1"] {

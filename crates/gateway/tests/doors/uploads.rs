@@ -183,7 +183,8 @@ async fn grpc_keeps_drops_and_rolls_back() {
     assert_eq!((done.revision, done.restored_revision), (4, 1));
     let get = GetCodeRequest { project: "p".into(), code: "c".into(), stale: false };
     let found = codes.get_code(admin(get)).await.unwrap().into_inner();
-    assert_eq!(found.settings, Some(CodeSettings { priority: Priority::Low.into(), ..full }));
+    let (priority, revision_policy) = (Priority::Low.into(), RevisionPolicy::Latest.into());
+    assert_eq!(found.settings, Some(CodeSettings { priority, revision_policy, ..full }));
     // The shared package outlives the revision that brought it.
     for _ in 0..21 {
         codes.put_code(admin(put())).await.unwrap();
