@@ -188,7 +188,8 @@ class Names(Base):
         self.assertEqual(self.code("report")["application"], "tasks")
 
     def test_functions_leave_the_application_worker_and_still_call_each_other(self):
-        caller = "import bessemer\n@bessemer.task\ndef ask():\n    return bessemer.function('report').invoke()"
+        caller = "import bessemer\n@bessemer.task\ndef ask():\n"
+        caller += "    return bessemer.function('report').invoke()"
         self.service("", "reports", TASKS, "--app", "worker").ready().stop()
         self.service("", "asks", caller, "--app", "worker").ready().stop()
         self.assertEqual(self.service("", "mailer", TASKS).process.wait(60), 2)

@@ -226,7 +226,8 @@ function complete(task, handler, event, context) {
     // A concurrent task may be waiting for a later one, or for its signal.
     if (!task.isShared) whenLoopIsEmpty(task, stuck);
     const returned = handler(event, Object.assign(context, { succeed, fail, done }), done);
-    const isInstance = returned instanceof Object && ![Object, Array].includes(returned.constructor);
+    const isInstance =
+      returned instanceof Object && ![Object, Array].includes(returned.constructor);
     // An arrow function returns the timer or request whose callback will report the outcome.
     const isHandle = isInstance && typeof (returned.on ?? returned.unref) === "function";
     if (typeof returned?.then === "function") returned.then(succeed, fail);
