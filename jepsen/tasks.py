@@ -23,6 +23,7 @@ import collections
 import contextlib
 import ctypes
 import itertools
+import io
 import json
 import os
 import pathlib
@@ -35,6 +36,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+import zipfile
 
 import testkit as clusters
 from testkit import engine as containers
@@ -190,14 +192,20 @@ class Run:
     def upload(self, name):
         work = WORK[name].format(dir=self.directory)
         command = WORKER.format(dir=self.directory, work=work)
-        data = {"name": name, "image": "any", "command": f"bash -c '{command}'"}
+        data = {"name": name, "command": f"bash -c '{command}'"}
         if self.engines:
             command = oracle.TELLING.format(port=self.oracle.port, work=work)
             data = {"name": name, "image": containers.IMAGE, "command": command}
         data = json.dumps(data)
-        form = f'--x\r\nContent-Disposition: form-data; name="data"\r\n\r\n{data}\r\n--x--\r\n'
+        form = f'--x\r\nContent-Disposition: form-data; name="data"\r\n\r\n{data}\r\n'.encode()
+        if not self.engines:
+            # /2 needs an image or a zip, and a task with an image does not run on a host.
+            with zipfile.ZipFile(package := io.BytesIO(), "w") as archive:
+                archive.writestr("unused", "")
+            form += b'--x\r\nContent-Disposition: form-data; name="file"; filename="a.zip"\r\n\r\n'
+            form += package.getvalue() + b"\r\n"
         request = urllib.request.Request(
-            self.cluster.urls[0] + self.path + "/codes", form.encode(), {
+            self.cluster.urls[0] + self.path + "/codes", form + b"--x--\r\n", {
                 "Authorization": f"OAuth {self.cluster.info['token']}",
                 "Content-Type": "multipart/form-data; boundary=x"})
         urllib.request.urlopen(request, timeout=10).read()

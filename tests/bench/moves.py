@@ -16,7 +16,7 @@ from backup import LOAD
 from flow import submit
 from loads import Project, connect, create_project, new_cluster, run_load
 
-CODE = {"command": "true", "move_waiting": True}
+CODE = {"command": "true", "revision_policy": "pinned", "move_waiting": True}
 PAUSE_S = 0.2
 
 

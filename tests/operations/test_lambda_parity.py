@@ -58,7 +58,7 @@ exports.two = (event, context) => eval(event);
 RESULTS = [
     '[Decimal("1234567890123456789"), Decimal("3"), Decimal("0.10"), Decimal("-1E+400")]',
     '[Decimal("-NaN"), Decimal("Infinity")]',
-    'dict(mean=float("nan"), min=-float("inf"))',
+    '{"mean": float("nan"), "min": -float("inf")}',
     "[2**70, 1e22, -0.0, Level.LOW, True, None, (1,), {}]",
     r'{1: "é😀\0", 2.5: "\ud83d", None: b"caf\xc3\xa9", False: 0, b"key": Decimal(1)}',
     "b'[1]'",
@@ -100,11 +100,11 @@ class Loaders(LoaderTest):
         codes = ["aws", "plain", "compat"]
         for outcome, events in (self.value, RESULTS), (self.failure, ERRORS):
             for event in events:
-                expected, *ours = (outcome(code, event) for code in codes)
+                expected, *ours = (outcome(code, json.dumps(event)) for code in codes)
                 self.assertEqual(ours, [expected] * 2, event)
         for code in codes:
             for event in UNENCODABLE:
-                self.assertIn("handler error", self.failure(code, event))
+                self.assertIn("handler error", self.failure(code, json.dumps(event)))
             task = self.invoke(code, "log(logging.root.handlers[0])").task
             self.assertEqual(self.log_of(task).strip(), f"<{task}-1>")
         points = [self.value(code, "Point(1, Decimal(2))") for code in codes]

@@ -133,15 +133,6 @@ class Python(PythonLayoutTest):
         self.deploy()
         self.assertTrue(self.has_gauge(2))
 
-    def test_a_shell_script_ignores_an_unreadable_list(self) -> None:
-        (self.work / "setup.py").write_text("setup(install_requires=['top'])")
-        (self.work / "job.sh").write_text("true")
-        for path in self.work.rglob("*.py"):
-            if path.name != "setup.py":
-                path.unlink()
-        (self.work / "bessemer.app.toml").write_text('name = "shop"\ncode.job.file = "job.sh"')
-        self.assertIn("1 to create", self.output("deploy", "--dry-run"))
-
 
 class Node(NodeLayoutTest):
     def setUp(self) -> None:

@@ -90,12 +90,7 @@ pub enum Language {
 pub fn build(source: &Source) -> anyhow::Result<Built> {
     let own = select::application(source)?;
     let language = source.language()?;
-    // A list that cannot be read stops only a package that has Python code to use it.
-    let has_python = own.0.keys().any(|it| has_extension(it, "py") && !it.ends_with("setup.py"));
-    let is_needed = |list: &PathBuf| {
-        has_python || source.dependencies.is_some() || !requirements::is_unreadable(list)
-    };
-    let list = source.dependency_file(language).filter(is_needed);
+    let list = source.dependency_file(language);
     checks::warn_of_private_keys(&own, &source.exclude);
     source.warn_of_unreadable_env_file();
     let assemble = |list: Option<&Path>| match language {

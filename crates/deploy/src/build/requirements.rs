@@ -92,10 +92,6 @@ pub fn find_list(dir: &Path) -> Option<PathBuf> {
     names.chain([PYPROJECT]).map(|name| dir.join(name)).find(|path| path.is_file())
 }
 
-pub fn is_unreadable(list: &Path) -> bool {
-    UNREADABLE.iter().any(|(name, _)| list.ends_with(name))
-}
-
 impl Requirements {
     pub fn read(path: &Path) -> anyhow::Result<Requirements> {
         let text = read(path)?;
@@ -111,7 +107,7 @@ impl Requirements {
                 all.dir = root.clone();
             }
         }
-        if is_unreadable(path) {
+        if UNREADABLE.iter().any(|(name, _)| path.ends_with(name)) {
             let file = shown(path);
             return Err(invalid(format!("{file}: the deploy cannot read this list. {EXPORT}")));
         } else if pins::is_lock(path) {

@@ -83,7 +83,11 @@ pub(super) fn pause_command(
                 None => is_paused && (it.worker.is_some() || it.push.is_some()),
             });
             let length = if is_paused { Millis::NEVER } else { Millis::ZERO };
-            changes.then(|| Command::Queue(QueueCommand::Pause { queue, length, must_exist: true }))
+            changes.then_some(Command::Queue(QueueCommand::Pause {
+                queue,
+                length,
+                must_exist: true,
+            }))
         }
         ResourceKind::Subscriber => {
             let Some((queue, name)) = name.rsplit_once('/') else { return Ok(None) };

@@ -334,12 +334,15 @@ impl Found {
         triggers::add(&mut app, &root, &mut problems);
         let is_foreign =
             |name: &String| !is_own(name) && (self.is_partial || root.get("code").has(name));
-        let foreign = app.resources.extract_if(.., |id, resource| {
+        app.resources.retain(|id, resource| {
             let mut targets = resource.references.iter().map(|it| &it.to);
-            !id.is_of_beat() && targets.any(|to| to.kind == Kind::Code && is_foreign(&to.name))
+            let stays =
+                id.is_of_beat() || !targets.any(|to| to.kind == Kind::Code && is_foreign(&to.name));
+            if !stays {
+                app.foreign.extend(resource.spec.subscribers().into_iter().chain([id.clone()]));
+            }
+            stays
         });
-        app.foreign =
-            foreign.flat_map(|(id, it)| [it.spec.subscribers(), vec![id]].concat()).collect();
         if root.enabled("notifications").next().is_some() {
             warn(
                 "a worker does not apply the manifest's [notifications]; create them once with \

@@ -166,7 +166,8 @@ impl Tree<'_> {
                 };
                 let peers = package.peers.as_ref().unwrap_or(&siblings);
                 let stays = visible.is_some() || peers.iter().any(is_nested);
-                let path = if stays { &*dir } else { Path::new("") }.join(MODULES).join(&name);
+                let path =
+                    if stays { dir.as_path() } else { Path::new("") }.join(MODULES).join(&name);
                 match package.version {
                     Some(_) => self.insert(path.clone(), key, self.entry(&package, &name)?),
                     None if visible.is_some_and(|(_, other)| other.is_empty()) => continue,

@@ -22,7 +22,8 @@ class WriteObserver:
     has_written = False
 
     def __call__(self, execute: Any, sql: object, params: Any, many: bool, context: Any) -> Any:
-        self.has_written |= not READ.match(str(sql))
+        # Statements that set up the connection or begin the transaction come before the block.
+        self.has_written |= context["connection"].in_atomic_block and not READ.match(str(sql))
         return execute(sql, params, many, context)
 
 
