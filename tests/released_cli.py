@@ -47,7 +47,7 @@ task info {task}
 task list
 task explain {task}
 task cancel {task}
-task retry {task}
+task retry {task} --keep-due
 code cancel hello
 schedule create hello --cron @yearly --time-zone Europe/Berlin | schedule=ids.0
 schedule list
@@ -154,6 +154,15 @@ app pause-version v1 --app shop
 Result = tuple[str, int, object, str]
 # A token has one of these, depending on whether its use has been reported yet.
 VARYING = {"last_used_at_ms", "unused_since_ms"}
+# The fields that this release omits on purpose, by command. The changelog has each of them.
+OMITTED = {
+    "schedule list": ".schedules.0.task.timeout_ms",
+    "schedule info {schedule}": ".task.timeout_ms",
+    "route add POST /hook --code hello": ".timeout_ms",
+    "route list": ".routes.0.timeout_ms",
+    "code upload hello hello.sh": ".dropped_settings",
+    "cluster settings": ".image_fallback",
+}
 
 
 def missing(expected, found, path=""):
@@ -216,7 +225,7 @@ def count_failures(name: str, expected_results: list[Result], results: list[Resu
     for (command, code, expected, usage), (_, found_code, found, error) in zip(
         expected_results, results, strict=True
     ):
-        differences = missing(expected, found)
+        differences = [path for path in missing(expected, found) if path != OMITTED.get(command)]
         if code == 2:
             differences.append(f"the release refuses the command: {usage}")
         if code != found_code:

@@ -103,6 +103,8 @@ class RollingDeployTest(ProjectTest):
             "python": ([sys.executable, "jobs.py"], ["jobs", f"--python={sys.executable}"]),
             "node": (["node", "jobs.mjs"], ["jobs.mjs"]),
         }[language]
+        if second.sdk == RELEASE:
+            application.append("--app=worker")  # The changelog's step for a rollback.
         leaving = self.start_worker(first, *application, f"--pools=default,{FIRST}").ready()
         submit = {"tasks": [{"code": "approval", "payload": '{"args": []}'}]}
         [task] = self.ok(self.call("POST", f"{self.v1}/tasks", submit))["ids"]

@@ -18,8 +18,8 @@ pub fn starts_like_json(text: &str) -> bool {
         return is_key || rest.is_empty() || rest.starts_with(|char| is_quote(char) || char == '}');
     }
     let names = ["true", "false", "null", "True", "False", "None", "NaN", "Infinity", "undefined"];
-    let is_number =
-        word.contains(|char: char| char.is_ascii_digit()) && word.parse::<f64>().is_ok();
+    let digits = word.trim_start_matches('-').replacen('.', "", 1);
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     let is_value = is_number || names.contains(&word.trim_start_matches('-'));
     rest.starts_with(|char| is_quote(char) || char == '{')
         || rest.strip_prefix('[').is_some_and(|it| !it.starts_with(char::is_alphabetic))
