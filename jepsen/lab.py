@@ -168,7 +168,7 @@ class Machine:
     def security(self):
         """The keys for TLS, or those for clear text."""
         if not self.lab.tls:
-            return {"insecure_peers": True}
+            return {"insecure_peers": True, "tls_allow_plaintext": True}
         if not self.certificates.exists():
             self.lab.generate("add-node", self.address, "--id", self.id)
         files = {"cert": "node.pem", "key": "node.key", "ca": "ca.pem"}
@@ -202,7 +202,8 @@ class Machine:
                 ["nsenter", f"--net=/run/netns/{self.namespace}", *self.lab.without_disks(self), self.lab.binary,
                  "node", "--config", str(self.lab.directory / f"node-{self.id}.toml"), "--end-with-input"],
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True, preexec_fn=enter,
-                env={**clusters.own_environment(), "BESSEMER_DRAIN_DELAY_MS": "0", **self.lab.extra_environment, **self.environment})
+                env={**clusters.own_environment(), "BESSEMER_DRAIN_DELAY_MS": "0", **clusters.NO_DRAIN_ENV,
+                     **clusters.UNISOLATED_ENV, **self.lab.extra_environment, **self.environment})
 
     def look(self):
         """Notes that it has ended, and starts it again when its time has come."""

@@ -15,6 +15,7 @@ no module imports a suite or `jepsen`.
 from testkit.cases import ClusterTest, ProjectTest, temporary_directory
 from testkit.cli import (
     ROOT,
+    UNISOLATED_ENV,
     bessemer,
     binary,
     die_with_parent,
@@ -27,6 +28,7 @@ from testkit.cluster import STOP_S, Cluster, ConfiguredCluster, dev_cluster, sto
 from testkit.http import TRUST, Answer, Unknown, Unsent, request
 from testkit.node import (
     ADMIN_TOKEN,
+    NO_DRAIN_ENV,
     STABLE_LEADER,
     STABLE_LEADER_ENV,
     WRONG_CLOCK,

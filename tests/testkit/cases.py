@@ -14,7 +14,15 @@ from collections.abc import Iterator
 from testkit.cli import bessemer, binary, execute, own_environment, spawn
 from testkit.cluster import ConfiguredCluster, dev_cluster
 from testkit.http import Unknown, Unsent
-from testkit.node import ADMIN_TOKEN, FAIR_CPU, FAIR_CPU_ENV, STABLE_LEADER, DevNode, Node
+from testkit.node import (
+    ADMIN_TOKEN,
+    FAIR_CPU,
+    FAIR_CPU_ENV,
+    NO_DRAIN_ENV,
+    STABLE_LEADER,
+    DevNode,
+    Node,
+)
 from testkit.wait import under_load, until_applied, wait_until
 
 
@@ -78,7 +86,7 @@ class ClusterTest(unittest.TestCase):
     def spawn_runner(self, env=None, **flags: object) -> subprocess.Popen[bytes]:
         """Runs `bessemer runner` until the test ends. It logs to `runner.log` in `directory`."""
         words = (f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())
-        env = {**FAIR_CPU_ENV, **(env or {})}
+        env = {**FAIR_CPU_ENV, **NO_DRAIN_ENV, **(env or {})}
         runner = spawn(binary(), "runner", *words, log=self.directory / "runner.log", env=env)
         self.addCleanup(lambda: runner.wait(under_load(60)))
         self.addCleanup(runner.terminate)

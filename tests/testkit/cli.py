@@ -12,6 +12,9 @@ from testkit.wait import Failed, under_load
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 Variables = Mapping[str, str] | None
+# For nodes and runners. Most tests share files with their tasks, and must also run without root.
+# An explicit `task_user` still isolates.
+UNISOLATED_ENV = {"BESSEMER_INSECURE_TASKS": "true"}
 
 
 def binary() -> str:
@@ -66,7 +69,7 @@ def spawn(*command: object, log: pathlib.Path, env: Variables = None) -> subproc
             stdin=subprocess.DEVNULL,
             stdout=file,
             stderr=file,
-            env={**own_environment(), **(env or {})},
+            env={**own_environment(), **UNISOLATED_ENV, **(env or {})},
             preexec_fn=die_with_parent,
         )
 

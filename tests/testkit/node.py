@@ -22,6 +22,8 @@ STABLE_LEADER_ENV = {f"BESSEMER_{key.upper()}": str(value) for key, value in STA
 # With the default, all tasks together get a tenth of the CPU of each other test's process.
 FAIR_CPU = {"task_cpu_weight": 100}
 FAIR_CPU_ENV = {f"BESSEMER_{key.upper()}": str(value) for key, value in FAIR_CPU.items()}
+# Otherwise the end of a test would wait for the tasks that it has left running.
+NO_DRAIN_ENV = {"BESSEMER_DRAIN_ON_STOP_MS": "0"}
 WRONG_CLOCK = pathlib.Path(__file__).with_name("wrong_clock.c")
 
 
@@ -44,8 +46,8 @@ class Node:
         self.url = f"http://{self.http}"
         self.program = [program or binary()]
         self.admin_token = ADMIN_TOKEN
-        # A variable, because an older program refuses an unknown key in its file.
-        self.environment = {"BESSEMER_DRAIN_DELAY_MS": "0"}
+        # Variables, because an older program refuses an unknown key in its file.
+        self.environment = {"BESSEMER_DRAIN_DELAY_MS": "0", **NO_DRAIN_ENV}
         self.process = None
         self.config = {
             "node_id": node_id,
