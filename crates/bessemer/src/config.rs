@@ -217,6 +217,11 @@ pub fn runner_tokens(file: &Path) -> anyhow::Result<RunnerTokens> {
     })
 }
 
+/// Whether a file with these keys configures a dedicated runner instead of a node.
+pub fn is_of_runner(keys: &toml::Table) -> bool {
+    (keys.contains_key("nodes") || keys.contains_key("token_file")) && !keys.contains_key("node_id")
+}
+
 /// What a node would take from `file` and the environment, for a program that is none: only types are checked.
 pub fn of_a_node(file: Option<&Path>) -> anyhow::Result<NodeConfig> {
     merged(file, std::env::vars(), toml::Table::new(), &mut Vec::new())

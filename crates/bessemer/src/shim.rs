@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context;
+use bessemer_runner::process::probe_metadata_block;
 use bessemer_shim::Isolation;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
@@ -34,24 +35,38 @@ pub fn program(for_containers: bool) -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this executable")
 }
 
-/// Refuses, with `Exit::Usage`, if this process cannot run tasks with `isolation`.
-pub fn check_isolation(isolation: Option<&Isolation>) -> anyhow::Result<()> {
-    let Some(Isolation { uid, gid, .. }) = isolation else { return Ok(()) };
-    let why = if rustix::process::geteuid().is_root() {
-        let mut probe = Command::new(program(false)?);
-        let probed = probe.args(["shim", "probe", &uid.to_string(), &gid.to_string()]).output()?;
-        if probed.status.success() {
-            return Ok(());
-        }
-        String::from_utf8_lossy(&probed.stderr).trim().to_owned()
-    } else {
-        "this process is not root (bessemer.service needs the drop-in root.conf)".to_owned()
-    };
+/// Refuses, with `Exit::Usage`, if this process cannot run tasks with `isolation`. `cgroup` is
+/// `task_cgroup`.
+pub fn check_isolation(isolation: Option<&Isolation>, cgroup: &str) -> anyhow::Result<()> {
+    let Some(Isolation { uid, gid, blocks_metadata, .. }) = isolation else { return Ok(()) };
+    if !rustix::process::geteuid().is_root() {
+        return Err(not_isolated("this process is not root"));
+    }
+    let mut probe = Command::new(program(false)?);
+    let probed = probe.args(["shim", "probe", &uid.to_string(), &gid.to_string()]).output()?;
+    if !probed.status.success() {
+        return Err(not_isolated(String::from_utf8_lossy(&probed.stderr).trim()));
+    }
+    if *blocks_metadata && let Err(error) = probe_metadata_block(cgroup) {
+        let message = format!(
+            "tasks could get this machine's cloud credentials, because the metadata services cannot \
+             be blocked: {error}. Allow this process to create v2 cgroups and to attach BPF \
+             programs, or set container_engine. To accept the risk, set insecure_task_metadata = true"
+        );
+        return Err(ended(Exit::Usage, message));
+    }
+    Ok(())
+}
+
+/// The error of a node or runner whose tasks could read its keys.
+pub fn not_isolated(why: &str) -> anyhow::Error {
     let message = format!(
-        "task_user is set, but tasks cannot be isolated: {why}. Run as root with permission to \
-         create namespaces, mount and change users, or set container_engine"
+        "tasks cannot be isolated from Bessemer's tokens, keys and data: {why}. Run as root with \
+         permission to create namespaces, mount and change users (bessemer.service needs the drop-in \
+         root.conf), or set container_engine. A node with runner_slots = 0 needs neither. To accept \
+         the risk, set insecure_tasks = true and no task_user"
     );
-    Err(ended(Exit::Usage, message))
+    ended(Exit::Usage, message)
 }
 
 fn path_of(file: &File) -> PathBuf {

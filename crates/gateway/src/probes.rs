@@ -17,6 +17,10 @@ pub(crate) fn respond<B>(service: &Service, request: &Request<B>) -> Option<Resp
         }
         "/livez" => (StatusCode::OK, "ok\n"),
         "/readyz" if is_ready(&checks(service)) => (StatusCode::OK, "ready\n"),
+        // A load balancer can tell from the text that the open connections will end by themselves.
+        "/readyz" if service.draining() => {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready: draining\n")
+        }
         "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
         _ => return None,
     };

@@ -22,6 +22,8 @@ use futures_util::future::{join_all, select, select_all};
 const PUSH_DRAIN: Duration = Duration::from_secs(2);
 /// How long it waits for its last report of tokens and consumers.
 const ACTIVITY_DRAIN: Duration = Duration::from_millis(500);
+/// How long it waits for new leaders before it goes on with its drain.
+const STEP_DOWN: Duration = Duration::from_secs(1);
 
 /// What a node is made with.
 #[derive(Clone, Debug)]
@@ -92,6 +94,12 @@ impl<W: World> Node<W> {
     /// ends the process: a node never limps on.
     pub async fn failed(&self) -> String {
         select_all(self.replicas.iter().map(|replica| Box::pin(replica.fatal()))).await.0
+    }
+
+    /// Hands over the leadership of its groups and goes on serving, so that a supervisor that kills
+    /// the node during a long drain causes no election.
+    pub async fn step_down(&self) {
+        join_all(self.replicas.iter().map(|replica| replica.step_down(STEP_DOWN))).await;
     }
 
     /// First step of a stop: long polls end, so that the doors can close.

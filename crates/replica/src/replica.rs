@@ -222,6 +222,24 @@ impl<W: World> Replica<W> {
         crate::snapshots::retention::take(&self.shared).await
     }
 
+    /// Hands leadership over, if this node leads and another voter exists, and waits for that for at
+    /// most `limit`. The replica goes on serving, and can be elected again.
+    pub async fn step_down(&self, limit: Duration) {
+        let shared = &self.shared;
+        let leads = || shared.role.leading() && has_other_voters(shared);
+        if !leads() {
+            return;
+        }
+        crate::cluster::membership::give_away(shared).await;
+        let replaced = async {
+            while leads() {
+                shared.runtime.sleep(Duration::from_millis(10)).await;
+            }
+        };
+        // `shutdown` tries again.
+        within(&*shared.runtime, limit, replaced).await;
+    }
+
     /// Stops taking work, hands leadership over, waits for what is under way, flushes, stops.
     /// Within about twice `shutdown_ms_max`.
     pub async fn shutdown(&self) {

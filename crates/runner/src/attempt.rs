@@ -489,6 +489,7 @@ impl Attempt {
         live: &mut Live<'_>,
         mut told: Order,
     ) -> Option<Finish> {
+        let _running = self.shared.activity.running();
         loop {
             let newest = {
                 let next = pin!(self.next(told, live));

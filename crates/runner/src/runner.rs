@@ -19,7 +19,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 use futures_util::future::{Either, select};
 
-use crate::activity::Activity;
+use crate::activity::{Activity, Request};
 use crate::attempt::Attempt;
 use crate::backend::{Backend, Place};
 use crate::orders::{Lease, Orders, Wish, clock};
@@ -146,6 +146,7 @@ struct Runner {
     /// When to look for what is left over.
     tidy_at: Duration,
     plans: Arc<PlanFollower>,
+    request: Request,
     /// When a drain was requested, by the runtime's `elapsed`, and how far it is.
     drain: Option<(Duration, Drain)>,
 }
@@ -187,7 +188,7 @@ impl Joining {
 }
 
 enum Event {
-    DrainRequested,
+    Requested(Request),
     Joined(Option<Joined>),
     /// What the runner has; `None` when there is nobody to give it any.
     Held(Option<Vec<HeldTask>>),
@@ -201,6 +202,7 @@ impl Runner {
         Runner {
             shared,
             plans,
+            request: Request::Run,
             drain: None,
             boot,
             found: None,
@@ -225,15 +227,20 @@ impl Runner {
         let mut held = self.shared.dispatcher.held(self.shared.offer.runner.clone());
         let mut joining = self.join();
         loop {
-            let drain = self.shared.activity.drain_requested(self.drain.is_none());
-            let event = match select(pin!(drain), select(pin!(joining.next()), held.next())).await {
-                Either::Left(((), _)) => Event::DrainRequested,
+            let request = self.shared.activity.request_after(self.request);
+            let event = match select(pin!(request), select(pin!(joining.next()), held.next())).await
+            {
+                Either::Left((request, _)) => Event::Requested(request),
                 Either::Right((Either::Left((joined, _)), _)) => Event::Joined(joined),
                 Either::Right((Either::Right((tasks, _)), _)) => Event::Held(tasks),
             };
             match event {
-                Event::DrainRequested => {
-                    self.drain = Some((self.shared.runtime.elapsed(), Drain::Requested));
+                Event::Requested(request) => {
+                    self.request = request;
+                    self.drain.get_or_insert((self.shared.runtime.elapsed(), Drain::Requested));
+                    if request == Request::Interrupt {
+                        self.known.values().for_each(|orders| orders.wish(Wish::GiveBack));
+                    }
                 }
                 Event::Joined(None) => joining = self.join(),
                 Event::Joined(Some((sent, joined))) => {
@@ -242,6 +249,9 @@ impl Runner {
                     self.last_join = (at, joined.is_err());
                     let has_withdrawn =
                         joined.is_ok() && self.advance_drain(Drain::Withdrawing, Drain::Withdrawn);
+                    if has_withdrawn {
+                        self.shared.activity.set_withdrawn();
+                    }
                     self.joined(sent, joined);
                     let early = std::mem::take(&mut self.early);
                     self.take(early, true);
@@ -457,6 +467,7 @@ impl Runner {
             let wish = match task {
                 HeldTask { cancelled: true, .. } => Wish::Stop,
                 HeldTask { evicted: true, .. } => Wish::GiveBack,
+                _ if self.request == Request::Interrupt => Wish::GiveBack,
                 _ => Wish::Run,
             };
             // A grace has kept it in the cluster. If nothing runs it here, it must be given back.

@@ -410,7 +410,9 @@ fn bound(spec: &Spec) -> io::Result<()> {
     let files = may_have(Resource::Nofile, spec.files);
     let shared = spec.warm.as_ref().map_or(0, |warm| u64::from(warm.concurrency));
     setrlimit(Resource::Nofile, bounded(files.min(FILES_USUAL + FILES_PER_TASK * shared), files))?;
-    if spec.groups.is_empty() {
+    // A group without controllers, which only blocks the metadata services, limits nothing.
+    let has_limits = |group: &PathBuf| spec.container.is_some() || group.join("pids.max").exists();
+    if !spec.groups.iter().any(has_limits) {
         limit(Resource::Data, spec.memory_bytes)?;
         limit(Resource::Nproc, spec.processes + OTHER_PROCESSES)?;
     }

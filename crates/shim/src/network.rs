@@ -10,22 +10,12 @@ use std::thread;
 
 use rustix::net::AddressFamily;
 
+use crate::metadata::{DNS_PORT, NETWORKS};
 use crate::netlink::{Request, ask, request};
-
-/// Networks, and how many of their bits count. Sources: RFC 3927, with 169.254.169.254 of most clouds; Alibaba Cloud;
-/// Azure; the IPv6 addresses of EC2 and of Google Cloud. Some of them also answer for names, which is let through.
-const CLOSED: [(IpAddr, u8); 5] = [
-    (IpAddr::V4(Ipv4Addr::new(169, 254, 0, 0)), 16),
-    (IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)), 32),
-    (IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)), 32),
-    (IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)), 128),
-    (IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)), 128),
-];
 
 /// What the process that holds a network calls itself (`/proc/PID/comm`) once those are closed.
 pub const NETWORK_HELD: &CStr = c"network-held";
 
-const NAMES_PORT: u16 = 53;
 /// Words of the kernel, the same for routes and for rules.
 const MAIN_TABLE: u8 = 254;
 const UNREACHABLE: u8 = 7;
@@ -33,7 +23,7 @@ const DESTINATION: u16 = 1;
 
 /// Never returns, unless a way cannot be closed.
 pub(crate) fn run() -> io::Result<()> {
-    for (address, bits) in CLOSED {
+    for (address, bits) in NETWORKS {
         match close(address, bits) {
             // Without IPv6 there is no way either.
             Err(_) if address.is_ipv6() && !has_ipv6() => {}
@@ -52,7 +42,7 @@ fn has_ipv6() -> bool {
 
 /// Makes the kernel answer that there is no way there, but for questions about names.
 fn close(address: IpAddr, bits: u8) -> io::Result<()> {
-    let named = ask(&rule(address, bits, Some(NAMES_PORT)));
+    let named = ask(&rule(address, bits, Some(DNS_PORT)));
     let closed = named.and_then(|()| ask(&rule(address, bits, None)));
     if closed.is_err() || is_reached(address) {
         // An old kernel has no such rules, or does not read them to the end.

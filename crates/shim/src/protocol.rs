@@ -159,6 +159,9 @@ pub struct Isolation {
     pub gid: u32,
     /// Absolute paths of files and directories. They need not exist.
     pub hidden: Vec<PathBuf>,
+    /// Its runner's cgroup refuses connections to cloud metadata services. The shim does not read it.
+    #[serde(skip)]
+    pub blocks_metadata: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -513,8 +513,9 @@ impl Runners {
         let pool = if runner.is_of_node() { tasks::pool() } else { tasks::machine_pool() };
         let start = |(group, desk): (usize, Arc<dyn Dispatcher>)| {
             let boot = runtime.random();
-            // Half of the dedicated runners have `drain_on_stop_ms`.
-            let transient = !runner.is_of_node() && boot.is_multiple_of(2);
+            // Half of the runners drain before they stop.
+            let drains = boot.is_multiple_of(2);
+            let transient = !runner.is_of_node() && drains;
             let offer = Offer {
                 capabilities: Some(Capabilities { transient, ..Capabilities::default() }),
                 runner: runner.clone(),
@@ -541,11 +542,13 @@ impl Runners {
                 let (drain, clock) = (activity.clone(), runs.clone());
                 let stop = async move {
                     stopped.wait().await;
-                    if transient {
-                        drain.drain();
-                        let deadline = clock.elapsed() + DRAIN_ON_STOP;
-                        while !drain.is_drained() && clock.elapsed() < deadline {
-                            clock.sleep(DRAIN_ON_STOP / 20).await;
+                    for request in [Activity::drain, Activity::interrupt] {
+                        if drains && !keeps {
+                            request(&drain);
+                            let deadline = clock.elapsed() + DRAIN_ON_STOP;
+                            while !drain.is_drained() && clock.elapsed() < deadline {
+                                clock.sleep(DRAIN_ON_STOP / 20).await;
+                            }
                         }
                     }
                     shop.lock().is_stopping = true;

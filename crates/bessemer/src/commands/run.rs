@@ -121,10 +121,12 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     if let Some(trace) = trace {
         trace.add_to(job.task_variables());
     }
-    let config = config::of_a_node(args.node_config.as_deref())?;
+    let mut config = config::of_a_node(args.node_config.as_deref())?;
+    // The program is its user's own, so only an explicit `task_user` isolates it.
+    config.insecure_tasks = true;
     let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
     let program = crate::shim::program(settings.containers.is_some())?;
-    crate::shim::check_isolation(settings.isolation.as_ref())?;
+    crate::shim::check_isolation(settings.isolation.as_ref(), &config.task_cgroup)?;
     clear_up(&program, &settings).await;
     let dir = std::env::temp_dir().join(format!("{DIR}{}", std::process::id()));
     // Others may write where this is, too: it is made anew, and for this user alone.

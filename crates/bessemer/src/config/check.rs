@@ -186,6 +186,15 @@ fn addresses(config: &NodeConfig) -> Result<(), String> {
             return Err(format!("{key} {advertised:?} is not host:port"));
         }
     }
+    let has_tls = !config.tls_cert_file.as_os_str().is_empty();
+    if !config.http_listen.ip().is_loopback() && !has_tls && !config.tls_allow_plaintext {
+        return Err(format!(
+            "http_listen {} is not a loopback address, and tokens and messages would cross the \
+             network in clear text. Set tls_cert_file and tls_key_file, or tls_allow_plaintext = true \
+             on a trusted network",
+            config.http_listen
+        ));
+    }
     Ok(())
 }
 

@@ -27,7 +27,8 @@ keys! {
     threads: usize = 0,
     /// Directory for this node's log and state. Each node needs its own. Required.
     data_dir: PathBuf = PathBuf::new(),
-    /// Listen address for the HTTP and gRPC APIs.
+    /// Listen address for the HTTP and gRPC APIs. Any address other than loopback requires
+    /// `tls_cert_file` or `tls_allow_plaintext`.
     http_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8080)),
     /// Listen address for `/livez`, `/readyz` and `/metrics`. It has no authentication; do not
     /// expose it publicly.
@@ -119,7 +120,8 @@ keys! {
     /// PEM file with the CA that signed `tls_cert_file`, which tasks get as `BESSEMER_CA_FILE`.
     /// Leave it empty for a publicly trusted certificate.
     tls_ca_file: PathBuf = PathBuf::new(),
-    /// Also accept clear text on `http_listen`, while clients move to TLS.
+    /// Accept clear text on `http_listen` although it has `tls_cert_file`, or is not a loopback
+    /// address. Use this only on a trusted network, or while clients move to TLS.
     tls_allow_plaintext: bool = false,
     /// Serve `ops_listen` over TLS, with `tls_cert_file`.
     ops_tls: bool = false,
@@ -230,17 +232,23 @@ keys! {
     /// Time in milliseconds without a task for a project and image, after which its warm containers
     /// are removed.
     container_idle_ms_max: u64 = bessemer_runner::process::IDLE_MS_MAX,
-    /// What happens to running tasks on shutdown. `hand_over` stops them, and other runners restart
-    /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
-    /// restart such as an upgrade.
+    /// What happens to running tasks on shutdown. `hand_over` waits for them, as `drain_on_stop_ms`
+    /// says. `keep` does not wait, and leaves them running until their lease and grace end, for a
+    /// quick restart such as an upgrade.
     tasks_on_stop: TasksOnStop = TasksOnStop::HandOver,
-    /// Time in milliseconds for which running tasks may finish after SIGTERM, before the node's own
-    /// shutdown starts. It takes no new tasks meanwhile. 0 disables the wait.
-    drain_on_stop_ms: u64 = 0,
+    /// Time in milliseconds for which running tasks may finish after SIGTERM, while no new ones start.
+    /// The remaining tasks then get SIGTERM and 30 seconds to exit, and run again elsewhere.
+    drain_on_stop_ms: u64 = 60_000,
     /// User, as a name or `UID[:GID]`, that process tasks run as, without capabilities and without
-    /// access to Bessemer's files or to other tasks. Requires root. Empty runs them as the user of
-    /// this process. Has no effect on containers.
+    /// access to Bessemer's files or to other tasks. Requires root. Empty means `nobody`. Has no
+    /// effect on containers.
     task_user: String = String::new(),
+    /// If `task_user` is empty, run process tasks as the user of this process, which needs no root.
+    /// They can then read its tokens, keys and data, and reach the cloud's metadata service.
+    insecure_tasks: bool = false,
+    /// Let isolated process tasks reach the cloud's metadata service. Every project whose tasks run
+    /// here can then use this machine's cloud credentials.
+    insecure_task_metadata: bool = false,
     /// URL at which tasks reach the API, passed to them as `BESSEMER_URL`. Empty uses this node.
     task_api_url: String = String::new(),
     /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
@@ -332,12 +340,12 @@ keys! {
     connections_max: usize = 20_000,
     /// Request timeout in milliseconds. After it, the response reports the outcome as unknown.
     request_wait_ms_max: u64 = 10_000,
-    /// Time in milliseconds after SIGTERM during which `/readyz` fails but requests are still
-    /// served, so that load balancers can remove the node. Up to 600000. 0 disables the delay; a
+    /// Time in milliseconds for which a stopping node, once its tasks have ended, fails `/readyz` but
+    /// still serves, so that load balancers can remove the node. Up to 600000. 0 disables the delay; a
     /// second signal ends it.
     drain_delay_ms: u64 = super::drain::DELAY_MS_DEFAULT,
-    /// Maximum time from SIGTERM to exit, in milliseconds, 1000 to 10000. It includes up to 5000 of
-    /// `drain_delay_ms`; a longer delay is added to it.
+    /// Maximum time from the end of a stopping node's tasks to its exit, in milliseconds, 1000 to
+    /// 10000. It includes up to 5000 of `drain_delay_ms`; a longer delay is added to it.
     drain_ms_max: u64 = 9_000,
     /// Lower bound of the randomized Raft election timeout, in milliseconds. At least three times
     /// `heartbeat_ms`.

@@ -44,7 +44,7 @@ impl NodeConfig {
             ("egress_ipv6_subnet", presence(&self.egress_ipv6_subnet)),
         ];
         of_tasks.push(match self.container_engine.is_empty() {
-            true => ("task_user", presence(&self.task_user)),
+            true => ("task_user", presence(self.task_account().unwrap_or_default())),
             false => ("insecure_container_engine", self.insecure_container_engine.to_string()),
         });
         let pools = self.runner_pools.iter().filter(|_| self.runner_slots > 0);

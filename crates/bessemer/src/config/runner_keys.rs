@@ -56,9 +56,15 @@ keys! {
     /// Directory for the files of running tasks. Each runner needs its own. Required.
     data_dir ("dir"): PathBuf = PathBuf::new(),
     /// User, as a name or `UID[:GID]`, that process tasks run as, without capabilities and without
-    /// access to Bessemer's files or to other tasks. Requires root. Empty runs them as the user of
-    /// this process. Has no effect on containers.
+    /// access to Bessemer's files or to other tasks. Requires root. Empty means `nobody`. Has no
+    /// effect on containers.
     task_user: String = String::new(),
+    /// If `task_user` is empty, run process tasks as the user of this process, which needs no root.
+    /// They can then read its tokens, keys and data, and reach the cloud's metadata service.
+    insecure_tasks: bool = false,
+    /// Let isolated process tasks reach the cloud's metadata service. Every project whose tasks run
+    /// here can then use this machine's cloud credentials.
+    insecure_task_metadata: bool = false,
     /// URL at which tasks reach the API, passed to them as `BESSEMER_URL`. Empty uses one of `nodes`.
     task_api_url: String = String::new(),
     /// Memory limit per task, in bytes, including swap. A task that exceeds it is killed. At least
@@ -97,12 +103,12 @@ keys! {
     handler_tasks_max: u64 = NodeConfig::default().handler_tasks_max,
     /// Time in milliseconds that a warm instance has to ask for its first task, 1 to 3600000.
     handler_start_ms_max: u64 = NodeConfig::default().handler_start_ms_max,
-    /// What happens to running tasks on shutdown. `hand_over` stops them, and other runners restart
-    /// them at once. `keep` leaves them running for one lease (10 s by default), for a quick
-    /// restart such as an upgrade.
+    /// What happens to running tasks on shutdown. `hand_over` waits for them, as `drain_on_stop_ms`
+    /// says. `keep` does not wait, and leaves them running until their lease and grace end, for a
+    /// quick restart such as an upgrade.
     tasks_on_stop: TasksOnStop = NodeConfig::default().tasks_on_stop,
-    /// Time in milliseconds for which running tasks may finish after SIGTERM, before
-    /// `tasks_on_stop` applies. The runner takes no new tasks meanwhile. 0 disables the wait.
+    /// Time in milliseconds for which running tasks may finish after SIGTERM, while no new ones start.
+    /// The remaining tasks then get SIGTERM and 30 seconds to exit, and run again elsewhere.
     drain_on_stop_ms: u64 = NodeConfig::default().drain_on_stop_ms,
     /// Time in milliseconds without a task after which the runner exits with status 0. 0 keeps it
     /// running.

@@ -18,32 +18,42 @@ use bessemer_shim::Isolation;
 
 use super::{NodeConfig, RunnerConfig};
 
+const DEFAULT_TASK_USER: &str = "nobody";
+
 /// Returns the warnings, or the first error.
 pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
     configured_endpoint(&config.task_api_url, "")?;
     let runs_processes = config.runner_slots > 0 && config.container_engine.is_empty();
-    check_user(runs_processes, &config.task_user, &config.secret_files())
+    check_user(runs_processes, config.task_account(), &config.secret_files())
 }
 
 /// Returns the warnings, or the first error.
 pub fn check_runner(config: &RunnerConfig) -> Result<Vec<String>, String> {
     configured_endpoint(&config.task_api_url, "")?;
-    check_user(config.container_engine.is_empty(), &config.task_user, &[&config.token_file])
+    check_user(config.container_engine.is_empty(), config.task_account(), &[&config.token_file])
+}
+
+fn account<'a>(task_user: &'a str, insecure_tasks: bool, engine: &str) -> Option<&'a str> {
+    match task_user {
+        _ if !engine.is_empty() => None,
+        "" => (!insecure_tasks).then_some(DEFAULT_TASK_USER),
+        named => Some(named),
+    }
 }
 
 fn check_user(
     runs_processes: bool,
-    task_user: &str,
+    account: Option<&str>,
     secret_files: &[&Path],
 ) -> Result<Vec<String>, String> {
     if !runs_processes {
         return Ok(Vec::new());
     }
-    if task_user.is_empty() {
+    let Some(task_user) = account else {
         let warning = "tasks run as this process's user and can read its tokens, keys and data. \
-                       Set container_engine or task_user";
+                       Set container_engine or task_user, and remove insecure_tasks";
         return Ok(vec![warning.to_owned()]);
-    }
+    };
     let (uid, gid) = user::resolve(task_user)?;
     let is_readable = |file: &&&Path| {
         file.metadata().is_ok_and(|about| {
@@ -72,10 +82,15 @@ impl NodeConfig {
         ]
     }
 
+    /// The user that process tasks run as; `None` if they are not isolated, or run in containers.
+    pub fn task_account(&self) -> Option<&str> {
+        account(&self.task_user, self.insecure_tasks, &self.container_engine)
+    }
+
     /// How process tasks are isolated; `None` if they are not, or if tasks run in containers.
     pub fn task_isolation(&self) -> Result<Option<Isolation>, String> {
         let hidden = self.secret_files().into_iter().chain([&*self.log_file, &self.data_dir]);
-        isolation(&self.task_user, &self.container_engine, hidden)
+        isolation(self.task_account(), !self.insecure_task_metadata, hidden)
     }
 
     /// The URL at which clients reach this node.
@@ -96,10 +111,15 @@ impl NodeConfig {
 }
 
 impl RunnerConfig {
+    /// As `NodeConfig::task_account`.
+    pub fn task_account(&self) -> Option<&str> {
+        account(&self.task_user, self.insecure_tasks, &self.container_engine)
+    }
+
     /// As `NodeConfig::task_isolation`.
     pub fn task_isolation(&self) -> Result<Option<Isolation>, String> {
         let hidden = [&*self.token_file, &self.log_file, &self.data_dir];
-        isolation(&self.task_user, &self.container_engine, hidden)
+        isolation(self.task_account(), !self.insecure_task_metadata, hidden)
     }
 
     /// Gives the tasks that run with `settings` one of `nodes`, or `task_api_url`.
@@ -152,13 +172,11 @@ fn connect(
 }
 
 fn isolation<'a>(
-    task_user: &str,
-    container_engine: &str,
+    account: Option<&str>,
+    blocks_metadata: bool,
     hidden: impl IntoIterator<Item = &'a Path>,
 ) -> Result<Option<Isolation>, String> {
-    if task_user.is_empty() || !container_engine.is_empty() {
-        return Ok(None);
-    }
+    let Some(task_user) = account else { return Ok(None) };
     let (uid, gid) = user::resolve(task_user)?;
     let paths = hidden.into_iter().map(Path::to_owned).chain(configuration_file());
     let absolute = |path: PathBuf| match std::path::absolute(&path) {
@@ -166,7 +184,7 @@ fn isolation<'a>(
         _ => Err(format!("cannot hide {} from tasks. Use an absolute UTF-8 path", path.display())),
     };
     let hidden = paths.filter(|path| !path.as_os_str().is_empty()).map(absolute);
-    Ok(Some(Isolation { uid, gid, hidden: hidden.collect::<Result<_, _>>()? }))
+    Ok(Some(Isolation { uid, gid, hidden: hidden.collect::<Result<_, _>>()?, blocks_metadata }))
 }
 
 /// The file that this process's command line names as its configuration.

@@ -106,6 +106,7 @@ fn mistakes_are_named() {
         (NEEDED, &[], &["--heartbeat-ms", "400"], "at least three times heartbeat_ms 400"),
         (NEEDED, &[], &["--peer-listen", "0.0.0.0:7"], "not a loopback address"),
         (NEEDED, &[], &["--http-listen", "0.0.0.0:7"], "http_advertise is missing"),
+        (NEEDED, &[], &["--http-listen", "192.0.2.1:7"], "or tls_allow_plaintext = true"),
         (NEEDED, &[], &["--http-advertise", "here"], "is not host:port"),
         (NEEDED, &[], &["--public-url", "mq.example"], "public_url is not a URL"),
         (NEEDED, &[], &["--push-allow-networks", "::1,lan"], "push_allow_networks: \"lan\""),
@@ -122,6 +123,22 @@ fn mistakes_are_named() {
     ] {
         let error = try_load(text, variables, flags).expect_err(part);
         assert!(error.contains(part), "{error:?} should say {part:?}");
+    }
+}
+
+#[test]
+fn process_tasks_are_isolated_unless_the_operator_declines_by_name() {
+    for (keys, expected) in [
+        ("", Some(("nobody", true))),
+        ("task_user = \"\"", Some(("nobody", true))),
+        ("insecure_task_metadata = true", Some(("nobody", false))),
+        ("insecure_tasks = true", None),
+        ("insecure_tasks = true\ntask_user = \"54321\"", Some(("54321", true))),
+        ("container_engine = \"/run/docker.sock\"", None),
+    ] {
+        let config = try_load(&format!("{NEEDED}{keys}"), &[], &[]).unwrap().config;
+        let blocks = config.task_isolation().unwrap().map(|it| it.blocks_metadata);
+        assert_eq!(config.task_account().zip(blocks), expected, "{keys}");
     }
 }
 

@@ -210,8 +210,8 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
     let found = [
         (
             !has_tls && !config.http_listen.ip().is_loopback(),
-            "http_listen is not a loopback address and has no TLS, so tokens and messages cross \
-             the network in clear text. Set tls_cert_file and tls_key_file",
+            "tls_allow_plaintext lets tokens and messages cross the network in clear text. Set \
+             tls_cert_file and tls_key_file",
         ),
         (
             has_tls && config.tls_allow_plaintext,

@@ -181,6 +181,7 @@ impl ExtraNode {
             .arg("--admin-token-file")
             .arg(cluster.dir.join("admin_token"))
             .args(["--log-segment-bytes", "16777216", "--end-with-input"])
+            .args(["--insecure-tasks", "true", "--drain-on-stop-ms", "0"])
             .stdin(Stdio::piped())
             .stderr(log)
             .spawn()

@@ -8,6 +8,7 @@
 //! They are made ahead of time, with the processes that stand in them: who joins a group may wait for all
 //! processors, which takes 10 to 20 ms.
 
+mod metadata;
 mod support;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use tokio::task::spawn_blocking;
 
 use super::files::create_dir_for_all;
 use super::leftovers::kill;
+pub use metadata::probe_metadata_block;
 pub use support::CgroupSupport;
 
 /// What a node that moves itself away calls its own group: version 2 wants no processes beside groups.
@@ -125,6 +127,8 @@ impl Tree {
 #[derive(Debug, Default)]
 pub(crate) struct Cgroups {
     trees: Vec<Tree>,
+    /// They block the cloud metadata services, so no task may run outside them.
+    pub blocks_metadata: bool,
     /// Groups of its own where it stood at an earlier start.
     earlier: Vec<PathBuf>,
     /// Names of those that somebody has.
@@ -159,12 +163,13 @@ impl Drop for Group {
 }
 
 impl Cgroups {
-    /// For the runner with this directory, which it has alone.
-    pub fn open(runner: &Path, limits: &Limits) -> Cgroups {
+    /// For the runner with this directory, which it has alone. Fails only if it cannot block the
+    /// metadata services.
+    pub fn open(runner: &Path, limits: &Limits, blocks_metadata: bool) -> io::Result<Cgroups> {
         let name = name_of(runner);
         let trees = Places::read(limits.cgroup.clone());
         let trees = trees.and_then(|places| places.trees(&name, limits));
-        let trees = trees.unwrap_or_else(|error| {
+        let mut trees = trees.unwrap_or_else(|error| {
             tracing::warn!(
                 %error,
                 "resource limits apply per process, not per task: this node cannot create \
@@ -172,6 +177,9 @@ impl Cgroups {
             );
             Vec::new()
         });
+        metadata::apply(&mut trees, &limits.cgroup, &name, blocks_metadata).map_err(|error| {
+            io::Error::other(format!("cannot block the cloud metadata services: {error}"))
+        })?;
         let parents = trees.iter().map(|tree| tree.parent.clone()).collect::<Vec<_>>();
         let noted = fs::read_to_string(runner.join(MADE)).unwrap_or_default();
         let is_earlier =
@@ -186,7 +194,7 @@ impl Cgroups {
             );
         }
         let (owned, since_ms, made) = (Owned::default(), boot_ms(), AtomicU64::new(0));
-        Cgroups { trees, earlier, owned, since_ms, made }
+        Ok(Cgroups { trees, blocks_metadata, earlier, owned, since_ms, made })
     }
 
     /// Groups that nobody has.

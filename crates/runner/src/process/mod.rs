@@ -42,7 +42,7 @@ pub use crate::containers::{
     CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
 };
 pub use api::{Api, Endpoint};
-pub use cgroups::{CgroupSupport, Limits};
+pub use cgroups::{CgroupSupport, Limits, probe_metadata_block};
 pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use package::{PACKAGE_CACHE_BYTES_MAX, PackageCache, PackageCounts};
@@ -142,8 +142,11 @@ impl Processes {
                 None
             }
         };
-        let is_local = local.is_some();
-        let cgroups = if is_local { Arc::default() } else { Arc::new(Cgroups::open(dir, &limits)) };
+        let blocks_metadata = isolation.as_ref().is_some_and(|it| it.blocks_metadata);
+        let cgroups = Arc::new(match local {
+            Some(_) => Cgroups::default(),
+            None => Cgroups::open(dir, &limits, blocks_metadata)?,
+        });
         let shims = Shims::new(program, files.alive(), cgroups.clone(), local.as_deref());
         let (lasting, tidying) = Default::default();
         let engine = Mutex::new(Trust::Doubted);

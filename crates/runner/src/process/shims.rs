@@ -144,13 +144,16 @@ impl Inner {
     }
 
     fn start(&self) -> io::Result<(Shim, Group)> {
-        let group = self.cgroups.create().unwrap_or_else(|error| {
-            tracing::warn!(
-                %error,
-                "cannot create a cgroup; this task's resource limits apply per process"
-            );
-            Group::default()
-        });
+        let group = match self.cgroups.create() {
+            Err(error) if !self.cgroups.blocks_metadata => {
+                tracing::warn!(
+                    %error,
+                    "cannot create a cgroup; this task's resource limits apply per process"
+                );
+                Group::default()
+            }
+            created => created?,
+        };
         let shim = Shim::start(&self.program, &self.alive, |guard| match &self.parent {
             Some(dir) => guard.arg("--forked").arg(dir),
             None if self.is_local => {

@@ -78,8 +78,9 @@ impl HeldStream for Stale {
     }
 }
 
-/// Drains an idle runner. Returns the events until it was drained, and those of the next minute.
-async fn drain(outage: Duration) -> (Vec<Event>, Vec<Event>) {
+/// Drains an idle runner, and interrupts the task that it gets if `interrupts`. Returns the events
+/// until it was drained, and those of the next minute.
+async fn drain(outage: Duration, interrupts: bool) -> (Vec<Event>, Vec<Event>) {
     let (runtime, activity) = (TestRuntime::shared(), Arc::new(Activity::default()));
     let (held, events) = Default::default();
     let reachable_at = runtime.elapsed() + outage;
@@ -95,7 +96,11 @@ async fn drain(outage: Duration) -> (Vec<Event>, Vec<Event>) {
         while !activity.is_drained() {
             assert!(runtime.elapsed() < reachable_at + 60 * SECOND, "the drain does not end");
             runtime.sleep(SECOND / 100).await;
+            if interrupts && activity.is_withdrawn() && activity.is_running() {
+                activity.interrupt();
+            }
         }
+        assert!(!activity.is_running());
         before = take_events();
         runtime.sleep(60 * SECOND).await;
         Leaving::HandOver
@@ -109,12 +114,19 @@ async fn drain(outage: Duration) -> (Vec<Event>, Vec<Event>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_task_that_was_just_assigned_runs_to_its_end() {
-    let (before, after) = drain(Duration::ZERO).await;
+    let (before, after) = drain(Duration::ZERO, false).await;
     assert!(matches!(before[..], [Event::Running(_), Event::Ended(_)]), "{before:?}");
     assert_eq!(after, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_does_not_hold_an_idle_runner_and_it_starts_nothing_afterwards() {
-    assert_eq!(drain(20 * SECOND).await, (vec![], vec![Event::Lost]));
+    assert_eq!(drain(20 * SECOND, false).await, (vec![], vec![Event::Lost]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_task_is_given_back_instead_of_cancelled() {
+    let (before, after) = drain(Duration::ZERO, true).await;
+    assert!(matches!(before[..], [Event::Running(_), Event::Lost]), "{before:?}");
+    assert_eq!(after, []);
 }

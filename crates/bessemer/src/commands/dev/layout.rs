@@ -171,6 +171,9 @@ impl DevDir {
                 encryption_key_file: self.root.join(ENCRYPTION_KEY),
                 // No load balancer is in front of them.
                 drain_delay_ms: 0,
+                // All nodes stop together, and their tasks are the developer's own.
+                drain_on_stop_ms: 0,
+                insecure_tasks: true,
                 push_allow_networks: Names(["127.0.0.0/8", "::1/128"].map(String::from).into()),
                 container_engine: containers.socket.clone(),
                 container_images: Names(containers.images.clone()),
@@ -180,6 +183,7 @@ impl DevDir {
             if self.listen_all {
                 config.http_listen.set_ip(Ipv4Addr::UNSPECIFIED.into());
                 config.http_advertise = node.http();
+                config.tls_allow_plaintext = self.ca_file.is_none();
             }
             if let Some(ca_file) = &self.ca_file {
                 super::tls::configure(&mut config, &self.node_dir(node.id), ca_file);

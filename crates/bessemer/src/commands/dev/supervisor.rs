@@ -21,7 +21,9 @@ use crate::exit::{Exit, ended};
 
 /// A dead node comes back after this long.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// A node that was told to end drains within ten seconds; then it is killed.
+/// How long tasks may take to exit, before a second signal makes their node kill them.
+const TASKS_WAIT: Duration = Duration::from_secs(3);
+/// A node then drains within ten seconds; otherwise it is killed.
 const STOP_WAIT: Duration = Duration::from_secs(12);
 /// A node that ends this often before the cluster is ready will not become ready.
 const FAILED_STARTS_MAX: u32 = 3;
@@ -165,6 +167,20 @@ impl Supervisor {
 
     /// Ends every node in order: asks, waits, and kills what is left. Also after an error.
     pub async fn stop(&mut self) {
+        if !self.stop_within(TASKS_WAIT).await && !self.stop_within(STOP_WAIT).await {
+            tracing::warn!("nodes did not exit within {} s; killing them", STOP_WAIT.as_secs());
+            self.signal_all(Signal::KILL);
+            while let Some(end) = self.tasks.join_next().await {
+                if let Ok(Event::Ended { id, .. }) = end {
+                    self.forget(id);
+                }
+            }
+        }
+        self.keep_file();
+    }
+
+    /// Sends SIGTERM to every node. Returns whether all have exited within `time`.
+    async fn stop_within(&mut self, time: Duration) -> bool {
         self.signal_all(Signal::TERM);
         let waiting = async {
             while self.nodes.iter().any(|n| n.process.is_some()) {
@@ -176,16 +192,7 @@ impl Supervisor {
                 }
             }
         };
-        if tokio::time::timeout(STOP_WAIT, waiting).await.is_err() {
-            tracing::warn!("nodes did not exit within {} s; killing them", STOP_WAIT.as_secs());
-            self.signal_all(Signal::KILL);
-            while let Some(end) = self.tasks.join_next().await {
-                if let Ok(Event::Ended { id, .. }) = end {
-                    self.forget(id);
-                }
-            }
-        }
-        self.keep_file();
+        tokio::time::timeout(time, waiting).await.is_ok()
     }
 
     pub fn dir(&self) -> &DevDir {

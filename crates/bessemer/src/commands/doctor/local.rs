@@ -92,9 +92,7 @@ fn read(file: &Path) -> anyhow::Result<Result<(Subject, Process), String>> {
         let variable = format!("{}{}", config::ENV_PREFIX, key.to_uppercase());
         table.contains_key(key) || variables.iter().any(|(name, _)| *name == variable)
     };
-    let names_runner = table.contains_key("nodes") || table.contains_key("token_file");
-    let is_runner =
-        names_runner && !table.contains_key("node_id") || has("nodes") && !has("node_id");
+    let is_runner = config::is_of_runner(&table) || has("nodes") && !has("node_id");
     let role = match is_runner {
         true => config::unchecked(file, variables.iter().cloned()).map(Box::new).map(Role::Runner),
         false => config::unchecked(file, variables.iter().cloned()).map(Box::new).map(Role::Node),
@@ -197,10 +195,10 @@ fn data(subject: &Subject) -> io::Result<Vec<Finding>> {
 /// Whether `task_user` can take effect.
 fn isolation(subject: &Subject) -> io::Result<Vec<Finding>> {
     let check = Check::ISOLATION;
-    let isolation = match &subject.role {
-        role if !role.runs_tasks() => Ok(None),
-        Role::Node(config) => config.task_isolation(),
-        Role::Runner(config) => config.task_isolation(),
+    let (isolation, cgroup) = match &subject.role {
+        role if !role.runs_tasks() => (Ok(None), ""),
+        Role::Node(config) => (config.task_isolation(), &*config.task_cgroup),
+        Role::Runner(config) => (config.task_isolation(), &*config.task_cgroup),
     };
     Ok(vec![match isolation {
         Ok(None) => check.unused("no task runs as task_user"),
@@ -208,7 +206,7 @@ fn isolation(subject: &Subject) -> io::Result<Vec<Finding>> {
         Ok(Some(_)) if !rustix::process::geteuid().is_root() => {
             check.unknown("task_user needs root", "Run this command, and the service, as root")
         }
-        Ok(isolation) => match crate::shim::check_isolation(isolation.as_ref()) {
+        Ok(isolation) => match crate::shim::check_isolation(isolation.as_ref(), cgroup) {
             Ok(()) => check.ok("tasks can run as task_user"),
             Err(error) => check.quoting(Status::Failure, &error.to_string(), "See docs/runners.md"),
         },

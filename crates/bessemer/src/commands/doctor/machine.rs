@@ -233,9 +233,10 @@ impl Subject {
         Ok([found, owners].concat())
     }
 
-    /// Files that a stopped service could not read. With `task_user`, it runs as root.
+    /// Files that a stopped service could not read. To isolate process tasks, it runs as root.
     fn owners(&self) -> Vec<Finding> {
-        let is_root = !of_either!(&self.role, config => &config.task_user).is_empty();
+        let is_root = self.role.runs_tasks()
+            && of_either!(&self.role, config => config.task_account()).is_some();
         let data_dir = self.role.data_dir().metadata().ok();
         let Some(data_dir) = data_dir.filter(|_| self.process.is_none() && !is_root) else {
             return Vec::new();

@@ -1,8 +1,8 @@
 //! `bessemer node`: one node of a cluster, until a signal or a failure ends it.
 //!
 //! Not here: start and stop order inside the node (crate `node`), opening its files (`open.rs`).
-//! Invariants: SIGTERM ends the process within its `drain_times` and a second; a failure that
-//! leaves the state in doubt ends it at once, by abort, whatever else runs.
+//! Invariants: once its tasks have ended, SIGTERM ends the process within its `drain_times` and a
+//! second; a failure that leaves the state in doubt ends it at once, by abort, whatever else runs.
 
 mod backups;
 mod beanstalkd;
@@ -18,10 +18,12 @@ mod package_metrics;
 mod push;
 mod runner_tokens;
 mod runners;
+mod signals;
 mod stop;
 mod tls;
 
 pub use runners::{MACHINE_LABEL, Machine, Runners, settings_of};
+pub use signals::{Signals, signaled};
 
 use std::io::Read;
 use std::path::PathBuf;
@@ -43,7 +45,6 @@ use bessemer_transport::listener;
 use bessemer_transport::tcp_net::TcpNet;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use self::open::Opened;
@@ -59,9 +60,10 @@ use crate::{reload, systemd, telemetry};
 
 const NODE_HELP: &str = "\
 Signals:
-  SIGTERM, SIGINT  Drain: report not ready for drain_delay_ms, transfer leadership, flush and
-                   exit, within 10 seconds by default. A second signal skips the delay.
-                   With drain_on_stop_ms, running tasks may finish first.
+  SIGTERM, SIGINT  Transfer leadership, let running tasks finish for up to drain_on_stop_ms, and
+                   give the others 30 seconds after their SIGTERM. Then report not ready for
+                   drain_delay_ms, flush and exit. Each further signal ends one wait for tasks,
+                   and the delay.
   SIGHUP           Reload the configuration and reopen the log file.
 
 Examples:
@@ -111,11 +113,11 @@ async fn serve(
     registry: Registry,
     examiner: NodeExaminer,
 ) -> anyhow::Result<()> {
-    let mut signaled = std::pin::pin!(signaled()?);
+    let mut signals = Signals::new()?;
     let starting = Running::start(config.clone(), registry, examiner);
     let running = tokio::select! {
         running = starting => running?,
-        name = &mut signaled => {
+        name = signals.next() => {
             // Replay can be interrupted at any point: nothing is acknowledged yet.
             tracing::info!(signal = name, "stopped while starting");
             return Ok(());
@@ -124,44 +126,19 @@ async fn serve(
     // Not the same as `/readyz`: the first node of a cluster must start without a quorum.
     systemd::ready(&format!("listening on {}", config.borrow().http_listen));
     let cause = tokio::select! {
-        name = &mut signaled => Ok(name),
+        name = signals.next() => Ok(name),
         failure = running.failed() => Err(failure),
     };
     match cause {
         Ok(name) => {
-            let (config, second_signal) = (config.borrow().clone(), self::signaled()?);
-            let mut second_signal = std::pin::pin!(second_signal);
-            let tasks = running.runners.drain_on_stop(config.drain_on_stop_ms, &mut second_signal);
-            let received = tokio::select! {
-                received = tasks => received,
-                failure = running.failed() => fatal(&failure),
-            };
-            let second_signal = async {
-                match received {
-                    Some(name) => name,
-                    None => second_signal.await,
-                }
-            };
-            tracing::info!(signal = name, delay = ?config.drain_times().delay, "draining");
-            systemd::stopping(config.drain_times().total);
-            stop::drain(running, &config, second_signal).await;
+            let config = config.borrow().clone();
+            tracing::info!(signal = name, "stopping");
+            stop::drain(running, &config, signals).await;
             tracing::info!("stopped");
             Ok(())
         }
         Err(failure) => fatal(&failure),
     }
-}
-
-/// Completes with the name of the signal that asks this process to end.
-pub fn signaled() -> std::io::Result<impl Future<Output = &'static str>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => "SIGTERM",
-            _ = interrupt.recv() => "SIGINT",
-        }
-    })
 }
 
 /// Everything that runs in a node's process.

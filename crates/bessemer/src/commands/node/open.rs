@@ -35,7 +35,7 @@ fn open_blocking(config: &NodeConfig, files: Budget) -> anyhow::Result<Opened> {
     let dir = &config.data_dir;
     if config.runner_slots > 0 {
         let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
-        crate::shim::check_isolation(isolation.as_ref())?;
+        crate::shim::check_isolation(isolation.as_ref(), &config.task_cgroup)?;
     }
     Machine::make_private(dir, |name| {
         let is_state = (0..config.groups).any(|group| name == state_dir(group));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bessemer_duties::Desk;
 use bessemer_egress::{Agent, Options};
+use bessemer_model::work::grace::KILL_TIME;
 use bessemer_model::work::{Capabilities, Offer, RunnerMemory};
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
@@ -26,7 +27,9 @@ use prometheus_client::registry::Registry;
 use rustix::fs::Mode;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
+use super::Signals;
 use super::egress_metrics::EgressCollector;
 use super::handler_metrics::HandlerCollector;
 use super::package_metrics::PackageCollector;
@@ -71,6 +74,9 @@ const OPEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 const ACTIVITY_PERIOD: Duration = Duration::from_millis(50);
 /// How often a drain extends systemd's stop timeout. One extension cannot exceed 71 minutes.
 const EXTEND_PERIOD: Duration = Duration::from_secs(30);
+/// How long an interrupted task waits for the cluster to record the drain, or its own end. Without
+/// a quorum, neither happens.
+const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 
 /// What a machine offers.
 pub struct Machine {
@@ -173,9 +179,9 @@ pub fn of_node(
 ) -> anyhow::Result<(Machine, Vec<Arc<dyn Dispatcher>>)> {
     let runner = RunnerId::of_node(NodeId(config.node_id));
     // A node without slots needs no account for `task_user`.
-    let task_user = if config.runner_slots > 0 { config.task_user.clone() } else { String::new() };
-    let mut settings =
-        settings_of(&NodeConfig { task_user, ..config.clone() }).map_err(anyhow::Error::msg)?;
+    let idle = NodeConfig { task_user: String::new(), insecure_tasks: true, ..config.clone() };
+    let mut settings = settings_of(if config.runner_slots > 0 { config } else { &idle })
+        .map_err(anyhow::Error::msg)?;
     config.connect_tasks(&mut settings).map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut settings.containers {
         let cluster = (CLUSTER_LABEL, config.cluster_id.clone());
@@ -209,6 +215,7 @@ pub struct Runners {
     running: JoinSet<()>,
     stop: watch::Sender<bool>,
     activities: Vec<Arc<Activity>>,
+    leaving: Leaving,
     egress: Option<Agent>,
 }
 
@@ -299,14 +306,24 @@ impl Runners {
                 bessemer_runner::run(offer, runtime, backend, desk, activity, stop).await;
             });
         }
-        Ok(Runners { running, stop, activities, egress: machine.egress.clone() })
+        Ok(Runners {
+            running,
+            stop,
+            activities,
+            leaving: machine.leaving,
+            egress: machine.egress.clone(),
+        })
     }
 
     /// Completes when no group has had a task for `time`.
     pub async fn idle_for(&self, time: Duration, runtime: &TokioRuntime) {
         let is_long_ago = |since| runtime.elapsed().saturating_sub(since) >= time;
-        while !self.activities.iter().all(|it| it.idle_since().is_some_and(is_long_ago)) {
-            tokio::time::sleep(ACTIVITY_PERIOD).await;
+        self.until_all(|it| it.idle_since().is_some_and(is_long_ago)).await;
+    }
+
+    async fn until_all(&self, holds: impl Fn(&Activity) -> bool) {
+        while !self.activities.iter().all(|it| holds(it)) {
+            sleep(ACTIVITY_PERIOD).await;
         }
     }
 
@@ -314,36 +331,61 @@ impl Runners {
     /// that, because the tasks of all groups use the egress addresses of the first.
     pub async fn drain(&self) {
         self.activities.iter().for_each(|it| it.drain());
-        while !self.activities.iter().all(|it| it.is_drained()) {
-            tokio::time::sleep(ACTIVITY_PERIOD).await;
-        }
+        self.until_all(Activity::is_drained).await;
     }
 
-    /// `drain` for at most `drain_on_stop_ms`. Returns the name of `signal` if that ended it.
-    pub async fn drain_on_stop(
-        &self,
-        drain_on_stop_ms: u64,
-        signal: impl Future<Output = &'static str>,
-    ) -> Option<&'static str> {
-        if drain_on_stop_ms == 0 {
-            return None;
+    /// The first step of a stop, unless the tasks are kept: `drain` for at most `drain_on_stop_ms`,
+    /// and then `interrupt`. A signal ends either wait.
+    pub async fn end_tasks(&self, drain_on_stop_ms: u64, signals: &mut Signals) {
+        if self.leaving == Leaving::Keep {
+            return;
         }
-        tracing::info!(drain_on_stop_ms, "waiting for running tasks; a second signal stops now");
+        let is_running = || self.activities.iter().any(|it| it.is_running());
+        let ending = async {
+            if drain_on_stop_ms > 0 {
+                if is_running() {
+                    tracing::info!(
+                        drain_on_stop_ms,
+                        "waiting for running tasks; a second signal stops them"
+                    );
+                }
+                tokio::select! {
+                    _ = timeout(Duration::from_millis(drain_on_stop_ms), self.drain()) => {}
+                    _ = signals.next() => {}
+                }
+            }
+            if is_running() {
+                tracing::warn!(
+                    "stopping the tasks that are still running; another signal kills them"
+                );
+                tokio::select! {
+                    () = self.interrupt() => {}
+                    _ = signals.next() => {}
+                }
+            }
+        };
         let extend = async {
             loop {
                 systemd::stopping(2 * EXTEND_PERIOD);
-                tokio::time::sleep(EXTEND_PERIOD).await;
+                sleep(EXTEND_PERIOD).await;
             }
         };
         tokio::select! {
-            () = self.drain() => {}
-            () = tokio::time::sleep(Duration::from_millis(drain_on_stop_ms)) => {
-                tracing::warn!(drain_on_stop_ms, "the drain did not finish in time; stopping");
-            }
-            name = signal => return Some(name),
+            biased;
             () = extend => {}
+            () = ending => {}
         }
-        None
+    }
+
+    /// Sends SIGTERM to the running tasks, and waits until they have exited and were given back.
+    /// After a timeout, `stop` kills what is left.
+    async fn interrupt(&self) {
+        self.activities.iter().for_each(|it| it.drain());
+        let _ = timeout(CLUSTER_WAIT, self.until_all(Activity::is_withdrawn)).await;
+        self.activities.iter().for_each(|it| it.interrupt());
+        let exit_max = Duration::from_millis(KILL_TIME.0) + CLUSTER_WAIT;
+        let _ = timeout(exit_max, self.until_all(|it| !it.is_running())).await;
+        let _ = timeout(CLUSTER_WAIT, self.until_all(Activity::is_drained)).await;
     }
 
     /// Starts what `stop` does, without waiting for it.

@@ -9,22 +9,30 @@ use std::time::Duration;
 use bessemer_runner::LEAVE_TIME_MAX;
 use tokio::time::{Instant, sleep};
 
-use super::{Running, fatal};
+use super::{Running, Signals, fatal};
 use crate::config::{NodeConfig, TasksOnStop};
+use crate::systemd;
 
 /// Requests in flight may finish for this long, or for half of the time that is left.
 pub const HTTP_DRAIN: Duration = Duration::from_secs(2);
 /// Handing over leadership, and ending tasks, may each take this long.
 pub const REPLICA_STOP_MS: u64 = 2_500;
 
-/// Fails readiness but keeps serving until the drain delay is over or `second_signal` completes;
-/// then stops everything. Returns within `config.drain_times().total`.
-pub async fn drain(
-    running: Running,
-    config: &NodeConfig,
-    second_signal: impl Future<Output = &'static str>,
-) {
+/// Serves as usual until its tasks have ended. Then fails readiness but keeps serving until the drain
+/// delay is over or a second signal has arrived, and stops everything. That part takes at most
+/// `config.drain_times().total`.
+pub async fn drain(running: Running, config: &NodeConfig, mut signals: Signals) {
+    let tasks = async {
+        running.node.step_down().await;
+        running.runners.end_tasks(config.drain_on_stop_ms, &mut signals).await;
+    };
+    tokio::select! {
+        () = tasks => {}
+        failure = running.failed() => fatal(&failure),
+    }
     let (started, times) = (Instant::now(), config.drain_times());
+    tracing::info!(delay = ?times.delay, "draining");
+    systemd::stopping(times.total);
     running.node.service().announce_drain();
     // A task started now would only be interrupted. Kept tasks need their lease until the end.
     if config.tasks_on_stop == TasksOnStop::HandOver {
@@ -32,7 +40,7 @@ pub async fn drain(
     }
     tokio::select! {
         () = sleep(times.delay) => {}
-        signal = second_signal => tracing::info!(signal, "skipping the rest of the drain delay"),
+        () = signals.repeated() => tracing::info!("skipping the rest of the drain delay"),
         failure = running.failed() => fatal(&failure),
     }
     let left = times.total.saturating_sub(started.elapsed());

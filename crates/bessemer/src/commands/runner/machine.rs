@@ -8,7 +8,7 @@ use bessemer_model::{PoolName, RunnerId};
 use bessemer_runner::process::{Limits, PackageCache, Settings};
 
 use crate::commands::node::{MACHINE_LABEL, Machine};
-use crate::config::{RunnerConfig, memory};
+use crate::config::{RunnerConfig, TasksOnStop, memory};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
 
@@ -43,7 +43,7 @@ pub(super) fn machine(
         containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
     }
     let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
-    crate::shim::check_isolation(isolation.as_ref())?;
+    crate::shim::check_isolation(isolation.as_ref(), &config.task_cgroup)?;
     let warm = config.warm_settings().map_err(|why| ended(Exit::Usage, why))?;
     let packages = Arc::new(PackageCache::new(config.package_cache_bytes_max));
     let (api, egress) = (Arc::default(), None);
@@ -62,7 +62,7 @@ pub(super) fn machine(
         dir: config.data_dir.clone(),
         settings,
         leaving: config.tasks_on_stop.into(),
-        transient: config.drain_on_stop_ms > 0 || config.idle_exit_ms > 0,
+        transient: config.tasks_on_stop == TasksOnStop::HandOver || config.idle_exit_ms > 0,
         egress: None,
     };
     let machine = config.egress().and_then(|egress| machine.with_egress(egress, None, runtime));

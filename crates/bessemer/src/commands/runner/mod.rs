@@ -21,7 +21,7 @@ use bessemer_seam::dispatcher::Dispatcher;
 use prometheus_client::registry::Registry;
 
 use self::machine::machine;
-use super::node::{Runners, signaled};
+use super::node::{Runners, Signals};
 use crate::config::{self, RunnerConfig, RunnerFlags};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
@@ -37,13 +37,13 @@ Without a subcommand, this starts a runner. It connects to the nodes, and needs 
 connections.
 
 Signals:
-  SIGTERM, SIGINT  Stop running tasks, which other runners restart, and exit. With
-                   tasks_on_stop = \"keep\", leave them running for the next start. With
-                   drain_on_stop_ms, let them finish first; a second signal ends that wait.
+  SIGTERM, SIGINT  Let running tasks finish for up to drain_on_stop_ms, give the others 30 seconds
+                   after their SIGTERM, and exit. Each further signal ends one of those waits.
+                   With tasks_on_stop = \"keep\", leave the tasks running for the next start.
   SIGHUP           Reload log_level and log_file, and reopen the log file.
 
 Example:
-  bessemer runner --nodes https://mq:8080 --ca-file ca.pem --token-file token --dir data --task-user nobody";
+  bessemer runner --nodes https://mq:8080 --ca-file ca.pem --token-file token --dir data";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = RUNNER_HELP, args_conflicts_with_subcommands = true)]
@@ -82,7 +82,7 @@ pub fn run(args: &RunnerArgs) -> anyhow::Result<()> {
 }
 
 async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<()> {
-    let mut signaled = std::pin::pin!(signaled()?);
+    let mut signals = Signals::new()?;
     let calls = calls(config)?;
     let runtime = TokioRuntime::new();
     let heard = Heard::register(&mut registry, runtime.clone());
@@ -96,7 +96,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let _ops = ops(config, registry, heard.clone())?;
     let groups = tokio::select! {
         groups = groups(&calls, config) => groups?,
-        name = &mut signaled => {
+        name = signals.next() => {
             tracing::info!(signal = name, "stopped before any node responded");
             return Ok(());
         }
@@ -117,10 +117,9 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     };
     tokio::select! {
         () = idle, if config.idle_exit_ms > 0 => {}
-        name = signaled => {
-            let second_signal = self::signaled()?;
+        name = signals.next() => {
             tracing::info!(signal = name, "stopping");
-            runners.drain_on_stop(config.drain_on_stop_ms, second_signal).await;
+            runners.end_tasks(config.drain_on_stop_ms, &mut signals).await;
         }
     }
     systemd::stopping(STOP_TIME_MAX);

@@ -28,11 +28,13 @@ impl CgroupSupport {
     /// process would find. `cgroup` is `Limits::cgroup`.
     pub fn of(runner: &Path, cgroup: &str) -> io::Result<CgroupSupport> {
         match fs::read_to_string(runner.join(MADE)) {
-            Ok(noted) if noted.is_empty() => return Ok(CgroupSupport::Refused),
             Ok(noted) if noted.lines().all(|dir| Path::new(dir).exists()) => {
                 let has = |file| noted.lines().any(|dir| Path::new(dir).join(file).exists());
                 let has_cpu = has("cpu.weight") || has("cpu.shares");
-                return Ok(CgroupSupport::Active { has_cpu });
+                return Ok(match has("pids.max") {
+                    true => CgroupSupport::Active { has_cpu },
+                    false => CgroupSupport::Refused,
+                });
             }
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             // It has stopped, or has never started.
