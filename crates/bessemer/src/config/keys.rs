@@ -324,8 +324,9 @@ keys! {
     /// Directory, or `s3://BUCKET/PREFIX`, for scheduled backups. Set it on every node. S3 settings
     /// come from the `AWS_*` variables or the instance role. Empty disables scheduled backups.
     backup_target: String = String::new(),
-    /// Time between scheduled backups, in seconds.
-    backup_interval_s: u64 = 86_400,
+    /// Time between scheduled backups, in seconds. 0 takes one every hour, and keeps 24 hourly ones
+    /// besides `backup_keep` daily ones; if `backup_keep` is 0 too, it takes one a day.
+    backup_interval_s: u64 = 0,
     /// Number of this cluster's scheduled backups to keep in `backup_target`, up to 5000. Older ones
     /// are deleted after a new one has succeeded. 0 keeps all.
     backup_keep: u32 = 7,
