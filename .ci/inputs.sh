@@ -18,7 +18,7 @@ docs/(manifest[.]md$|reference/)                               clippy rust pytho
 (docs/|README[.]md$)                                           python
 crates/runner/tests/                                           clippy rust python
 crates/[^/]+/(tests|transcripts)/                              clippy rust
-tools/(history|simulator|xtask)/(examples|src|tests)/          clippy rust
+tools/(simulator|xtask)/(examples|src|tests)/                  clippy rust
 tests/fuzz/(corpus|fuzz_targets)/                              clippy rust
 sdk/(python/src/bessemer/_|node/lib/)runtime/                  clippy rust python faults
 (tests/compat/|sdk/generate/)                                  clippy rust python faults

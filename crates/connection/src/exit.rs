@@ -26,6 +26,8 @@ pub enum Exit {
     NotDone = 7,
     /// No node of the cluster answers.
     Unreachable = 8,
+    /// A drill found that the cluster broke a guarantee.
+    Violation = 9,
     /// The node found its own state or disk unsound and stopped.
     Fatal = 70,
 }

@@ -16,6 +16,7 @@ pub mod pages;
 mod projects;
 pub mod random;
 pub mod session;
+pub mod single;
 pub mod tasks;
 pub mod terminal;
 pub mod text;

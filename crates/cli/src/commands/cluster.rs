@@ -2,6 +2,7 @@
 //!
 //! Not here: how a change is made safe (crate `replica`). A change is asked of the leader.
 
+mod drill;
 mod pause;
 
 use std::time::{Duration, Instant};
@@ -103,6 +104,17 @@ pub enum RemoteCommand {
     /// Start tasks and deliver pushes again, after `cluster pause` or a paused restore.
     #[command(after_help = examples(&["cluster resume", "cluster resume --tasks"]))]
     Resume(pause::Selection),
+    /// Run checked traffic while you cause faults, and report whether the guarantees held.
+    ///
+    /// The drill sends messages and tasks in a temporary project, which it removes afterwards. It
+    /// causes no fault itself, unless you give --transfer-leader. Requires an operator token.
+    ///
+    /// Exits with 0 for the verdict `valid`, with 9 for `violation`, and with 4 for `unknown`.
+    #[command(after_help = examples(&[
+        "cluster drill --minutes 10 --report drill.html",
+        "cluster drill --minutes 2 --transfer-leader",
+    ]))]
+    Drill(drill::DrillArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -156,6 +168,7 @@ pub async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Resu
         }
         RemoteCommand::Pause(what) => pause::set(&mut session, what, true, json).await?,
         RemoteCommand::Resume(what) => pause::set(&mut session, what, false, json).await?,
+        RemoteCommand::Drill(args) => drill::run(args, &target, json).await?,
         RemoteCommand::RewindClock => {
             target.confirm("Set log time back to the wall clock")?;
             let done = session.call(RewindClockRequest {}).await?;

@@ -27,6 +27,8 @@ pub struct Work {
     pub runs: Vec<Run>,
     /// What users were told of a task, in order of answers.
     pub looks: Vec<Look>,
+    /// Tasks that were accepted, and that a later look did not find, although nobody deleted them.
+    pub vanished: Vec<TaskId>,
     pub graces: Vec<Grace>,
     pub losses: Vec<Loss>,
     pub schedules: Vec<Schedule>,
@@ -73,6 +75,14 @@ pub struct Run {
     pub ended_ns: u64,
     /// It ended by itself, and well.
     pub completed: bool,
+}
+
+impl Run {
+    /// Whether it is known to have run at some moment. An observer outside the machine records the
+    /// latest possible start and the earliest possible end, and those may cross.
+    pub fn has_interval(&self) -> bool {
+        self.began_ns <= self.ended_ns
+    }
 }
 
 /// An attempt that had a grace. Its times are those of its machine's clock.

@@ -1,6 +1,6 @@
 //! The judge: recorded operations in, one verdict out.
 //!
-//! Not here: recording (`simulator`), any code that is judged.
+//! Not here: recording (`simulator`, `drill`), any code that is judged.
 
 pub mod applied;
 pub mod arranged;
@@ -35,6 +35,16 @@ use verdict::Findings;
 /// stand in it or were never done; and in a run that was drained, posts, swaps and acks, since each
 /// message was seen or is not there. Cost: n log n.
 pub fn judge(history: &History) -> Report {
+    judge_with(history, oracle::check)
+}
+
+/// As `judge`, for a history that was recorded from outside, without `History::applied`. A program
+/// that calls only this links neither the oracle nor its model.
+pub fn judge_without_log(history: &History) -> Report {
+    judge_with(history, |_, _| ())
+}
+
+fn judge_with(history: &History, replay: fn(&History, &mut Findings)) -> Report {
     let applied = AppliedIndex::new(&history.applied);
     let own_names = settled::own_names(&history.operations);
     let settled = settled::settle(history, &applied, &own_names);
@@ -42,7 +52,7 @@ pub fn judge(history: &History) -> Report {
     let mut findings = Findings::default();
     checks::all(&arranged, &mut findings);
     checks::of_work(history, &mut findings);
-    oracle::check(history, &mut findings);
+    replay(history, &mut findings);
     let info = arranged.operations.iter().filter(|each| is_info(history, each)).count();
     Report::new(findings, history.operations.len() as u64, info as u64)
 }

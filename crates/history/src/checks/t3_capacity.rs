@@ -43,7 +43,7 @@ impl fmt::Display for TooMany {
 
 pub fn check(history: &History, findings: &mut Findings) {
     let work = &history.work;
-    let mut runs: Vec<&Run> = work.runs.iter().collect();
+    let mut runs: Vec<&Run> = work.runs.iter().filter(|run| run.has_interval()).collect();
     runs.sort_by_key(|run| run.began_ns);
     let mut running: BTreeMap<Bounded, Vec<&Run>> = BTreeMap::new();
     for run in runs {

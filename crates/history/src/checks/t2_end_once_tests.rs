@@ -35,6 +35,8 @@ fn kept() {
 fn broken() {
     let mut endless = story().looks(1, None);
     endless.history.work.waited = true;
+    let mut vanished = done();
+    vanished.history.work.vanished.push(TaskId(1));
     breaks(
         Check::EndOnce,
         vec![
@@ -42,6 +44,7 @@ fn broken() {
             ("it runs again", done().looks(1, None)),
             ("complete without a worker", story().looks(1, Some(End::Complete))),
             ("it never ends", endless),
+            ("it vanishes", vanished),
         ],
     );
 }

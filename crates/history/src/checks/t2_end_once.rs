@@ -22,6 +22,8 @@ pub enum WrongEnd {
     Invented { task: TaskId },
     /// It never ended.
     Missing { task: TaskId },
+    /// It was accepted, and later did not exist.
+    Vanished { task: TaskId },
 }
 
 impl fmt::Display for WrongEnd {
@@ -33,12 +35,17 @@ impl fmt::Display for WrongEnd {
             ),
             WrongEnd::Invented { task } => write!(f, "task {task} is complete, and no worker was"),
             WrongEnd::Missing { task } => write!(f, "task {task} never ended"),
+            WrongEnd::Vanished { task } => write!(f, "task {task} vanished"),
         }
     }
 }
 
 pub fn check(history: &History, findings: &mut Findings) {
     let work = &history.work;
+    findings.looked(Check::EndOnce, work.vanished.len() as u64);
+    for task in &work.vanished {
+        findings.blame(WrongEnd::Vanished { task: *task });
+    }
     let completed: BTreeSet<TaskId> =
         work.runs.iter().filter(|run| run.completed).map(|run| run.task).collect();
     let mut looks: Vec<_> = work.looks.iter().collect();

@@ -35,7 +35,7 @@ impl fmt::Display for Orphan {
 }
 
 pub fn check(history: &History, findings: &mut Findings) {
-    let mut runs: Vec<_> = history.work.runs.iter().collect();
+    let mut runs: Vec<_> = history.work.runs.iter().filter(|run| run.has_interval()).collect();
     runs.sort_by_key(|run| (run.task, run.began_ns));
     for runs in runs.chunk_by(|one, other| one.task == other.task) {
         findings.looked(Check::NoOverlap, runs.len() as u64 - 1);
