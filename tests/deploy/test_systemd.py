@@ -30,6 +30,11 @@ WantedBy=multi-user.target
 END
 systemctl daemon-reload; systemctl enable --now bessemer
 """
+ADD_SHARED_NAME = """
+for number in 1 2 3; do
+  echo "$(getent ahostsv4 mq$number.example.com | cut -d ' ' -f 1 | uniq) mq.example.com"
+done >> /etc/hosts
+"""
 CONNECT = "cd; source connection\n"
 
 
@@ -59,6 +64,7 @@ class Booted(support.DockerTest):
         cls.nodes = [cls.boot(f"mq{number}.example.com") for number in (1, 2, 3)]
         cls.workstation = cls.boot("workstation")
         cls.workstation.run("apt-get install --yes /packages/*.deb")
+        cls.workstation.run(ADD_SHARED_NAME)
         key = cls.operator(
             "cd; cp /packages/*.deb .; echo StrictHostKeyChecking accept-new > .ssh/config\n"
             "ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub"
