@@ -46,7 +46,7 @@ class AddedNode:
                 [run.cluster.binary, "node", "--config", str(folder / "node.toml"),
                  "--end-with-input"],
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True,
-                env={**clusters.own_environment(), **run.cluster.extra_environment},
+                env={**clusters.own_environment(), **clusters.UNISOLATED_ENV, **run.cluster.extra_environment},
             )
         self.pid = self.process.pid
 

@@ -41,8 +41,8 @@ class Runner:
 
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clusters.own_environment(),
-                preexec_fn=begin)
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=begin,
+                env={**clusters.own_environment(), **clusters.UNISOLATED_ENV, **clusters.NO_DRAIN_ENV})
 
     def ports(self):
         """Of the nodes with which it has a connection."""

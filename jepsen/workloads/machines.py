@@ -37,7 +37,8 @@ class Machines(Workload):
                    "--dir", str(self.dir / name), *self.words]
         with open(self.dir / f"{name}.log", "wb") as log:
             return self.parent.submit(subprocess.Popen, command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                      env=clusters.own_environment(), preexec_fn=clusters.die_with_parent).result()
+                                      env={**clusters.own_environment(), **clusters.UNISOLATED_ENV, **clusters.NO_DRAIN_ENV},
+                                      preexec_fn=clusters.die_with_parent).result()
 
     def request(self, method, path, body=None):
         response = self.sure(method, f"{self.project}/{path}", body)

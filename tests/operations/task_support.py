@@ -60,7 +60,7 @@ class OwnNode:
         self.wait_ready()
         self.use_project("p")
 
-    def start_runner(self, **config: object) -> subprocess.Popen:
+    def start_runner(self, env: dict[str, str] | None = None, **config: object) -> subprocess.Popen:
         self.data = self.public / "runner-data"
         config = {
             "nodes": [self.node.http],
@@ -70,7 +70,7 @@ class OwnNode:
             **config,
         }
         text = "".join(f"{key} = {toml_value(value)}\n" for key, value in config.items())
-        return self.spawn_runner(config=self.write("runner.toml", text))
+        return self.spawn_runner(env, config=self.write("runner.toml", text))
 
     def issue_certificate(self, name: str) -> None:
         """Makes the node serve TLS, and clear text for the test itself. `name` is a SAN."""

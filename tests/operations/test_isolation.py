@@ -1,9 +1,10 @@
-"""`task_user`, and the modes of data directories."""
+"""`task_user` and its default, the block of metadata services, and the modes of data directories."""
 
 import contextlib
 import os
 import pathlib
 import shutil
+import socket
 import stat
 import tarfile
 from io import BytesIO
@@ -11,10 +12,15 @@ from io import BytesIO
 import pytest
 
 from task_support import PAUSE, OwnNode
-from testkit import ProjectTest, binary
+from testkit import ProjectTest, bessemer, binary, execute
 from testkit import engine as containers
+from testkit.plugin import private_network
 
 SHARED_DIRECTORIES = "/tmp /var/tmp /dev/shm"
+# Undoes the tests' own opt-out.
+DEFAULTS = {"BESSEMER_INSECURE_TASKS": "false"}
+# No cloud serves metadata at the first address, but it is in the blocked range.
+STAND_IN, ORDINARY = "169.254.77.1", "192.0.2.1"
 
 
 def readable(*paths: object) -> str:
@@ -54,7 +60,8 @@ class TaskUser(OwnNode, ProjectTest):
         self.assertIn("not found", self.iron_task(task)["msg"])
 
     def test_the_files_of_the_node_are_hidden_whatever_their_modes(self) -> None:
-        self.configure(task_user="nobody")
+        self.configure()
+        self.node.environment |= DEFAULTS
         self.node.config["log_file"] = self.write("node.log", "")
         # A descriptor that the node inherits from its supervisor.
         self.node.program = ["sh", "-c", 'exec "$@" 9<"$0"', str(self.public / "keys"), binary()]
@@ -69,7 +76,7 @@ class TaskUser(OwnNode, ProjectTest):
     def test_the_files_of_a_remote_runner_are_hidden(self) -> None:
         self.configure(runner_slots=0)
         self.start()
-        self.start_runner(task_user="nobody")
+        self.start_runner(env=DEFAULTS)
         paths = (self.public / name for name in ["runner.toml", "runner.token", "runner-data"])
         self.assertEqual(self.run_task(f"id -un; {readable(*paths)}"), "nobody\n")
 
@@ -126,6 +133,62 @@ class TaskUser(OwnNode, ProjectTest):
                 self.assertEqual(self.node.process.wait(60), 2)
                 self.assertIn(reason, self.node.log().splitlines()[-1])
                 self.assertFalse(self.data.exists())
+
+    def test_without_root_the_default_is_refused_and_config_check_says_so(self) -> None:
+        self.configure()
+        unprivileged = ["setpriv", "--reuid", "54321", shutil.copy(binary(), self.public)]
+        node = self.node.write_config()
+        keys = f'nodes = "a:1"\ntoken_file = "{self.public}/runner.token"\ndata_dir = "{self.data}"'
+        runner = self.write("runner.toml", keys)
+        for command, file in ("node", node), ("runner", runner):
+            for words in [command], ["config", "check"]:
+                refused = execute(*unprivileged, *words, "--config", file, status=2)
+                self.assertIn("insecure_tasks = true", refused.stderr)
+            bessemer("config", "check", "--config", file)
+        execute(*unprivileged, "config", "check", "--config", node, "--runner-slots=0")
+        # Root checks the configuration of a service that runs as another user.
+        self.data.mkdir()
+        os.chown(self.data, 54321, 54321)
+        refused = bessemer("config", "check", "--config", node, status=2)
+        self.assertIn("insecure_tasks = true", refused.stderr)
+        bessemer("config", "check", "--config", node, "--insecure-tasks=true")
+
+
+@pytest.mark.root
+class Metadata(OwnNode, ProjectTest):
+    def listen(self, address: str, port: int) -> None:
+        execute("ip", "address", "replace", f"{address}/32", "dev", "lo")
+        self.enterContext(socket.create_server((address, port)))
+
+    def test_a_task_reaches_everything_but_the_metadata_range(self) -> None:
+        self.enterContext(private_network())
+        for address, port in (STAND_IN, 8000), (STAND_IN, 53), (ORDINARY, 8000):
+            self.listen(address, port)
+        blocked = [f"{STAND_IN}/8000", f"::ffff:{STAND_IN}/8000"]
+        allowed = [f"{STAND_IN}/53", f"{ORDINARY}/8000", f"::ffff:{ORDINARY}/8000"]
+        command = f"""for to in {" ".join(blocked + allowed)}; do
+            bash -c ": </dev/tcp/$to" 2>/dev/null && echo $to; done; true"""
+        self.configure()
+        self.node.environment |= DEFAULTS
+        self.start()
+        self.assertEqual(self.run_task(command).split(), allowed)
+        # Neither the node nor other processes of the tasks' user are affected.
+        execute("setpriv", "--reuid", "65534", "bash", "-c", f": </dev/tcp/{blocked[0]}")
+        self.node.stop()
+        self.node.config["insecure_task_metadata"] = True
+        self.node.start()
+        self.wait_ready()
+        self.assertEqual(self.run_task().split(), blocked + allowed)
+
+    def test_a_node_that_cannot_block_the_range_does_not_start(self) -> None:
+        self.configure(task_user="nobody")
+        without_cgroups = 'umount --all --lazy --types cgroup2 && exec "$@"'
+        program = ["unshare", "--mount", "sh", "-c", without_cgroups, "sh", binary()]
+        config = ["--config", self.node.write_config()]
+        for words in ["node"], ["config", "check"]:
+            refused = execute(*program, *words, *config, status=2)
+            self.assertIn("insecure_task_metadata = true", refused.stderr)
+        execute(*program, "config", "check", *config, "--insecure-task-metadata=true")
 
 
 class Modes(OwnNode, ProjectTest):

@@ -108,7 +108,7 @@ class OpenFiles(testkit.ClusterTest):
         runner = subprocess.Popen(
             ["prlimit", "--nofile=1000:2000", testkit.binary(), "runner", *arguments],
             stderr=subprocess.DEVNULL,
-            env=testkit.own_environment(),
+            env=testkit.own_environment() | testkit.UNISOLATED_ENV,
             preexec_fn=testkit.die_with_parent,
         )
         self.addCleanup(runner.wait)

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from testkit import ClusterTest, wait_until
+from testkit import STABLE_LEADER, ClusterTest, wait_until
 
 POOL = "elastic"
 PROJECT = "/v1/projects/p"
@@ -16,6 +16,9 @@ HOUR_MS = 3_600_000
 class LifecycleCase(ClusterTest):
     def start(self, **config):
         [self.node] = self.start_cluster(1, **config)
+        self.prepare()
+
+    def prepare(self):
         self.token = self.create_project()
         self.pool_token = self.cli("pool", "token", POOL, status=0).stdout.strip()
         (self.directory / "token").write_text(self.pool_token)
@@ -69,7 +72,7 @@ class StopTest(LifecycleCase):
     def test_planned_stops_do_not_fail_a_task(self):
         self.start()
         [task] = self.submit("a")
-        # Five plain stops, a drain that runs out of time, and one that gets a second signal.
+        # Five stops without a drain, a drain that runs out of time, and one that gets a second signal.
         for drain_ms in [0] * 5 + [100, HOUR_MS]:
             runner = self.runner("r", **({"drain_on_stop_ms": drain_ms} if drain_ms else {}))
             self.wait_task(task, "running")
@@ -104,17 +107,55 @@ class StopTest(LifecycleCase):
         self.assertFalse(self.call("GET", f"/tasks/{second}").get("attempts"))
         self.assertEqual(self.started(), ["a.1"])
 
-    def test_a_node_finishes_its_tasks(self):
-        self.start(drain_on_stop_ms=HOUR_MS)
+    def test_a_task_that_outlasts_the_drain_saves_its_work_and_runs_elsewhere(self):
+        self.start()
+        saved = self.directory / "saved"
+        # Saving takes longer than a stop that kills would. Its status 0 must not complete the task.
+        command = f"""[ -e {saved} ] && exit; trap 'sleep 1; touch {saved}; exit 0' TERM
+            echo ready >> {self.starts}; while sleep 0.1; do :; done"""
+        self.call("PUT", "/codes/job", {"command": command})
+        [task] = self.submit("a")
+        runner = self.runner("r", drain_on_stop_ms=100)
+        wait_until("the task is ready", 60, self.started)
+        runner.terminate()
+        self.assertEqual(runner.wait(60), 0)
+        self.assertTrue(saved.exists())
+        self.runner("other")
+        stopped, last = self.wait_task(task, "complete")["attempts"]
+        self.assertIn("planned stop", stopped["lost_reason"])
+        self.assertEqual(last["runner"], "other")
+
+    def test_by_default_a_node_hands_over_leadership_and_serves_until_its_tasks_finish(self):
+        self.node, *others = self.create_nodes(3, **STABLE_LEADER)
+        del self.node.environment["BESSEMER_DRAIN_ON_STOP_MS"]
+        for node in others:
+            node.config["runner_slots"] = 0
+        for node in self.nodes:
+            node.start()
+        self.wait_ready()
+        self.prepare()
+        self.cli("cluster", "transfer", self.node.id, status=0)
         [task] = self.submit("a", pool="default")
         self.wait_task(task, "running")
         self.node.process.terminate()
         self.wait_runner("node-1", "unavailable")
-        self.assertTrue(self.node.is_ready())
+        wait_until("another leader", 30, lambda: self.leader() in others)
+        wait_until("the node is ready", 30, self.node.is_ready)
         self.gate.close()
         self.assertEqual(self.node.process.wait(60), 0)
-        self.node.start()
-        self.wait_ready()
+        self.node = others[0]
+        self.wait_task(task, "complete")
+        self.assertEqual(self.started(), ["a.1"])
+
+    def test_a_runner_that_keeps_its_tasks_does_not_wait_for_them(self):
+        self.start()
+        [task] = self.submit("a")
+        runner = self.runner("r", tasks_on_stop="keep", drain_on_stop_ms=HOUR_MS)
+        self.wait_task(task, "running")
+        runner.terminate()
+        self.assertEqual(runner.wait(60), 0)
+        self.runner("r")
+        self.gate.close()
         self.wait_task(task, "complete")
         self.assertEqual(self.started(), ["a.1"])
 

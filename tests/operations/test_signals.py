@@ -59,7 +59,7 @@ class Reload(testkit.ClusterTest):
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            env=testkit.own_environment(),
+            env=testkit.own_environment() | testkit.UNISOLATED_ENV,
             preexec_fn=testkit.die_with_parent,
         )
         self.enterContext(process)

@@ -237,7 +237,7 @@ class Configuration(TlsTest):
         path = node.write_config()
         path.chmod(0o600)
         node.config = saved
-        return self.run_cli("config", "check", "--config", path)
+        return self.run_cli("config", "check", "--config", path, "--runner-slots=0")
 
     def test_every_key_format_and_a_combined_file_with_a_chain(self) -> None:
         node = self.start_https()
@@ -296,7 +296,9 @@ class Configuration(TlsTest):
 
     def test_warnings_name_the_fix(self) -> None:
         [node] = self.create(http_advertise="mq:1", peer_advertise="mq:2")
-        self.assert_cli(self.check(http_listen="0.0.0.0:1"), 0, "Set tls_cert_file")
+        self.assert_cli(self.check(http_listen="0.0.0.0:1"), 2, "or tls_allow_plaintext = true")
+        accepted = self.check(http_listen="0.0.0.0:1", tls_allow_plaintext=True)
+        self.assert_cli(accepted, 0, "Set tls_cert_file")
         self.assert_cli(self.check(insecure_peers=True), 0, "Set peer_tls_cert_file")
         self.give_peer_tls(node)
         self.install(node, "tls", self.ca.issue(HOSTS))
@@ -350,6 +352,7 @@ class Clients(TlsTest):
                 result = self.run_cli(*command.split(), "--url", target, *options)
                 self.assert_cli(result, code, message)
             files = ("--token-file", token, "--dir", self.directory / "runner")
+            files += ("--insecure-tasks=true",)
             code, text = self.run_cli("runner", "--nodes", target, *files, *options)
             self.assertIn(code, (2, 8), text)
             self.assertIn(message, text)
