@@ -20,7 +20,8 @@ x-node: &node
   # To own, clean up and stop what tasks of another user leave.
   cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL]
   restart: unless-stopped
-  stop_grace_period: 15s
+  # The drain of running tasks, their time to save their work, and the node's own stop.
+  stop_grace_period: 120s
   ulimits:
     core: 0
   logging:

@@ -22,7 +22,8 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
   {{- if gt (int $pool.keda.min) (int $pool.keda.max) }}
     {{- fail (printf "runners.%s.keda.min is above max. Lower it" $name) }}
   {{- end }}
-  {{- $config := dict "nodes" $pool.url "pools" (list $name) "slots" $pool.slots "drain_on_stop_ms" (mul $pool.drainSeconds 1000) "ca_file" "/etc/bessemer/ca.pem" "token_file" "/etc/bessemer/token" "data_dir" "/var/lib/bessemer-runner/data" }}
+  {{- /* The pod is the boundary of its tasks, and has no privileges to isolate them further. */}}
+  {{- $config := dict "nodes" $pool.url "pools" (list $name) "slots" $pool.slots "drain_on_stop_ms" (mul $pool.drainSeconds 1000) "insecure_tasks" true "ca_file" "/etc/bessemer/ca.pem" "token_file" "/etc/bessemer/token" "data_dir" "/var/lib/bessemer-runner/data" }}
   {{- range $key, $value := $pool.config }}
     {{- if or (hasKey $config $key) (has $key (list "name" "idle_exit_ms")) }}
       {{- fail (printf "runners.%s.config.%s cannot be set: the chart controls it. Use the pool's slots, url, drainSeconds or keda" $name $key) }}

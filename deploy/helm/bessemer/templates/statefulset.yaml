@@ -34,7 +34,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as BESSEMER_PORT would be read as configuration keys.
       enableServiceLinks: false
-      {{- /* A node exits within 10 s, plus the part of its delay above 5 s. */}}
+      {{- /* A node has no tasks to wait for. It exits within 10 s, plus the part of its delay above 5 s. */}}
       terminationGracePeriodSeconds: {{ add 30 (div (int (.Values.config.drain_delay_ms | default 0)) 1000) }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- with .Values.image.pullSecrets }}

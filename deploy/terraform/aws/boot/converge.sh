@@ -160,9 +160,9 @@ configure_unit() {
   local directory=/etc/systemd/system/$UNIT.d
   mkdir -p "$directory"
   if [ "$OWNER" = root ]; then ln -sf /usr/share/bessemer/systemd/root.conf "$directory/"; fi
-  # Without its volume, a node would start empty on the root volume. The timeout covers its drain.
+  # Without its volume, a node would start empty on the root volume.
   printf '%s\n' '[Unit]' "RequiresMountsFor=$MOUNT" "AssertPathIsMountPoint=$MOUNT" \
-    '[Service]' TimeoutStopSec=45 >"$directory/aws.conf"
+    '[Service]' >"$directory/aws.conf"
   # After a reboot, the node must not start before its address is right.
   if [ -n "$EGRESS_IP" ]; then echo "ExecStartPre=+$0 address" >>"$directory/aws.conf"; fi
   systemctl daemon-reload

@@ -23,8 +23,8 @@ import boto3
 CONFIG = pathlib.Path("/etc/bessemer")
 RUNNER_UNIT = "bessemer-runner.service"
 HEARTBEAT_S = 60
-# Time left to stop tasks and report them before a spot instance is terminated.
-HAND_OVER_S = 30
+# Before a spot instance is terminated, its tasks get 30 s to save their work, and are reported.
+HAND_OVER_S = 45
 
 
 def fetch(request: urllib.request.Request, tls: ssl.SSLContext | None = None) -> str:

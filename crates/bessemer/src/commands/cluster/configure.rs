@@ -58,6 +58,11 @@ pub fn configure(args: &ConfigureArgs) -> anyhow::Result<Report> {
         );
         report.step(format!("Copy each node's {CONFIG} to {shown} on its host, and run:"), [check]);
     }
+    report.step(
+        "A stopping node waits a minute for its tasks by default. For longer ones, put each restart \
+         between:",
+        ["bessemer runner drain node-ID --wait", "bessemer runner undrain node-ID"].map(String::from),
+    );
     report.step("Restart the nodes one at a time, for these keys:", changes);
     Ok(report)
 }
