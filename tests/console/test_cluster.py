@@ -84,7 +84,10 @@ class Cluster(ActionTest):
             self.rows("Pools", "default").get_by_role("cell", name="1", exact=True)
         ).to_be_visible()
         self.check_page()
-        self.tab("Backups")
+        self.tab("Nodes")
+        expect(page.get_by_text("There are no scheduled backups")).to_be_visible()
+        self.check_page()
+        page.get_by_role("link", name="See how to schedule them").click()
         expect(page.get_by_text("bessemer backup create")).to_be_visible()
 
 
@@ -115,4 +118,5 @@ class WithoutQuorum(ActionTest):
         expect(page.locator(".connection")).to_have_text(f"Live · node {survivor}")
         page.goto(self.url("/ui/cluster/backups", first))
         expect(page.get_by_text(f"bessemer backup verify {target}")).to_be_visible()
+        expect(page.get_by_text("24 hourly and 7 daily")).to_be_visible()
         self.check_page()

@@ -1,13 +1,16 @@
 """Online backups to files: their content, bad input, interruptions and the schedule."""
 
 import http.client
+import json
 import os
 import pathlib
 import re
 import shutil
 import signal
+import struct
 import subprocess
 import threading
+import time
 
 import pytest
 
@@ -196,7 +199,49 @@ class CreateTest(BackupTest):
         self.assertEqual((scheduled["cluster_version"], scheduled["scheduled"]), (1, True))
 
 
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def backdate(path: pathlib.Path, hours: int) -> None:
+    """Makes a backup older for the schedule, which does not check the hash in the trailer."""
+    content = path.read_bytes()
+    end = 25 + struct.unpack_from(">I", content, 13)[0]
+    manifest = json.loads(content[25:end])
+    manifest["created_at_ms"] -= hours * 3_600_000
+    payload = json.dumps(manifest).encode()
+    header = struct.pack(">cII", b"M", len(payload), crc32c(payload))
+    frame = header + struct.pack(">I", crc32c(header)) + payload
+    taken = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(manifest["created_at_ms"] // 1000))
+    older = path.with_name(re.sub(r"\d{8}T\d{6}Z", taken, path.name))
+    older.write_bytes(content[:12] + frame + content[end:])
+    path.unlink()
+
+
 class ScheduleTest(BackupTest):
+    def test_the_default_schedule_takes_hourly_backups_between_daily_ones(self):
+        (node,) = self.create_nodes(1, **CONFIG)
+        folder = self.directory / "auto"
+        node.config["backup_target"] = str(folder)
+        node.start()
+        self.wait_ready()
+        self.assertIn("3600 s, keeping 24 hourly and 7 daily", self.cli("backup", "status").stdout)
+        last = self.wait_newer(node)
+        for hours in (2, 23):
+            node.kill()
+            for path in list(folder.iterdir()):
+                backdate(path, hours)
+            node.start()
+            self.wait_ready()
+            last = self.wait_newer(node, last["created_at_ms"])
+        kinds = [one.get("hourly", False) for one in self.backup("list")["backups"]]
+        self.assertEqual(kinds, [False, True, False])
+
     @pytest.mark.slow
     def test_retention_deletes_only_its_own_and_a_restart_repeats_nothing(self):
         (other,) = self.create_nodes(1, **CONFIG)
@@ -251,7 +296,7 @@ class ScheduleTest(BackupTest):
             ("backup_target", "backups"),
             ("backup_target", "s3:///prefix"),
             ("backup_target", f"{node.config['data_dir']}/backups"),
-            ("backup_interval_s", 0),
+            ("backup_interval_s", 400 * 86400),
             ("backup_keep", 5001),
             ("backup_bytes_per_s_max", 100),
         ]:

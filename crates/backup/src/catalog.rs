@@ -127,8 +127,7 @@ impl Folder {
         let manifest = newest.manifest.map_err(|error| {
             Error::Invalid(format!("the newest backup, {}, is unusable: {error}", newest.location))
         })?;
-        let mut others = entries.iter().filter_map(|entry| entry.manifest.as_ref().ok());
-        if others.any(|other| other.cluster_fingerprint != manifest.cluster_fingerprint) {
+        if !succeeds(&manifest, &entries) {
             return Err(Error::Invalid(format!(
                 "{folder} holds backups of several clusters. Name one backup; `bessemer backup \
                  list` shows them."
@@ -145,6 +144,15 @@ impl Folder {
         }
         Ok(newest.location)
     }
+}
+
+/// Whether the cluster of `newest` took over from all other clusters in `older`, which is sorted
+/// oldest first: it has their data, and none of them took a backup after its first one.
+fn succeeds(newest: &Manifest, older: &[Entry]) -> bool {
+    let is_own = |other: &&Manifest| other.cluster_fingerprint == newest.cluster_fingerprint;
+    let manifests = older.iter().rev().filter_map(|entry| entry.manifest.as_ref().ok());
+    let mut earlier = manifests.skip_while(is_own);
+    earlier.all(|other| !is_own(&other) && other.lineage() == newest.lineage())
 }
 
 async fn read_ends(source: &Source) -> Result<Manifest, Error> {

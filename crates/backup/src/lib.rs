@@ -62,7 +62,7 @@ pub use {
     catalog::{Entry, list},
     location::Location,
     read::Reader,
-    retention::{Pruned, ScheduleTarget},
+    retention::{DAY, HOUR, HOURLY_KEPT, Pruned, ScheduleTarget},
     save::{Saved, save},
 };
 #[cfg(feature = "stream")]

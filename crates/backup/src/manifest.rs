@@ -7,6 +7,10 @@ use crate::frame::{ENCRYPTED_FORMAT, PLAIN_FORMAT};
 
 /// Ends every generated name. `list` shows only such files.
 pub(crate) const EXTENSION: &str = ".backup";
+/// Precedes `scheduled_suffix` in the name of a scheduled backup that is not hourly.
+pub(crate) const REGULAR: &str = ".scheduled";
+/// Release 0.5.0 ignores these names, so its retention never keeps them in place of daily ones.
+const HOURLY: &str = ".hourly";
 pub(crate) const NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const X25519_RECIPIENT_CHARS: usize = 62;
 const NAME_CLUSTER_CHARS_MAX: usize = 64;
@@ -23,6 +27,9 @@ pub struct Manifest {
     /// 16 hex digits, derived from `cluster_id` and group 0's random secret. It tells apart
     /// clusters that have the same `cluster_id`.
     pub cluster_fingerprint: String,
+    /// After restores or recoveries: the fingerprint of the cluster that first had this data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original_fingerprint: Option<String>,
     /// The node that took the backup.
     pub node: u64,
     /// That node's wall clock before the read barrier, in milliseconds since the Unix epoch.
@@ -30,6 +37,9 @@ pub struct Manifest {
     pub created_at_ms: u64,
     /// Whether the node's schedule took it. Retention deletes no others.
     pub scheduled: bool,
+    /// Whether the default schedule took it between two daily ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hourly: bool,
     /// Version of that node's program.
     pub program_version: String,
     /// The highest cluster version of any group.
@@ -72,18 +82,25 @@ impl Manifest {
         self.recipients.iter().map(short).collect::<Vec<_>>().join(", ")
     }
 
+    /// Equal for a cluster and for those that were restored or recovered from it.
+    pub fn lineage(&self) -> &str {
+        self.original_fingerprint.as_ref().unwrap_or(&self.cluster_fingerprint)
+    }
+
     pub(crate) fn format(&self) -> u32 {
         if self.is_encrypted() { ENCRYPTED_FORMAT } else { PLAIN_FORMAT }
     }
 
     /// The name of this backup in a directory or prefix: `CLUSTER-TIME-ID.backup`, or
-    /// `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`. It has only ASCII letters, digits and `-_.`.
+    /// `CLUSTER-TIME-ID.KIND-FINGERPRINT.backup` with the kind `scheduled` or `hourly`. It has only
+    /// ASCII letters, digits and `-_.`.
     pub fn file_name(&self) -> String {
         let created = i64::try_from(self.created_at_ms.min(YEAR_9999_MS)).ok();
         let created = created.and_then(DateTime::from_timestamp_millis);
         let time = created.unwrap_or(DateTime::UNIX_EPOCH).format(NAME_TIME_FORMAT);
         let suffix = if self.scheduled {
-            scheduled_suffix(&self.cluster_fingerprint)
+            let kind = if self.hourly { HOURLY } else { REGULAR };
+            format!("{kind}{}", scheduled_suffix(&self.cluster_fingerprint))
         } else {
             EXTENSION.to_owned()
         };
@@ -94,7 +111,7 @@ impl Manifest {
 
 /// Ends the names of one cluster's scheduled backups.
 pub(crate) fn scheduled_suffix(cluster_fingerprint: &str) -> String {
-    format!(".scheduled-{}{EXTENSION}", plain(cluster_fingerprint, 16))
+    format!("-{}{EXTENSION}", plain(cluster_fingerprint, 16))
 }
 
 fn plain(text: &str, chars_max: usize) -> String {

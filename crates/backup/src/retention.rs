@@ -1,7 +1,12 @@
 //! One cluster's scheduled backups in a directory or prefix: the newest one, and retention.
 //!
-//! Invariant: a backup is deleted only if its manifest says that this cluster's schedule took it,
-//! it still has its generated name, and the `keep` newer ones are such backups too.
+//! The default schedule takes a regular backup a day, and hourly ones between them.
+//!
+//! Invariants: a backup is deleted only if its manifest says that this cluster's schedule took it,
+//! and it still has its generated name; a regular one only if `keep` newer regular ones are such
+//! backups too.
+
+use std::time::Duration;
 
 use chrono::NaiveDateTime;
 
@@ -9,9 +14,16 @@ use crate::catalog::{Entry, Folder, Listed};
 use crate::error::Error;
 use crate::files;
 use crate::location::Location;
-use crate::manifest::{Manifest, NAME_TIME_FORMAT, scheduled_suffix};
+use crate::manifest::{Manifest, NAME_TIME_FORMAT, REGULAR, scheduled_suffix};
 use crate::save::Saved;
 use crate::snapshot::Scheduled;
+
+/// Time between the regular backups of the default schedule.
+pub const DAY: Duration = Duration::from_secs(86_400);
+/// Time between any two backups of the default schedule.
+pub const HOUR: Duration = Duration::from_secs(3600);
+/// Hourly backups that are kept besides the regular ones.
+pub const HOURLY_KEPT: u32 = 24;
 
 /// The target of a schedule, which other clusters and manual backups may share.
 pub struct ScheduleTarget {
@@ -56,8 +68,23 @@ impl ScheduleTarget {
     /// One that the store refuses to return is dated by its name. Ignoring it would cause one
     /// backup after another in a bucket that archives them at once.
     pub async fn newest(&mut self, until_ms: u64) -> Result<Option<Scheduled>, Error> {
-        self.unreadable = None;
+        let names = self.names().await?;
+        Ok(self.newest_of(names, until_ms).await)
+    }
+
+    /// Whether the default schedule's backup at `now_ms` is a daily one. `until_ms` is as for
+    /// `newest`.
+    pub async fn is_daily_due(&mut self, now_ms: u64, until_ms: u64) -> Result<bool, Error> {
+        let suffix = format!("{REGULAR}{}", scheduled_suffix(&self.cluster_fingerprint));
         let mut names = self.names().await?;
+        names.retain(|listed| listed.name.ends_with(&suffix));
+        let age =
+            |daily: Scheduled| Duration::from_millis(now_ms.saturating_sub(daily.created_at_ms));
+        Ok(self.newest_of(names, until_ms).await.is_none_or(|daily| age(daily) >= DAY))
+    }
+
+    async fn newest_of(&mut self, mut names: Vec<Listed>, until_ms: u64) -> Option<Scheduled> {
+        self.unreadable = None;
         // Generated names of one cluster sort by time.
         names.sort_by(|a, b| b.name.cmp(&a.name));
         for listed in names {
@@ -73,17 +100,17 @@ impl ScheduleTarget {
                         let named_ms = time_in_name(&entry.name).filter(|ms| *ms <= until_ms);
                         let Some(created_at_ms) = named_ms else { continue };
                         self.unreadable = Some(error);
-                        return Ok(Some(Scheduled { location, created_at_ms, bytes }));
+                        return Some(Scheduled { location, created_at_ms, bytes });
                     }
                     self.own(&entry).map_or(u64::MAX, |manifest| manifest.created_at_ms)
                 }
             };
             if created_at_ms <= until_ms {
                 self.known = Some(Scheduled { location, created_at_ms, bytes });
-                return Ok(self.known.clone());
+                return self.known.clone();
             }
         }
-        Ok(None)
+        None
     }
 
     /// Why the last result of `newest` could not be read, if so.
@@ -98,7 +125,10 @@ impl ScheduleTarget {
         files::clear_partial(directory.clone(), scheduled_suffix(&self.cluster_fingerprint)).await
     }
 
-    /// Deletes backups older than `newest` until `keep` are left, counting `newest`; 0 keeps all.
+    /// Deletes backups older than `newest` until `keep` regular and `HOURLY_KEPT` hourly ones are
+    /// left, counting `newest`; a `keep` of 0 keeps all. Hourly ones that are older than a deleted
+    /// regular one go too, so none remains for good after a change of the schedule.
+    ///
     /// A backup that cannot be read is neither counted nor deleted. Fails only if the listing does.
     pub async fn prune(&self, newest: &Saved, keep: usize) -> Result<Pruned, Error> {
         let mut pruned = Pruned::default();
@@ -111,8 +141,13 @@ impl ScheduleTarget {
                 own.created_at_ms < newest.manifest.created_at_ms || *own == newest.manifest
             })
         };
-        let expired: Vec<&Entry> = entries.iter().rev().filter(counts).skip(keep).collect();
-        for Entry { location, .. } in expired {
+        let is_hourly = |entry: &&Entry| self.own(entry).is_some_and(|own| own.hourly);
+        let (hourly, regular): (Vec<&Entry>, Vec<&Entry>) =
+            entries.iter().rev().filter(counts).partition(is_hourly);
+        let cutoff_ms = regular.get(keep).map(|entry| entry.time_ms());
+        let recent = hourly.partition_point(|entry| Some(entry.time_ms()) > cutoff_ms);
+        let old_hourly = hourly.into_iter().skip(recent.min(HOURLY_KEPT as usize));
+        for Entry { location, .. } in regular.into_iter().skip(keep).chain(old_hourly) {
             let deleted = match location {
                 Location::Path(path) => files::delete(path.clone()).await,
                 Location::S3 { key, .. } => self.folder.client().delete(key).await,
@@ -148,7 +183,7 @@ impl ScheduleTarget {
     }
 }
 
-/// The time in `CLUSTER-TIME-ID.scheduled-FINGERPRINT.backup`, in Unix milliseconds.
+/// The time in `CLUSTER-TIME-ID.KIND-FINGERPRINT.backup`, in Unix milliseconds.
 fn time_in_name(name: &str) -> Option<u64> {
     let time = NaiveDateTime::parse_from_str(name.rsplit('-').nth(2)?, NAME_TIME_FORMAT).ok()?;
     time.and_utc().timestamp_millis().try_into().ok()

@@ -21,6 +21,7 @@ use crate::service::{Freshness, Service};
 /// Requested backups that a node streams at once. A scheduled one does not count, so that stalled
 /// clients cannot prevent it.
 const REQUESTED_MAX: u32 = 2;
+const FINGERPRINT_PURPOSE: &str = "bessemer 2026 backup cluster fingerprint";
 
 /// A node's settings that concern all of its backups.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -39,6 +40,8 @@ pub struct BackupSchedule {
     pub target: String,
     pub interval: Duration,
     pub keep: u32,
+    /// Hourly backups that are kept besides `keep` daily ones; 0 if none are taken.
+    pub keep_hourly: u32,
     pub last_success: Option<Scheduled>,
     /// Wall-clock milliseconds, and the cause.
     pub last_error: Option<(u64, String)>,
@@ -66,6 +69,7 @@ pub struct BackupSnapshot {
     service: Arc<Service>,
     /// `None` for a scheduled backup.
     caller: Option<Caller>,
+    hourly: bool,
     id: String,
     created_at_ms: u64,
     views: Vec<Arc<dyn KvRead>>,
@@ -88,10 +92,15 @@ impl Service {
         self.audited(caller, change, snapshot.freeze()).await
     }
 
-    /// Starts a backup for the node's own schedule.
-    pub async fn begin_scheduled_backup(self: &Arc<Self>) -> Result<BackupSnapshot, ServiceError> {
+    /// Starts a backup for the node's own schedule. `hourly` is that of its `Manifest`.
+    pub async fn begin_scheduled_backup(
+        self: &Arc<Self>,
+        hourly: bool,
+    ) -> Result<BackupSnapshot, ServiceError> {
         self.backups.scheduled.fetch_add(1, Ordering::Relaxed);
-        BackupSnapshot::counted(self, None).freeze().await
+        let mut snapshot = BackupSnapshot::counted(self, None);
+        snapshot.hourly = hourly;
+        snapshot.freeze().await
     }
 
     /// Needs no quorum.
@@ -114,14 +123,13 @@ impl Service {
     /// `Manifest::cluster_fingerprint`; `None` until this node has applied the first entry.
     pub async fn cluster_fingerprint(&self) -> Result<Option<String>, ServiceError> {
         let view = self.view_of(self.groups.first(), Freshness::Stale).await?;
-        Ok(self.fingerprint(view.as_ref())?)
+        // The retention of a restored copy must not delete the backups of the original.
+        Ok(self.fingerprint(unshared_secret(view.as_ref(), FINGERPRINT_PURPOSE)?))
     }
 
-    fn fingerprint(&self, first_group: &dyn KvRead) -> Result<Option<String>, Fault> {
-        // The retention of a restored copy must not delete the backups of the original.
-        let key = unshared_secret(first_group, "bessemer 2026 backup cluster fingerprint")?;
+    fn fingerprint(&self, key: Option<[u8; 32]>) -> Option<String> {
         let cluster_id = self.options.backups.cluster_id.as_bytes();
-        Ok(key.map(|key| blake3::keyed_hash(&key, cluster_id).to_hex()[..16].to_owned()))
+        key.map(|key| blake3::keyed_hash(&key, cluster_id).to_hex()[..16].to_owned())
     }
 }
 
@@ -131,7 +139,14 @@ impl BackupSnapshot {
         let runtime = &service.runtime;
         let id = format!("{:016x}{:016x}", runtime.random(), runtime.random());
         let created_at_ms = runtime.wall_ms();
-        BackupSnapshot { service: service.clone(), caller, id, created_at_ms, views: Vec::new() }
+        BackupSnapshot {
+            service: service.clone(),
+            caller,
+            hourly: false,
+            id,
+            created_at_ms,
+            views: Vec::new(),
+        }
     }
 
     async fn freeze(mut self) -> Result<BackupSnapshot, ServiceError> {
@@ -162,14 +177,18 @@ impl BackupSnapshot {
             let in_use = read_security::keys_in_use(view.as_ref())?;
             keys.extend(in_use.iter().map(ToString::to_string));
         }
-        let fingerprint = self.service.fingerprint(self.views[0].as_ref())?;
+        let first = self.views[0].as_ref();
+        let fingerprint = self.service.fingerprint(unshared_secret(first, FINGERPRINT_PURPOSE)?);
+        let original = self.service.fingerprint(read::derived_secret(first, FINGERPRINT_PURPOSE)?);
         Ok(Manifest {
             id: self.id.clone(),
             cluster_id: self.service.options.backups.cluster_id.clone(),
+            original_fingerprint: original.filter(|it| Some(it) != fingerprint.as_ref()),
             cluster_fingerprint: fingerprint.expect("`freeze` saw that the group is initialized"),
             node: self.service.groups.first().consensus.status().me.0,
             created_at_ms: self.created_at_ms,
             scheduled: self.caller.is_none(),
+            hourly: self.hourly,
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_version: groups.iter().map(|group| group.cluster_version).fold(0, u32::max),
             groups,

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use bessemer_backup::{Error, Location, Manifest, Reader, Saved, ScheduleTarget, save};
+use bessemer_backup::{Error, Location, Manifest, Reader, Saved, ScheduleTarget, list, save};
 use futures_util::{StreamExt, stream};
 use tempfile::{TempDir, tempdir};
 
@@ -101,6 +101,79 @@ async fn damaged_and_future_backups_are_neither_counted_nor_deleted() {
     let [error] = &pruned.errors[..] else { panic!("{pruned:?}") };
     assert!(error.to_string().contains(&all[2].location.to_string()), "{error}");
     assert_eq!(names(&directory).len(), 4);
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Takes a backup at `hour` and prunes. The default schedule decides its kind if `is_default`.
+async fn run_schedule(directory: &TempDir, hour: u64, keep: usize, is_default: bool) {
+    let (location, now_ms) = (folder(directory), hour * HOUR_MS);
+    let mut target =
+        ScheduleTarget::open(&location, &manifest().cluster_fingerprint).await.unwrap();
+    let hourly = is_default && !target.is_daily_due(now_ms, now_ms).await.unwrap();
+    let manifest = Manifest { scheduled: true, hourly, created_at_ms: now_ms, ..manifest() };
+    let saved = save_bytes(&location, &encode(&manifest, &[])).await.unwrap();
+    assert!(target.prune(&saved, keep).await.unwrap().errors.is_empty());
+    assert_eq!(target.newest(now_ms).await.unwrap().unwrap().created_at_ms, now_ms);
+}
+
+/// The hours of the backups whose names contain `kind`.
+async fn hours(directory: &TempDir, kind: &str) -> Vec<u64> {
+    let entries = list(&folder(directory)).await.unwrap().into_iter();
+    entries.filter(|one| one.name.contains(kind)).map(|one| one.time_ms() / HOUR_MS).collect()
+}
+
+#[tokio::test]
+async fn hourly_backups_never_displace_those_of_a_daily_schedule() {
+    for keep in [1, 7] {
+        let (upgraded, daily) = (tempdir().unwrap(), tempdir().unwrap());
+        for hour in 0..=220 {
+            if hour % 24 == 0 {
+                run_schedule(&daily, hour, keep, false).await;
+            }
+            if hour % 24 == 0 || hour >= 170 {
+                run_schedule(&upgraded, hour, keep, hour >= 170).await;
+                // Release 0.5.0 sees only these names.
+                assert_eq!(hours(&upgraded, ".scheduled-").await, hours(&daily, "").await);
+            }
+        }
+        assert_eq!(hours(&upgraded, ".scheduled-").await.len(), keep);
+        let recent: Vec<u64> = (196..=220).filter(|hour| hour % 24 != 0).collect();
+        assert_eq!(hours(&upgraded, ".hourly-").await, recent);
+
+        for day in 1..=keep as u64 + 1 {
+            run_schedule(&upgraded, 220 + 24 * day, keep, false).await;
+        }
+        assert_eq!(names(&upgraded).len(), keep, "an explicit interval ends the hourly ones");
+    }
+}
+
+#[tokio::test]
+async fn a_directory_stands_for_the_cluster_that_took_over_from_the_others() {
+    // Each backup is its cluster and that cluster's original, oldest first.
+    let (old, restored, again) = (("a", None), ("b", Some("a")), ("c", Some("a")));
+    for (backups, is_clear) in [
+        (vec![old, restored], true),
+        (vec![old, old, restored, again, again], true),
+        (vec![old, ("started-empty", None)], false),
+        (vec![("other", None), old, restored], false),
+        (vec![old, restored, old], false),
+        (vec![old, restored, old, restored], false),
+    ] {
+        let (directory, mut last) = (tempdir().unwrap(), None);
+        for (hour, (own, original)) in (0..).zip(&backups) {
+            let manifest = Manifest {
+                cluster_fingerprint: (*own).to_owned(),
+                original_fingerprint: original.map(str::to_owned),
+                created_at_ms: hour * HOUR_MS,
+                ..manifest()
+            };
+            let saved = save_bytes(&folder(&directory), &encode(&manifest, &[])).await.unwrap();
+            last = Some(saved.location);
+        }
+        let found = Reader::open(&folder(&directory)).await.map(|it| it.location().clone());
+        assert_eq!(found.ok(), last.filter(|_| is_clear), "{backups:?}");
+    }
 }
 
 #[tokio::test]

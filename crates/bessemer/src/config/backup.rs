@@ -1,6 +1,8 @@
 //! The keys that concern backups.
 
-use bessemer_backup::Location;
+use std::time::Duration;
+
+use bessemer_backup::{DAY, HOUR, HOURLY_KEPT, Location};
 
 use super::NodeConfig;
 
@@ -15,6 +17,16 @@ impl NodeConfig {
         let target = Some(&self.backup_target).filter(|target| !target.is_empty());
         let location = target.map(|target| Location::parse(target)).transpose();
         location.map_err(|error| format!("backup_target: {error}"))
+    }
+
+    /// The time between scheduled backups, and how many hourly ones are kept besides `backup_keep`.
+    pub fn backup_schedule(&self) -> (Duration, u32) {
+        match (self.backup_interval_s, self.backup_keep) {
+            // Hourly backups that are never deleted would fill the target.
+            (0, 0) => (DAY, 0),
+            (0, _) => (HOUR, HOURLY_KEPT),
+            (interval_s, _) => (Duration::from_secs(interval_s), 0),
+        }
     }
 }
 
@@ -41,8 +53,8 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
         let checked = bessemer_backup::check_recipients(&config.backup_recipients);
         checked.map_err(|why| format!("backup_recipients: {why}"))?;
     }
-    if !(1..=INTERVAL_S_MAX).contains(&config.backup_interval_s) {
-        return Err(format!("backup_interval_s must be 1 to {INTERVAL_S_MAX}"));
+    if config.backup_interval_s > INTERVAL_S_MAX {
+        return Err(format!("backup_interval_s must be 0 to {INTERVAL_S_MAX}"));
     }
     if config.backup_keep > KEEP_MAX {
         return Err(format!("backup_keep must be 0 to {KEEP_MAX}"));
@@ -51,4 +63,24 @@ pub fn check(config: &NodeConfig) -> Result<(), String> {
         return Err(format!("backup_bytes_per_s_max must be 0 or at least {BYTES_PER_S_MIN}"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_interval_adds_hourly_backups() {
+        let NodeConfig { backup_interval_s: unset, backup_keep: week, .. } = NodeConfig::default();
+        for (backup_interval_s, backup_keep, interval_s, hourly) in [
+            (unset, week, 3600, 24),
+            (unset, 30, 3600, 24),
+            (unset, 0, 86_400, 0),
+            (3600, week, 3600, 0),
+            (86_400, 2, 86_400, 0),
+        ] {
+            let config = NodeConfig { backup_interval_s, backup_keep, ..NodeConfig::default() };
+            assert_eq!(config.backup_schedule(), (Duration::from_secs(interval_s), hourly));
+        }
+    }
 }

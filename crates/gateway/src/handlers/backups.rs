@@ -22,6 +22,7 @@ impl Handler for GetBackupStatusRequest {
             target: schedule.target,
             interval_ms: u64::try_from(schedule.interval.as_millis()).unwrap_or(u64::MAX),
             keep: schedule.keep,
+            keep_hourly: schedule.keep_hourly,
             last_success: schedule.last_success.map(|last| ScheduledBackup {
                 location: last.location,
                 created_at_ms: last.created_at_ms,

@@ -32,6 +32,7 @@ pub async fn run(target: Option<&str>, access: &Access) -> anyhow::Result<()> {
     }
     let rows = entries.iter().map(|entry| {
         let (cluster, kind) = match &entry.manifest {
+            Ok(manifest) if manifest.hourly => (&*manifest.cluster_id, "hourly"),
             Ok(manifest) if manifest.scheduled => (&*manifest.cluster_id, "scheduled"),
             Ok(manifest) => (&*manifest.cluster_id, "manual"),
             Err(_) => ("-", "unusable"),
@@ -76,7 +77,11 @@ pub async fn status(access: &Access) -> anyhow::Result<()> {
         lines.push("schedule      none; set backup_target on every node".to_owned());
     } else {
         let interval = Duration::from_millis(status.interval_ms).as_secs();
-        let keep = if status.keep == 0 { "all".to_owned() } else { status.keep.to_string() };
+        let keep = match (status.keep, status.keep_hourly) {
+            (0, _) => "all".to_owned(),
+            (keep, 0) => keep.to_string(),
+            (daily, hourly) => format!("{hourly} hourly and {daily} daily"),
+        };
         let success = status.last_success.as_ref().map_or("none".to_owned(), |last| {
             let time = moment(Some(last.created_at_ms));
             format!("{time}, {}, {}", HumanBytes(last.bytes), last.location)

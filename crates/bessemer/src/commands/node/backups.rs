@@ -49,20 +49,22 @@ pub fn start(
 ) -> anyhow::Result<()> {
     let location = config.backup_location().map_err(|why| ended(Exit::Usage, why))?;
     let Some(location) = location else { return Ok(()) };
-    let interval = Duration::from_secs(config.backup_interval_s);
+    let (interval, keep_hourly) = config.backup_schedule();
     *service.backup_schedule() = BackupSchedule {
         target: config.backup_target.clone(),
         interval,
         keep: config.backup_keep,
+        keep_hourly,
         ..BackupSchedule::default()
     };
     let scheduler = Scheduler {
         service: service.clone(),
         runtime: runtime.clone(),
-        metrics: Metrics::register(registry, config.backup_interval_s),
+        metrics: Metrics::register(registry, interval.as_secs()),
         location,
         interval,
         keep: config.backup_keep as usize,
+        has_hourly: keep_hourly > 0,
         data_dir: config.data_dir.clone(),
         free_bytes_min: config.disk_low_water_bytes.saturating_add(DISK_MARGIN_BYTES),
         target: None,
@@ -81,6 +83,8 @@ struct Scheduler {
     location: Location,
     interval: Duration,
     keep: usize,
+    /// Whether only one backup a day counts toward `keep`, and the others are hourly ones.
+    has_hourly: bool,
     data_dir: PathBuf,
     /// What a backup leaves free on the disk of `data_dir`.
     free_bytes_min: u64,
@@ -191,7 +195,11 @@ impl Scheduler {
     }
 
     async fn back_up(&mut self) -> Result<(), Error> {
-        let snapshot = self.service.begin_scheduled_backup().await;
+        let target = self.target.as_mut().expect("the target was just read");
+        let now_ms = self.runtime.wall_ms();
+        let hourly =
+            self.has_hourly && !target.is_daily_due(now_ms, now_ms + CLOCK_SKEW_MS_MAX).await?;
+        let snapshot = self.service.begin_scheduled_backup(hourly).await;
         let snapshot = snapshot.map_err(|error| Error::Source(error.to_string()))?;
         let (folder, data_dir) = (self.location.join(""), self.data_dir.clone());
         let free_bytes_min = self.free_bytes_min;

@@ -9,6 +9,7 @@ import {
   formatBytes,
   formatDuration,
   h,
+  href,
   KeyValues,
   Notice,
   Panel,
@@ -24,6 +25,7 @@ import {
  * @property {string} target
  * @property {number} interval_ms
  * @property {number} keep
+ * @property {number} [keep_hourly]
  * @property {{location: string, created_at_ms: number, bytes: number}} [last_success]
  * @property {{at_ms: number, message: string}} [last_error]
  * @property {number} running
@@ -51,7 +53,10 @@ function Newest({ backups: { last_success: last, interval_ms: interval } }) {
 
 /** @param {BackupStatus} backups */
 function render(backups) {
-  const { node, target, keep, running, last_error: error } = backups;
+  const { node, target, keep, keep_hourly: hourly, running, last_error: error } = backups;
+  const kept = hourly
+    ? `${hourly} hourly and ${keep} daily`
+    : `The newest ${plural(keep, "backup")}`;
   const unscheduled = h(
     Empty,
     {
@@ -67,7 +72,7 @@ function render(backups) {
     items: [
       ["Target", h(Text, { value: target, mono: true, max: 1024 })],
       ["Interval", formatDuration(backups.interval_ms)],
-      ["Kept", keep ? `The newest ${plural(keep, "backup")}` : "All backups"],
+      ["Kept", keep ? kept : "All backups"],
       ["Encrypted", backups.recipients ? `To ${plural(backups.recipients.length, "key")}` : "No"],
     ],
   });
@@ -97,6 +102,20 @@ function render(backups) {
           h(Card, { title: `Schedule of node ${node}` }, schedule),
         )
       : h(Card, null, unscheduled),
+  );
+}
+
+/** Warns if the responding node has no backup target. */
+export function NoBackupsNotice() {
+  /** @type {BackupStatus | undefined} */
+  const backups = useGet("/v1/backups").data;
+  if (!backups || backups.target) return null;
+  return h(
+    Notice,
+    { tone: "warn", title: "There are no scheduled backups" },
+    "If all disks are lost, so is all data. ",
+    h("a", { href: href("", "cluster", ["backups"]) }, "See how to schedule them"),
+    ".",
   );
 }
 

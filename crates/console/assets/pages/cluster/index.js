@@ -17,7 +17,7 @@ import {
 } from "../../kit.js";
 import { Prose } from "../../ui/prose.js";
 import { Notifications } from "../project/notifications.js";
-import { Backups } from "./backups.js";
+import { Backups, NoBackupsNotice } from "./backups.js";
 import { Pools, Runners } from "./fleet.js";
 import { health } from "./model.js";
 import { Nodes } from "./nodes.js";
@@ -107,6 +107,7 @@ function Content({ status, tab }) {
       ),
     h(PauseNotice, { status }),
     warnings.map((text) => h(Notice, { key: text, tone: "warn" }, h(Prose, { text }))),
+    tab === "" && h(NoBackupsNotice, null),
     h(Summary, { status }),
     h(Tabs, { label: "Cluster", items: tabs }),
     view
