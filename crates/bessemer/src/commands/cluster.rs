@@ -2,6 +2,8 @@
 //!
 //! Not here: the commands for a running cluster (crate `cli`).
 
+mod again;
+mod backups;
 mod certificates;
 mod configure;
 mod files;
@@ -49,11 +51,13 @@ pub enum LocalCommand {
     /// Write the configuration, certificates and keys of a new cluster. Needs no server or token.
     ///
     /// Each node gets a directory. The nodes use TLS for clients and mutual TLS between them, and
-    /// isolate their tasks. Existing files are never overwritten.
+    /// isolate their tasks. Existing files are never overwritten. With --from, it prepares an
+    /// existing cluster again, for a restore.
     #[command(after_help = examples(&[
         "cluster init mq1.example.com mq2.example.com mq3.example.com --name mq.example.com",
         "cluster init 127.0.0.1 127.0.0.2 127.0.0.3 --out trial",
         "cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --ca-cert company.pem --ca-key company.key",
+        "cluster init --from bessemer-cluster",
     ]))]
     Init(Box<init::InitArgs>),
     /// Write the files of one more node, and print the command that joins it.

@@ -55,8 +55,10 @@ pub async fn run(args: &RestoreArgs, json: bool) -> anyhow::Result<()> {
     let config = offline::load_config(args.config.as_deref())?;
     if config.members.is_empty() {
         return Err(usage(
-            "members is empty. Restore only the initial members of the new cluster; a node that \
-             joins later starts with an empty data directory",
+            "members is empty, because this node joined its cluster later. Prepare the files for a \
+             restore with `bessemer cluster init --from DIR`, where DIR is the directory that \
+             `cluster init` wrote. In a configuration of your own, list all nodes of the new \
+             cluster in members",
         ));
     }
     check_empty(&config)?;

@@ -13,6 +13,7 @@ use bessemer_tls::peer::PeerTls;
 use bessemer_tls::{Pem, Purpose, encode_certificates};
 
 use super::files::Entry;
+use super::host::Host;
 use super::inventory::{CA_KEY, ISSUER, Inventory, NODE_CERT, NODE_KEY, Node};
 use super::usage;
 
@@ -87,6 +88,17 @@ pub struct NodeCertificate {
     pub expires_s: i64,
 }
 
+impl NodeCertificate {
+    fn new(inventory: &Inventory, node: &Node, issued: Issued, expires_s: i64) -> NodeCertificate {
+        let directory = inventory.directory(node);
+        let entries = [
+            Entry::secret(directory.join(NODE_KEY), issued.key_pem),
+            Entry::public(directory.join(NODE_CERT), issued.cert_pem),
+        ];
+        NodeCertificate { entries, expires_s }
+    }
+}
+
 impl Source {
     /// The certificate of `node`, which peers that trust `trusted` accept.
     pub fn certificate(
@@ -124,13 +136,26 @@ impl Source {
             let remedy = "Issue one with that subject alternative name";
             return Err(usage(format!("{cert_name} is not valid for {host}. {remedy}")));
         }
-        let directory = inventory.directory(node);
-        let entries = [
-            Entry::secret(directory.join(NODE_KEY), issued.key_pem),
-            Entry::public(directory.join(NODE_CERT), issued.cert_pem),
-        ];
-        Ok(NodeCertificate { entries, expires_s })
+        Ok(NodeCertificate::new(inventory, node, issued, expires_s))
     }
+}
+
+/// The certificate that `node` has in `directory`, if it is still valid, also for `names`.
+pub fn existing(
+    directory: &Path,
+    inventory: &Inventory,
+    node: &Node,
+    names: &[Host],
+    trusted: &str,
+) -> Option<NodeCertificate> {
+    let cert_pem = read_certificates("the certificate", &directory.join(NODE_CERT)).ok()?;
+    let key_pem = read_key("the key", &directory.join(NODE_KEY)).ok()?;
+    let chain = Pem::new("the certificate", cert_pem.as_bytes());
+    let key = Pem::new("the key", key_pem.as_bytes());
+    let expires_s = check(inventory, node, [&chain, &key], trusted).ok()?;
+    let is_named = |host: &Host| issue::is_for_host(&chain, &key, &host.to_string());
+    (is_named(&node.host) && names.iter().all(is_named))
+        .then(|| NodeCertificate::new(inventory, node, Issued { cert_pem, key_pem }, expires_s))
 }
 
 /// Checks a chain and its key as `node` would. Returns their expiry in Unix seconds.

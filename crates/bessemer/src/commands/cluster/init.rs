@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::value_parser;
 use toml::Table;
 
@@ -18,7 +18,7 @@ use super::inventory::{
     ADMIN_TOKEN, CA_KEY, CONFIG, ENCRYPTION_KEY, INVENTORY, ISSUER, Inventory, Node, TRUSTED,
 };
 use super::report::{Report, quoted};
-use super::{DEFAULT_OUT, node_file, operator_files, settings, usage};
+use super::{DEFAULT_OUT, again, backups, node_file, operator_files, settings, usage};
 use crate::config::{self, NodeConfig};
 use crate::random::random_hex;
 
@@ -26,29 +26,43 @@ use crate::random::random_hex;
 pub struct InitArgs {
     /// Name or IP address of each node, as clients and the other nodes reach it. Give three or
     /// five; one node does not survive a failure. The nodes get the ids 1, 2, 3 in this order.
-    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
-    hosts: Vec<Host>,
-    /// Directory to write, which must be new or empty.
-    #[arg(long, short, value_name = "DIR", default_value = DEFAULT_OUT)]
-    out: PathBuf,
+    #[arg(required_unless_present = "from", value_name = "HOST", value_delimiter = ',')]
+    pub(super) hosts: Vec<Host>,
+    /// Prepare the cluster in this output directory again, to restore a backup. It keeps its CA,
+    /// keys, admin token, names and settings. Its members are its present nodes, or the given hosts,
+    /// of which new ones get new ids.
+    #[arg(long, value_name = "DIR", conflicts_with_all = [
+        "cluster_id", "http_port", "peer_port", "ops_port", "groups", "days", "task_user",
+        "containers", "image_registry", "no_tasks", "ca_cert",
+    ])]
+    from: Option<PathBuf>,
+    /// Directory to write, which must be new or empty. With --from, the default is
+    /// bessemer-restored.
+    #[arg(long, short, value_name = "DIR", default_value = DEFAULT_OUT,
+          default_value_if("from", ArgPredicate::IsPresent, "bessemer-restored"))]
+    pub(super) out: PathBuf,
+    /// Where the cluster keeps 24 hourly and 7 daily backups: s3://BUCKET/PREFIX/, or the absolute
+    /// path of a directory on the nodes. Default: no backups.
+    #[arg(long, value_name = "TARGET", value_parser = NonEmptyStringValueParser::new())]
+    backup_target: Option<String>,
     /// Cluster name, which is part of each certificate. Default: a random one.
     #[arg(long, value_name = "NAME")]
     cluster_id: Option<String>,
     /// Directory to which you copy each node's files on its machine. Default: /etc/bessemer.
     #[arg(long, value_name = "DIR", value_parser = absolute)]
-    install_dir: Option<PathBuf>,
+    pub(super) install_dir: Option<PathBuf>,
     /// Run the nodes from the output directory, with their data inside it. This is the default if
     /// the hosts are loopback addresses.
     #[arg(long, conflicts_with = "install_dir")]
-    in_place: bool,
+    pub(super) in_place: bool,
     /// Data directory on each machine. Default: /var/lib/bessemer. With --in-place, each node uses
     /// a subdirectory of it.
     #[arg(long, value_name = "DIR", value_parser = absolute)]
-    data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
     /// IP address that the API and peer ports listen on, such as :: on an IPv6 network. Default:
     /// the host if it is a loopback or private address, and otherwise all interfaces.
     #[arg(long, value_name = "ADDRESS")]
-    listen: Option<IpAddr>,
+    pub(super) listen: Option<IpAddr>,
     /// Port for the HTTP and gRPC APIs.
     #[arg(long, value_name = "PORT", default_value_t = 8080,
           value_parser = value_parser!(u16).range(1..))]
@@ -66,7 +80,7 @@ pub struct InitArgs {
     groups: u16,
     /// Another name or IP address for every certificate, such as a load balancer's. Repeatable.
     #[arg(long = "name", value_name = "HOST", value_delimiter = ',', conflicts_with = "certs")]
-    names: Vec<Host>,
+    pub(super) names: Vec<Host>,
     /// Validity of the nodes' certificates in days, up to 3650. A new CA is valid for 3650.
     #[arg(long, default_value_t = 730,
           value_parser = value_parser!(u16).range(1..=i64::from(CA_DAYS)))]
@@ -98,7 +112,28 @@ pub struct InitArgs {
     #[arg(long, value_name = "FILE")]
     ca_cert: Option<PathBuf>,
     #[command(flatten)]
-    source: SourceArgs,
+    pub(super) source: SourceArgs,
+}
+
+impl InitArgs {
+    /// `None` if the nodes run in place.
+    pub(super) fn install_dir(&self) -> Option<PathBuf> {
+        let is_local = self.hosts.iter().all(|host| host.loopback().is_some());
+        let default_dir = (!self.in_place && !is_local).then(|| PathBuf::from("/etc/bessemer"));
+        self.install_dir.clone().or(default_dir)
+    }
+
+    /// The keys of `--set` and `--backup-target`.
+    pub(super) fn settings(&self) -> anyhow::Result<Table> {
+        let parsed = self.set.iter().map(|text| settings::parse(text));
+        let mut given = parsed.collect::<anyhow::Result<Table>>()?;
+        if let Some(target) = &self.backup_target
+            && given.insert("backup_target".into(), target.as_str().into()).is_some()
+        {
+            return Err(usage("give --backup-target or --set backup_target, not both"));
+        }
+        Ok(given)
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -125,14 +160,24 @@ fn absolute(text: &str) -> Result<PathBuf, &'static str> {
 }
 
 /// What all nodes of a cluster share.
-struct Shared {
-    trusted: String,
+pub(super) struct Shared {
+    pub trusted: String,
     admin_token: String,
     encryption_key: String,
 }
 
 impl Shared {
-    fn entries(&self, directory: &Path) -> [Entry; 3] {
+    /// Reads them from an output directory.
+    pub fn read(root: &Path) -> anyhow::Result<Shared> {
+        config::encryption_keys(&root.join(ENCRYPTION_KEY))?;
+        Ok(Shared {
+            trusted: read_certificates("the CA file", &root.join(TRUSTED))?,
+            admin_token: read_secret("the admin token", &root.join(ADMIN_TOKEN))?,
+            encryption_key: read_secret("the encryption key", &root.join(ENCRYPTION_KEY))?,
+        })
+    }
+
+    pub fn entries(&self, directory: &Path) -> [Entry; 3] {
         [
             Entry::public(directory.join(TRUSTED), &self.trusted),
             Entry::secret(directory.join(ADMIN_TOKEN), &self.admin_token),
@@ -142,6 +187,9 @@ impl Shared {
 }
 
 pub fn init(args: &InitArgs) -> anyhow::Result<Report> {
+    if let Some(from) = &args.from {
+        return again::init(args, from);
+    }
     let mut inventory = inventory(args)?;
     let (root, mut entries) = (inventory.root.clone(), Vec::new());
     let (source, trusted) = match &args.ca_cert {
@@ -180,11 +228,11 @@ pub fn init(args: &InitArgs) -> anyhow::Result<Report> {
     }
     entries.push(inventory.entry()?);
     files::create(&root, &entries)?;
-    if inventory.nodes.len().is_multiple_of(2) {
-        eprintln!("warning: an even number of nodes survives no more failures than one node fewer");
-    }
+    warn_of_even_count(inventory.nodes.len());
     let nodes: Vec<&Node> = inventory.nodes.iter().collect();
     report.install(&inventory);
+    backups::prepare_directory(&mut report, &inventory, &nodes);
+    backups::prepare_bucket(&mut report, &inventory, &nodes);
     report.start(&inventory, &nodes);
     report.step("Check the cluster:", [exports(&inventory, &nodes), vec![STATUS.into()]].concat());
     let console = nodes.first().map(|node| format!("{}/ui/", inventory.url(node)));
@@ -192,21 +240,40 @@ pub fn init(args: &InitArgs) -> anyhow::Result<Report> {
     report.step(sign_in, console.clone());
     report.console = console;
     report.step(format!("Back up {}, and keep it private: it has all keys.", root.display()), []);
+    if args.names.is_empty() && args.source.certs.is_none() {
+        report.notes.push(
+            "Recommended: give clients one DNS name with every node's address (--name), so that \
+             replacing nodes changes no client."
+                .to_owned(),
+        );
+    }
+    backups::note_absence(&mut report, &inventory, &nodes);
     Ok(report)
 }
 
-const STATUS: &str = "bessemer cluster status";
+pub(super) const STATUS: &str = "bessemer cluster status";
 
-fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
-    for (index, host) in args.hosts.iter().enumerate() {
-        if let Some(other) = args.hosts[..index].iter().find(|other| other.is_same(host)) {
+pub(super) fn warn_of_even_count(nodes: usize) {
+    if nodes.is_multiple_of(2) {
+        eprintln!("warning: an even number of nodes survives no more failures than one node fewer");
+    }
+}
+
+pub(super) fn check_hosts(hosts: &[Host]) -> anyhow::Result<()> {
+    for (index, host) in hosts.iter().enumerate() {
+        if let Some(other) = hosts[..index].iter().find(|other| other.is_same(host)) {
             return Err(usage(format!(
                 "two nodes have the host {other}. Give each its own; on one machine, use \
                  127.0.0.1, 127.0.0.2 and 127.0.0.3"
             )));
         }
-        check_reachable(host, &args.hosts[0])?;
+        check_reachable(host, &hosts[0])?;
     }
+    Ok(())
+}
+
+fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
+    check_hosts(&args.hosts)?;
     let (http_port, peer_port, ops_port) = (args.http_port, args.peer_port, args.ops_port);
     if http_port == peer_port || http_port == ops_port || peer_port == ops_port {
         return Err(usage("--http-port, --peer-port and --ops-port must differ"));
@@ -214,15 +281,13 @@ fn inventory(args: &InitArgs) -> anyhow::Result<Inventory> {
     if args.source.certs.is_some() && args.cluster_id.is_none() {
         return Err(usage("--certs needs the --cluster-id that the certificates name"));
     }
-    let is_local = args.hosts.iter().all(|host| host.loopback().is_some());
-    let default_dir = (!args.in_place && !is_local).then(|| PathBuf::from("/etc/bessemer"));
     Ok(Inventory {
         root: std::path::absolute(&args.out).context("cannot resolve --out")?,
         text: String::new(),
         cluster_id: (args.cluster_id.clone())
             .unwrap_or_else(|| format!("bessemer-{}", random_hex::<4>())),
         groups: args.groups.into(),
-        install_dir: args.install_dir.clone().or(default_dir),
+        install_dir: args.install_dir(),
         data_dir: args.data_dir.clone(),
         listen: args.listen,
         http_port,
@@ -248,9 +313,7 @@ fn shared_settings(args: &InitArgs) -> anyhow::Result<Table> {
     } else if !args.no_tasks {
         shared.insert("task_user".into(), args.task_user.as_str().into());
     }
-    for text in &args.set {
-        shared.extend([settings::parse(text)?]);
-    }
+    shared.extend(args.settings()?);
     if args.image_registry.is_some() && shared.contains_key("container_images") {
         return Err(usage("give --image-registry or --set container_images, not both"));
     }
@@ -269,7 +332,7 @@ fn check_reachable(host: &Host, other: &Host) -> anyhow::Result<()> {
 }
 
 /// Everything in a node's directory but its certificate and key.
-fn other_files(
+pub(super) fn other_files(
     inventory: &Inventory,
     node: &Node,
     members: &[Node],
@@ -281,7 +344,7 @@ fn other_files(
 }
 
 /// The shell commands that point the CLI at `nodes`.
-fn exports(inventory: &Inventory, nodes: &[&Node]) -> Vec<String> {
+pub(super) fn exports(inventory: &Inventory, nodes: &[&Node]) -> Vec<String> {
     let urls: Vec<String> = nodes.iter().map(|node| inventory.url(node)).collect();
     let path = |name| quoted(inventory.root.join(name).display());
     vec![
@@ -293,13 +356,7 @@ fn exports(inventory: &Inventory, nodes: &[&Node]) -> Vec<String> {
 
 pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
     let (inventory, _lock) = Inventory::open(&args.out)?;
-    let (root, node) = (inventory.root.clone(), new_node(&inventory, args)?);
-    config::encryption_keys(&root.join(ENCRYPTION_KEY))?;
-    let shared = Shared {
-        trusted: read_certificates("the CA file", &root.join(TRUSTED))?,
-        admin_token: read_secret("the admin token", &root.join(ADMIN_TOKEN))?,
-        encryption_key: read_secret("the encryption key", &root.join(ENCRYPTION_KEY))?,
-    };
+    let (node, shared) = (new_node(&inventory, args)?, Shared::read(&inventory.root)?);
     let certificate =
         args.source.of(&inventory)?.certificate(&inventory, &node, &shared.trusted)?;
     let mut report = Report::new(&inventory);
@@ -309,14 +366,7 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
         args.replaces.map_or(format!("join {id}"), |old| format!("replace {old} --by {id}"));
     let join = format!("bessemer cluster {change} --peer {} --http {}", quoted(peer), quoted(http));
     let old = args.replaces.map(|old| inventory.node(old)).transpose()?;
-    report.step(
-        format!(
-            "If you have changed {ADMIN_TOKEN} or {ENCRYPTION_KEY} on the nodes but not in {}, \
-             replace the new node's copies.",
-            root.display()
-        ),
-        [],
-    );
+    step_changed_keys(&mut report, &inventory);
     if let Some(old) = old {
         let data_dir = inventory.data_dir(old);
         let (id, shown) = (old.id, data_dir.display());
@@ -328,6 +378,7 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
     }
     report.install(&inventory);
     report.supply(&inventory, &node, operator_files::missing(&inventory, &node)?);
+    backups::prepare_directory(&mut report, &inventory, &[&node]);
     report.start(&inventory, &[&node]);
     let mut others = inventory.present();
     if others.is_empty() {
@@ -340,27 +391,51 @@ pub fn add_node(args: &AddNodeArgs) -> anyhow::Result<Report> {
     );
     report.join_command = Some(join);
     report.step("Check that its settings agree with the others:", ["bessemer doctor".into()]);
+    if old.is_none_or(|old| !old.host.is_same(&node.host)) {
+        let (host, url) = (&node.host, inventory.url(&node));
+        let removal = old.map_or(String::new(), |old| format!(" Remove {} there.", old.host));
+        report.step(
+            format!(
+                "Workers and runners learn the new address by themselves. For other clients, add \
+                 {host} to the shared name's DNS record or the load balancer, or {url} to their \
+                 list of URLs.{removal}"
+            ),
+            [],
+        );
+    }
     if let Some(old) = old {
         let directory = inventory.directory(old);
         report.step(format!("Once node {id} is a voter, delete {}.", directory.display()), []);
     }
     let mut entries = Vec::from(certificate.entries);
     entries.extend(other_files(&inventory, &node, &[], &shared)?);
-    warn_of_differences(&inventory);
-    entries.push(inventory.entry_with(node)?);
+    warn_of_differences(&inventory, "");
+    entries.push(inventory.entry_with(vec![node])?);
     files::write(&entries)?;
     Ok(report)
 }
 
-/// Never an error: a replacement must not depend on the files of the other nodes.
-fn warn_of_differences(inventory: &Inventory) {
+pub(super) fn step_changed_keys(report: &mut Report, inventory: &Inventory) {
+    report.step(
+        format!(
+            "If you have changed {ADMIN_TOKEN} or {ENCRYPTION_KEY} on the nodes but not in {}, \
+             replace the new copies.",
+            inventory.root.display()
+        ),
+        [],
+    );
+}
+
+/// Never an error: a replacement must not depend on the files of the other nodes. `options` are
+/// those that `cluster configure` needs for the new files.
+pub(super) fn warn_of_differences(inventory: &Inventory, options: &str) {
     for node in inventory.present() {
         match node_file::compare(inventory, node) {
             Ok(file) if file.changed.is_empty() => {}
             Ok(file) => eprintln!(
-                "warning: {} differs from the inventory in {}, and the new node follows the \
-                 inventory. Before you install it, update [settings] in {INVENTORY} and run \
-                 `bessemer cluster configure`",
+                "warning: {} differs from the inventory in {}, and the new files follow the \
+                 inventory. Before you install them, update [settings] in {INVENTORY} and run \
+                 `bessemer cluster configure{options}`",
                 file.path.display(),
                 file.changed.join(", ")
             ),
@@ -372,14 +447,12 @@ fn warn_of_differences(inventory: &Inventory) {
 }
 
 fn new_node(inventory: &Inventory, args: &AddNodeArgs) -> anyhow::Result<Node> {
-    let next = inventory.nodes.iter().map(|node| node.id).max().unwrap_or(0).saturating_add(1);
-    let mut node = Node::new(args.id.unwrap_or(next), &args.host);
-    if let Some(old) = args.replaces.map(|old| inventory.node(old)).transpose()? {
-        node.settings.clone_from(&old.settings);
-        if !old.host.is_same(&node.host) {
-            node.settings.retain(|key, value| !settings::is_host_address(key, value));
-        }
-    }
+    let next = inventory.next_id();
+    let id = args.id.unwrap_or(next);
+    let node = match args.replaces {
+        Some(old) => Node::replacing(id, &args.host, inventory.node(old)?),
+        None => Node::new(id, &args.host),
+    };
     if let Ok(old) = inventory.node(node.id) {
         return Err(usage(format!(
             "node id {} was given to {}, and an id cannot be reused. Omit --id to get {next}",

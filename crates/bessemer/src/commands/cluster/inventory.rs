@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::iter::successors;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -69,6 +70,8 @@ pub struct Inventory {
 pub struct Node {
     pub id: u64,
     pub host: Host,
+    /// The node whose place it took.
+    pub replaces: Option<u64>,
     /// Configuration keys of this node, which override the shared ones.
     #[serde(default, skip_serializing_if = "Table::is_empty")]
     pub settings: Table,
@@ -78,19 +81,39 @@ pub struct Node {
 
 impl Node {
     pub fn new(id: u64, host: &Host) -> Node {
-        Node { id, host: host.clone(), settings: Table::new(), unknown: Table::new() }
+        Node {
+            id,
+            host: host.clone(),
+            replaces: None,
+            settings: Table::new(),
+            unknown: Table::new(),
+        }
+    }
+
+    /// A node in the place of `old`, with its settings except for the addresses of another host.
+    pub fn replacing(id: u64, host: &Host, old: &Node) -> Node {
+        let mut settings = old.settings.clone();
+        if !old.host.is_same(host) {
+            settings.retain(|key, value| !settings::is_host_address(key, value));
+        }
+        Node { replaces: Some(old.id), settings, ..Node::new(id, host) }
     }
 }
 
 impl Inventory {
     /// Reads the inventory in `out`, and locks the directory until the file is dropped.
     pub fn open(out: &Path) -> anyhow::Result<(Inventory, File)> {
-        let root = std::path::absolute(out).context("cannot resolve --out")?;
+        Inventory::open_as("--out", out)
+    }
+
+    /// As `open`, for the directory that `option` names.
+    pub fn open_as(option: &str, out: &Path) -> anyhow::Result<(Inventory, File)> {
+        let root = std::path::absolute(out).with_context(|| format!("cannot resolve {option}"))?;
         let path = root.join(INVENTORY);
         let unreadable = |why: String| {
             usage(format!(
-                "cannot read {}: {why}. Set --out to the directory that `bessemer cluster init` \
-                 wrote",
+                "cannot read {}: {why}. Set {option} to the directory that `bessemer cluster \
+                 init` wrote",
                 path.display()
             ))
         };
@@ -118,14 +141,17 @@ impl Inventory {
         Ok(Entry::secret(self.root.join(INVENTORY), format!("{HEADER}\n{text}")))
     }
 
-    /// The file with one more node. It keeps its comments, unless `nodes` is an inline array.
-    pub fn entry_with(mut self, node: Node) -> anyhow::Result<Entry> {
-        let added = toml::to_string(&BTreeMap::from([("nodes", [&node])]))?;
-        let text = format!("{}\n\n{added}", self.text.trim_end());
-        if text.parse::<Table>().is_ok() {
+    /// The file with more nodes. It keeps the comments of `text`, unless `nodes` is an inline array.
+    pub fn entry_with(mut self, nodes: Vec<Node>) -> anyhow::Result<Entry> {
+        let mut text = self.text.clone();
+        for node in &nodes {
+            let added = toml::to_string(&BTreeMap::from([("nodes", [node])]))?;
+            text = format!("{}\n\n{added}", text.trim_end());
+        }
+        if !self.text.is_empty() && text.parse::<Table>().is_ok() {
             return Ok(Entry::secret(self.root.join(INVENTORY), text));
         }
-        self.nodes.push(node);
+        self.nodes.extend(nodes);
         self.entry()
     }
 
@@ -143,6 +169,24 @@ impl Inventory {
     /// The nodes that have a directory. The operator deletes that of a node that has left.
     pub fn present(&self) -> Vec<&Node> {
         self.nodes.iter().filter(|node| self.directory(node).exists()).collect()
+    }
+
+    /// The present nodes, except those that a present node has replaced or whose host it has taken.
+    pub fn current(&self) -> Vec<&Node> {
+        let present = self.present();
+        let is_replaced = |old: &Node, (index, new): (usize, &&Node)| {
+            let before = |node: &&Node| self.node(node.replaces?).ok();
+            let mut chain = successors(before(new), before).take(self.nodes.len());
+            let is_earlier = present[..index].iter().any(|node| node.id == old.id);
+            (is_earlier && new.host.is_same(&old.host)) || chain.any(|node| node.id == old.id)
+        };
+        let is_current = |old: &&Node| !present.iter().enumerate().any(|new| is_replaced(old, new));
+        present.iter().copied().filter(is_current).collect()
+    }
+
+    /// The id above all that were ever given.
+    pub fn next_id(&self) -> u64 {
+        self.nodes.iter().map(|node| node.id).max().unwrap_or(0).saturating_add(1)
     }
 
     /// Where the node's files are written.

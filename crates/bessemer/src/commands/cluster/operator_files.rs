@@ -17,7 +17,7 @@ const GENERATED: [&str; 5] = [NODE_CERT, NODE_KEY, TRUSTED, ADMIN_TOKEN, ENCRYPT
 const OUTPUT_KEYS: [&str; 2] = ["data_dir", "log_file"];
 
 /// A file or directory that a node reads, and that its generated directory lacks.
-#[derive(Serialize)]
+#[derive(PartialEq, Eq, Serialize)]
 pub struct MissingFile {
     /// The configuration key that names it.
     pub key: String,

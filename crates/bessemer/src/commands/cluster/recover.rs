@@ -37,8 +37,9 @@ Recovery keeps every entry in this node's log, and cannot be undone.
 If several nodes survive, compare them with --dry-run and choose the highest term, then index.";
 
 const NEXT_STEPS: &str = "\
-Start this node, and take a backup. Then add nodes under new ids, with empty data directories:
-`bessemer cluster add-node` and `bessemer cluster join`.";
+Start this node, and take a backup. Delete the other nodes' directories from the output directory of
+`cluster init`. Then add nodes under new ids, with empty data directories: run
+`bessemer cluster add-node HOST` without --replaces, and the `bessemer cluster join` that it prints.";
 
 #[derive(Debug, clap::Args)]
 pub struct RecoverArgs {

@@ -23,13 +23,16 @@ pub struct Report {
     pub join_command: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub console: Option<String>,
-    /// Only from `add-node`, like `environment_file`.
+    /// Only from `add-node` and `init --from`, like `environment_file`.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing_files: Option<Vec<MissingFile>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     environment_file: Option<PathBuf>,
     #[serde(skip)]
     steps: Vec<String>,
+    /// Lines after the steps.
+    #[serde(skip)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -59,6 +62,7 @@ impl Report {
             missing_files: None,
             environment_file: None,
             steps: Vec::new(),
+            notes: Vec::new(),
         }
     }
 
@@ -102,7 +106,7 @@ impl Report {
         let environment = inventory.installed(node).join(ENVIRONMENT_FILE);
         self.step(
             format!(
-                "If the other nodes have {ENVIRONMENT_FILE}, with variables such as the S3 keys \
+                "If the cluster's nodes use {ENVIRONMENT_FILE}, with variables such as the S3 keys \
                  for backups, copy it to {} on the new host.",
                 environment.display()
             ),
@@ -151,6 +155,9 @@ impl Report {
         });
         let nodes = table(["node", "url", "directory", "certificate_expires"], rows);
         print(format!("cluster {}\n\n{nodes}\n\n{}", self.cluster_id, self.steps.join("\n")));
+        if !self.notes.is_empty() {
+            print(format!("\n{}", self.notes.join("\n")));
+        }
         Ok(())
     }
 }
