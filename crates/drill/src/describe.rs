@@ -48,7 +48,7 @@ pub const CHECKS: [About; 14] = {
         about(Check::StartOnce, Tasks, "No attempt of a task starts twice", "attempts"),
         about(Check::EndOnce, Tasks, "No task is lost, and no end changes", "tasks"),
         about(Check::Capacity, Tasks, "The concurrency limit holds", "starts at the limit"),
-        about(Check::NoOverlap, Reruns, "Attempts of one task do not overlap", "observed reruns"),
+        about(Check::NoOverlap, Reruns, "Attempts of one task do not overlap", "pairs of attempts"),
     ]
 };
 

@@ -134,7 +134,7 @@ async fn supervise(drill: &Drill<'_>, signals: &mut Signals) {
             ));
         }
         if drill.elapsed() >= progress_at {
-            progress_at = drill.elapsed() + PROGRESS_PERIOD - TICK / 2;
+            progress_at += PROGRESS_PERIOD;
             drill.say(&drill.progress());
         }
     }

@@ -174,7 +174,7 @@ impl Report {
         let no_tasks = self.tasks_not_checked.as_ref();
         lines.extend(no_tasks.map(|why| format!("Tasks were not checked, because {why}.")));
         if self.was_interrupted {
-            lines.push("The drill was interrupted.".to_owned());
+            lines.push("The drill was ended early, by a signal.".to_owned());
         }
         lines
     }
@@ -193,7 +193,7 @@ impl Report {
         let latency = self.latency.map_or(("-".to_owned(), "no response".to_owned()), |it| {
             (
                 format!("{:.1} ms", it.p50_ms),
-                format!("p99 {:.0} ms, max {:.0} ms", it.p99_ms, it.max_ms),
+                format!("p99 {}, max {}", brief(it.p99_ms), brief(it.max_ms)),
             )
         });
         let tasks = format!("of {tasks_submitted}; failed {tasks_failed}, reruns {task_reruns}");
@@ -229,6 +229,10 @@ impl Report {
         let explanation: Vec<String> = self.explanation().iter().map(|it| escaped(it)).collect();
         format!("{text}\n{}\nverdict: {}", explanation.join("\n"), self.verdict.word())
     }
+}
+
+fn brief(ms: f64) -> String {
+    if ms < 1e3 { format!("{ms:.0} ms") } else { format!("{:.1} s", ms / 1e3) }
 }
 
 /// Milliseconds since the Unix epoch as RFC 3339 in UTC, to the second.

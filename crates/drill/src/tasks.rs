@@ -9,8 +9,9 @@ use std::time::Duration;
 use bessemer_model::TaskId;
 use bessemer_model::work::End;
 use bessemer_wire_core::v1::{
-    CodeSettings, FollowLogRequest, GetStatusRequest, GetTaskRequest, ListRunnersRequest,
-    ListTasksRequest, NewTask, RunnerInfo, RunnerState, SubmitTasksRequest, Task, TaskState,
+    CodeSettings, ExplainTaskRequest, FollowLogRequest, GetStatusRequest, GetTaskRequest,
+    ListRunnersRequest, ListTasksRequest, NewTask, RunnerInfo, RunnerState, SubmitTasksRequest,
+    Task, TaskState,
 };
 
 use crate::Options;
@@ -20,6 +21,7 @@ use crate::state::{Drill, TaskPhase};
 
 pub const CODE: &str = "drill";
 const RUNNER_POLL: Duration = Duration::from_secs(1);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(15);
 /// Once so many tasks have failed and none has completed, more of them would show nothing.
 const FAILURES_MAX: usize = 6;
 /// Longer than any drill waits, so that no fault makes a task time out.
@@ -58,8 +60,13 @@ pub async fn run(drill: &Drill<'_>, limit: u32) {
     if !tasks.wait_for_runner().await {
         return;
     }
+    let mut explain_at = Some(drill.elapsed() + EXPLAIN_AFTER);
     loop {
-        while tasks.unfinished.len() <= limit as usize && tasks.wants_more() {
+        tasks.stop_if_all_fail();
+        if explain_at.take_if(|at| drill.elapsed() >= *at).is_some() {
+            tasks.explain_wait().await;
+        }
+        while tasks.unfinished.len() <= limit as usize && drill.is_running() {
             tasks.submit().await;
         }
         if tasks.unfinished.is_empty() {
@@ -103,10 +110,25 @@ impl Tasks<'_> {
         false
     }
 
-    fn wants_more(&self) -> bool {
+    /// The verdict could only be `unknown`, and the operator should not wait long for that.
+    fn stop_if_all_fail(&self) {
         let record = self.drill.record.borrow();
         let ended = record.tasks.len() - self.unfinished.len();
-        self.drill.is_running() && (ended < FAILURES_MAX || record.tasks_complete() > 0)
+        if ended >= FAILURES_MAX && record.tasks_complete() == 0 && self.drill.is_running() {
+            self.drill.say("every task fails, so the drill ends early");
+            self.drill.stop_traffic();
+        }
+    }
+
+    /// Shows the cluster's reason if no task has ended yet.
+    async fn explain_wait(&mut self) {
+        let is_stuck = self.drill.record.borrow().tasks.len() == self.unfinished.len();
+        let Some(id) = self.unfinished.first().filter(|_| is_stuck) else { return };
+        let (project, task) = (self.project(), id.to_string());
+        let request = ExplainTaskRequest { project, task, stale: false };
+        let hint = self.client.call(request).await.unwrap_or_default().hint;
+        let text = format!("no task has ended yet. {hint}").trim_end().to_owned();
+        self.drill.observe(|timeline, now_ms| timeline.add(now_ms, text));
     }
 
     async fn submit(&mut self) {

@@ -2,6 +2,8 @@
 //!
 //! Times are milliseconds since the start of the drill.
 
+use std::collections::BTreeMap;
+
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{ClusterStatus, Health};
 use serde::Serialize;
@@ -10,6 +12,8 @@ use serde::Serialize;
 pub const OUTAGE_MS_MIN: u64 = 500;
 /// A leader that is seen again within this time is taken to have led throughout.
 const LEADER_GAP_MS_MAX: u64 = 1_000;
+/// After an election, the health of reachable members is out of date for a shorter time than this.
+const UNHEALTHY_MS_MIN: u64 = 2_000;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Timeline {
@@ -24,6 +28,8 @@ pub struct Timeline {
     /// The first error since the last success.
     #[serde(skip)]
     error: Option<String>,
+    #[serde(skip)]
+    unhealthy_since_ms: BTreeMap<u64, u64>,
     #[serde(skip)]
     is_stopped: bool,
 }
@@ -130,22 +136,36 @@ impl Timeline {
         self.nodes.dedup();
         for node in self.nodes.clone() {
             let health = status.members.iter().find(|it| it.node == node).map(|it| it.health());
-            let mut spans = self.unhealthy_members.iter_mut();
-            let text = match (spans.find(|it| it.node == node && it.to_ms.is_none()), health) {
-                (_, Some(Health::Unspecified)) | (None, None | Some(Health::Healthy)) => continue,
-                (Some(open), None | Some(Health::Healthy)) => {
-                    open.to_ms = Some(now_ms);
-                    let what = if health.is_some() { "is healthy again" } else { "was removed" };
-                    format!("node {node} {what} after {}", seconds(now_ms - open.from_ms))
-                }
-                (Some(_), Some(_)) => continue,
-                (None, Some(health)) => {
-                    self.unhealthy_members.push(Unhealthy { node, from_ms: now_ms, to_ms: None });
-                    format!("node {node} is not healthy: {}", health.word().replace('_', " "))
-                }
-            };
+            match health {
+                Some(Health::Unspecified) => {}
+                Some(Health::Healthy) => self.end_unhealthy(node, "is healthy again", now_ms),
+                None => self.end_unhealthy(node, "was removed", now_ms),
+                Some(health) => self.start_unhealthy(node, health, now_ms),
+            }
+        }
+    }
+
+    fn start_unhealthy(&mut self, node: u64, health: Health, now_ms: u64) {
+        let from_ms = *self.unhealthy_since_ms.entry(node).or_insert(now_ms);
+        let is_certain = health == Health::Unreachable || now_ms >= from_ms + UNHEALTHY_MS_MIN;
+        if is_certain && self.open_span(node).is_none() {
+            self.unhealthy_members.push(Unhealthy { node, from_ms, to_ms: None });
+            let text = format!("node {node} is not healthy: {}", health.word().replace('_', " "));
             self.add(now_ms, text);
         }
+    }
+
+    fn end_unhealthy(&mut self, node: u64, what: &str, now_ms: u64) {
+        self.unhealthy_since_ms.remove(&node);
+        if let Some(span) = self.open_span(node) {
+            span.to_ms = Some(now_ms);
+            let text = format!("node {node} {what} after {}", seconds(now_ms - span.from_ms));
+            self.add(now_ms, text);
+        }
+    }
+
+    fn open_span(&mut self, node: u64) -> Option<&mut Unhealthy> {
+        self.unhealthy_members.iter_mut().find(|span| span.node == node && span.to_ms.is_none())
     }
 
     pub fn longest_outage(&self) -> Option<&Outage> {
@@ -214,7 +234,7 @@ mod tests {
             ..Default::default()
         };
         let mut timeline = Timeline::default();
-        timeline.saw(&status(1, 4, Health::Healthy), 0);
+        timeline.saw(&status(1, 4, Health::NoLeader), 0);
         timeline.saw(&status(1, 4, Health::Healthy), 500);
         timeline.saw(&status(2, 5, Health::Unreachable), 1_000);
         timeline.saw(&status(1, 4, Health::Healthy), 1_200);
