@@ -9,6 +9,7 @@ use bessemer_tls::client::Trust;
 use crate::client::{Client, PATIENCE, Shared, bearer};
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Outcome};
+use crate::fallback_file::FallbackFile;
 
 /// Configures a [`Client`]. `https://` endpoints are always verified: against the system's CAs,
 /// unless others are given here.
@@ -53,7 +54,8 @@ impl ClientBuilder {
     /// Fails as [`Client::new`] does, and with the code `CaInvalid` if the CAs could not be read.
     pub fn build(self) -> Result<Client, Error> {
         let trust = self.trust.map_err(|why| Error::new("CaInvalid", &why, Outcome::Refused))?;
-        let endpoints = Arc::new(Endpoints::new(&self.endpoints, &trust)?);
+        let fallback_file = FallbackFile::from_env(&self.endpoints);
+        let endpoints = Arc::new(Endpoints::new(self.endpoints, trust, fallback_file)?);
         let bearer = bearer(&self.token)?;
         Ok(Client { shared: Arc::new(Shared { endpoints, bearer, patience: self.timeout }) })
     }

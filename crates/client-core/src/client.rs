@@ -132,7 +132,10 @@ impl Shared {
             let mut request = self.request(body.clone());
             request.set_timeout(ends.saturating_duration_since(Instant::now()));
             let error = match run(channel, request).await {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => {
+                    self.endpoints.outage.end();
+                    return Ok(response.into_inner());
+                }
                 Err(status) => tls_failures.record(&self.endpoints, at, status.into()),
             };
             in_doubt |= error.outcome == Outcome::Unknown;
@@ -142,7 +145,9 @@ impl Shared {
                 Outcome::Unknown => repeat == Repeat::Safe,
             };
             if error.outcome != Outcome::Refused {
-                self.endpoints.leave(at, &error);
+                self.endpoints.leave_and_report(at, &error);
+            } else if !error.is_tls() {
+                self.endpoints.outage.end();
             }
             let pause = pauses.next().unwrap_or(PAUSE_MAX);
             if !again || Instant::now() + pause >= ends {

@@ -4,13 +4,14 @@
 //!   asked for gets one answer; a delivery of a stream that broke is nobody's: its message comes again.
 
 use std::collections::VecDeque;
+use std::future::pending;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bessemer_wire_core::v1::stream_service_client::StreamServiceClient;
-use bessemer_wire_core::v1::{self, ConsumeRequest, SettleOutcome};
+use bessemer_wire_core::v1::{self, ConsumeRequest, GetQueueRequest, SettleOutcome};
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
@@ -21,6 +22,7 @@ use crate::client::{Shared, pauses};
 use crate::endpoints::TlsFailures;
 use crate::error::{Error, Outcome};
 use crate::message::{MessageId, milliseconds};
+use crate::operations::unary;
 use crate::queue::Queue;
 
 /// Settlements of one frame. Source: the server's bound of an ack.
@@ -240,7 +242,12 @@ impl Worker {
                 return;
             }
             let (at, channel) = self.shared.endpoints.current();
-            let Err(error) = self.stream(StreamServiceClient::new(channel)).await else { return };
+            let checking = self.check_recovery(channel.clone());
+            let ended = tokio::select! {
+                ended = self.stream(StreamServiceClient::new(channel)) => ended,
+                never = checking => never,
+            };
+            let Err(error) = ended else { return };
             let error = tls_failures.record(&self.shared.endpoints, at, error);
             self.forget(&error);
             if error.outcome == Outcome::Refused {
@@ -248,11 +255,29 @@ impl Worker {
                 self.inbox.changed.notify_one();
                 return;
             }
-            self.shared.endpoints.leave(at, &error);
+            self.shared.endpoints.leave_and_report(at, &error);
             if self.fruitful {
                 pauses = crate::client::pauses();
             }
             sleep(pauses.next().unwrap_or_default()).await;
+        }
+    }
+
+    /// Ends an outage once a node serves a read, because a stream of an empty queue is silent either
+    /// way. It never completes.
+    fn check_recovery(&self, channel: Channel) -> impl Future<Output = Result<(), Error>> + use<> {
+        let (shared, project, queue) =
+            (self.shared.clone(), self.project.clone(), self.queue.clone());
+        async move {
+            if shared.endpoints.outage.is_open() {
+                let request =
+                    shared.request(GetQueueRequest { project, queue, ..Default::default() });
+                let error = unary(channel, request).await.err().map(Error::from);
+                if error.is_none_or(|error| error.outcome == Outcome::Refused && !error.is_tls()) {
+                    shared.endpoints.outage.end();
+                }
+            }
+            pending().await
         }
     }
 
@@ -313,6 +338,7 @@ impl Worker {
             settles: Some(settles.clone()),
         };
         self.fruitful = true;
+        self.shared.endpoints.outage.end();
         let deliveries = deliveries.into_iter().map(deliver);
         if self.left {
             // Each is given back as it is dropped.

@@ -69,6 +69,11 @@ impl Error {
         self.code != DISCONNECTED && self.code != TLS_FAILED
     }
 
+    /// Whether the node works, and asks for fewer requests.
+    pub(crate) fn is_throttling(&self) -> bool {
+        ["RateLimited", "Overloaded"].contains(&self.code.as_str())
+    }
+
     /// Whether the TLS settings of client and server do not match.
     pub(crate) fn is_tls(&self) -> bool {
         self.code == TLS_FAILED || self.code == TLS_REQUIRED

@@ -23,7 +23,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// Makes such connections.
-pub(crate) struct Connector(client::Connector);
+#[derive(Clone)]
+pub(crate) struct Connector(pub client::Connector);
 
 impl Connector {
     pub fn new(trust: &Trust) -> Connector {

@@ -158,7 +158,7 @@ impl Worker {
             };
             self.sort_out(&error, too_large, Instant::now() + pause);
             if error.outcome != Outcome::Refused {
-                self.shared.endpoints.leave(at, &error);
+                self.shared.endpoints.leave_and_report(at, &error);
             }
             if !self.to_send.is_empty() {
                 sleep(pause).await;
@@ -255,6 +255,7 @@ impl Worker {
         let mut frame = self.under_way.pop_front()?;
         let Some(problem) = outcome.problem else {
             self.fruitful = true;
+            self.shared.endpoints.outage.end();
             for (told, id) in frame.told.into_iter().zip(outcome.ids) {
                 // Whoever dropped the receipt does not care.
                 let _ = told.send(Ok(MessageId(id)));

@@ -5,6 +5,8 @@
 //!   when that node is left, what is under way there is asked of the next one. Nothing waits for a silent
 //!   node for longer than its constant here says.
 
+mod members;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,11 +17,12 @@ use bessemer_wire_core::v1::{
     RunnerHeldRequest, RunnerHeldResponse, RunnerJoinRequest, RunnerJoinResponse,
     RunnerPackagePart, RunnerPackageRequest, RunnerReportRequest,
 };
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::members::address_of;
 use crate::client::{Client, pauses};
 use crate::endpoints::{At, TlsFailures};
 use crate::error::{Error, Outcome};
@@ -46,6 +49,7 @@ pub struct Runner {
     client: Client,
     task_calls: Arc<Semaphore>,
     serving_node: Arc<AtomicUsize>,
+    learned: watch::Sender<Vec<String>>,
 }
 
 /// The largest response is a job with an HTTP event, in which a body of 3 MiB can double.
@@ -57,7 +61,8 @@ impl Client {
     /// Returns a client for the runner protocol. Requires a runner token.
     pub fn runner(&self) -> Runner {
         let task_calls = Arc::new(Semaphore::new(TASK_CALLS_MAX));
-        Runner { client: self.clone(), task_calls, serving_node: Arc::default() }
+        let learned = watch::Sender::new(Vec::new());
+        Runner { client: self.clone(), task_calls, serving_node: Arc::default(), learned }
     }
 }
 
@@ -69,7 +74,7 @@ struct Times {
 }
 
 impl Runner {
-    /// The index of the endpoint that last served a call or sent a list of tasks. It stays current.
+    /// The index of the configured endpoint that last served a call or sent a list of tasks. It stays current.
     pub fn serving_node(&self) -> Arc<AtomicUsize> {
         self.serving_node.clone()
     }
@@ -78,7 +83,10 @@ impl Runner {
         let endpoints = &self.client.shared.endpoints;
         // A late response must not lead back to a node that has failed since.
         if endpoints.is_current(at) {
-            self.serving_node.store(endpoints.index(at), Ordering::Relaxed);
+            endpoints.note_served();
+            if let Some(index) = at.index {
+                self.serving_node.store(index, Ordering::Relaxed);
+            }
         }
     }
 
@@ -109,7 +117,7 @@ impl Runner {
     /// A follower forwards each report, and learns of each assignment one message later.
     async fn move_to_leader(&self) {
         let endpoints = &self.client.shared.endpoints;
-        let current = endpoints.index(endpoints.current().0);
+        let Some(current) = endpoints.current().0.index else { return };
         for index in (0..endpoints.count()).filter(|index| *index != current) {
             let mut calls = Calls::new(endpoints.channel(index));
             let asked = calls.get_groups(self.client.shared.request(GetGroupsRequest {}));
@@ -123,10 +131,20 @@ impl Runner {
 
     /// Joins the cluster, and returns the incarnation and the lease duration. Fails if the join is
     /// rejected, or if no node responds within 5 seconds.
-    pub async fn renew_lease(&self, join: RunnerJoinRequest) -> Result<RunnerJoinResponse, Error> {
+    pub async fn renew_lease(
+        &self,
+        mut join: RunnerJoinRequest,
+    ) -> Result<RunnerJoinResponse, Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(JOIN_PATIENCE) };
-        let run = |mut calls: Calls, request| async move { calls.join(request).await };
-        self.call(times, join, run).await
+        join.configured_addresses = self.urls().iter().map(|url| address_of(url).into()).collect();
+        let run = |mut calls: Calls, mut request: Request<RunnerJoinRequest>| {
+            let used = self.client.shared.endpoints.current_url();
+            request.get_mut().used_address = address_of(&used).to_owned();
+            async move { calls.join(request).await }
+        };
+        let joined = self.call(times, join, run).await?;
+        self.learn(&joined.member_addresses);
+        Ok(joined)
     }
 
     /// Returns what is needed to run a task. Retries until it gets a response or a rejection.
@@ -196,7 +214,11 @@ impl Runner {
             refusals += usize::from(is_stranger(&error));
             let asks_others =
                 is_stranger(&error) && (times.all.is_none() || refusals < endpoints.count());
-            if error.outcome == Outcome::Refused && !asks_others {
+            // Another server may have the address of a node that was replaced.
+            let may_fall_back = at.index.is_some()
+                && (error.is_tls() || is_stranger(&error))
+                && !self.learned.borrow().is_empty();
+            if error.outcome == Outcome::Refused && !asks_others && !may_fall_back {
                 return Err(error);
             }
             endpoints.leave(at, &error);
@@ -204,7 +226,7 @@ impl Runner {
             if times.all.is_some_and(|all| began.elapsed() + pause >= all) {
                 return Err(error);
             }
-            sleep(pause).await;
+            endpoints.pause(pause).await;
         }
     }
 
@@ -274,7 +296,7 @@ impl RunnerParts {
                 }
                 Err(error) => self.runner.client.shared.endpoints.leave(at, &error),
             }
-            sleep(pauses.next().unwrap_or_default()).await;
+            self.runner.client.shared.endpoints.pause(pauses.next().unwrap_or_default()).await;
         }
     }
 
@@ -321,13 +343,14 @@ impl RunnerLists {
             match told {
                 Ok((list, stream)) => {
                     self.runner.note_served(at);
+                    self.runner.learn(&list.member_addresses);
                     self.open = Some((at, stream));
                     return list;
                 }
                 Err(error) => {
                     // Whoever joins says what is wrong.
                     endpoints.leave(at, &error);
-                    sleep(pauses.next().unwrap_or_default()).await;
+                    endpoints.pause(pauses.next().unwrap_or_default()).await;
                 }
             }
         }

@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bessemer_client_core::FallbackFile;
 use bessemer_tls::client::Trust;
 
 use super::cluster_file;
@@ -67,7 +68,11 @@ impl Access {
             Some(context) => context,
             None => self.development_cluster(&given)?,
         };
-        let addresses = if given.is_empty() { addresses(&settings.urls)? } else { given };
+        // In a task, the worker or runner may have moved to another node.
+        let fallback = FallbackFile::from_env(&self.url).filter(|_| !given.is_empty());
+        let fallback = addresses(&Vec::from_iter(fallback.and_then(|file| file.url())))?;
+        let addresses =
+            if given.is_empty() { addresses(&settings.urls)? } else { [fallback, given].concat() };
         if addresses.is_empty() {
             let why = "no cluster is selected; give --url, select a context with `bessemer context \
                        use`, or start a development cluster with `bessemer dev`";
@@ -166,8 +171,8 @@ impl Target {
     /// The variables that lead an SDK to this cluster and to the project with this id.
     pub fn variables(&self, project: &str) -> anyhow::Result<Vec<(String, String)>> {
         let urls: Vec<_> = self.addresses.iter().map(|address| url(address)).collect();
-        let mut all =
-            vec![("URL", urls.join(",")), ("PROJECT", project.into()), ("TOKEN", self.token()?)];
+        let mut all = vec![("URL", urls.join(",")), ("NODE_URLS", urls.join(","))];
+        all.extend([("PROJECT", project.into()), ("TOKEN", self.token()?)]);
         if let Some(file) = &self.settings.ca_file {
             all.push(("CA_FILE", std::path::absolute(file)?.display().to_string()));
         }

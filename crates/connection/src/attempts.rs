@@ -125,6 +125,13 @@ impl Attempts {
         self.unknown.as_deref().filter(|_| self.repeat != Repeat::Read)
     }
 
+    /// Why the latest round has failed.
+    pub fn state(&self) -> String {
+        let told = self.round.unavailable.as_ref().or(self.unknown.as_ref());
+        Vec::from_iter(told.into_iter().chain(&self.round.unreachable).map(String::as_str))
+            .join("; ")
+    }
+
     /// The error to give up with. `waited` says that an election would have ended by now.
     pub fn error(&self, waited: bool) -> anyhow::Error {
         let Round { unreachable, tls_failures, unavailable, no_leader, .. } = &self.round;

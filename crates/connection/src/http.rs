@@ -48,7 +48,10 @@ impl fmt::Display for CallError {
 
 /// A connection pool. It uses no proxy, follows no redirect, and never sends a request twice.
 #[derive(Clone)]
-pub struct Http(Client<Connector, Sending>);
+pub struct Http {
+    pool: Client<Connector, Sending>,
+    connector: Connector,
+}
 
 impl Default for Http {
     fn default() -> Http {
@@ -63,7 +66,20 @@ impl Http {
     }
 
     pub fn trusting(trust: &Trust) -> Http {
-        Http(Client::builder(TokioExecutor::new()).build(Connector::http1(trust.clone())))
+        Http::with(Connector::http1(trust.clone()))
+    }
+
+    fn with(connector: Connector) -> Http {
+        Http { pool: Client::builder(TokioExecutor::new()).build(connector.clone()), connector }
+    }
+
+    /// After a failure at `address`: a new connection lets a load balancer, or a name with several
+    /// addresses, lead to another node.
+    pub fn leave(&mut self, address: &str) {
+        if let Ok(url) = url(address).parse() {
+            self.connector.leave(&url);
+        }
+        *self = Http::with(self.connector.clone());
     }
 
     /// Sends `request`, whose URI is a path and query, to `address`; see `url`.
@@ -78,7 +94,7 @@ impl Http {
         *request.uri_mut() = uri.map_err(|e| CallError::NotSent(format!("{address}: {e}")))?;
         let (request, progress) = transfer::attach(request, transfer);
         let exchange = async {
-            let (head, body) = self.0.request(request).await?.into_parts();
+            let (head, body) = self.pool.request(request).await?.into_parts();
             let body = match transfer {
                 Transfer::Download(file) if head.status.is_success() => {
                     transfer::receive(body, file).await.map(|()| Bytes::new()).map_err(Into::into)

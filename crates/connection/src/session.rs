@@ -5,11 +5,11 @@
 //! a change that may have been applied is not sent again after `RESEND_AGE_MAX`.
 
 use std::fs::File;
-use std::io::IsTerminal;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use bessemer_client_core::Outage;
 use bessemer_model::TraceContext;
 use bessemer_model::limits::{GENERATED_KEY_PREFIX, PACKAGE_BYTES_CEILING};
 use bessemer_tls::client::Trust;
@@ -23,6 +23,7 @@ use bytes::Bytes;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::attempts::{Attempts, Repeat};
@@ -57,6 +58,9 @@ pub struct Session {
     addresses: Vec<String>,
     /// Index of the node that responded last.
     current: usize,
+    /// The URL of a further node, which is tried first while there is one.
+    fallback: Option<watch::Receiver<Option<String>>>,
+    outage: Arc<Outage>,
     token: String,
     /// An id, or a name until a request has shown that it is not an id.
     project: String,
@@ -78,6 +82,8 @@ impl Session {
             http: Http::new(),
             addresses: addresses.to_vec(),
             current: 0,
+            fallback: None,
+            outage: Arc::default(),
             token: token.to_owned(),
             project: String::new(),
             may_be_name: true,
@@ -92,6 +98,11 @@ impl Session {
     /// Verifies `https://` nodes with `trust` instead of the system's CAs.
     pub fn trusting(self, trust: &Trust) -> Session {
         Session { http: Http::trusting(trust), ..self }
+    }
+
+    /// Follows a worker to the node that it uses while the configured ones fail.
+    pub fn with_fallback(self, fallback: watch::Receiver<Option<String>>) -> Session {
+        Session { fallback: Some(fallback), ..self }
     }
 
     /// Sets the `project` field of all requests. `project` is an id or a name.
@@ -265,31 +276,38 @@ impl Session {
         let (mut failing_since, mut backoff) = (None, BACKOFF_MIN);
         loop {
             attempts.start_round();
-            for step in 0..self.addresses.len() {
+            for (index, address) in self.next_round() {
                 if attempts.is_in_doubt() && started.elapsed() > RESEND_AGE_MAX {
                     return Err(attempts.error(true));
                 }
-                let index = (self.current + step) % self.addresses.len();
-                let address = &self.addresses[index];
-                let sent = self.http.send(address, request.clone(), transfer, self.timeout).await;
+                let sent = self.http.send(&address, request.clone(), transfer, self.timeout).await;
                 let refused = sent.as_ref().ok().filter(|it| !it.status().is_success()).cloned();
                 if let Some(result) = attempts.record(sent) {
                     self.refused = refused;
                     (self.current, self.was_in_doubt) = (index, attempts.is_in_doubt());
+                    self.outage.end();
                     return result;
                 }
+                self.http.leave(&address);
             }
-            let is_first_round = failing_since.is_none();
+            if self.retries {
+                self.outage.record_failure(&attempts.state());
+            }
             let waited = failing_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_WINDOW;
             if waited || !self.retries || !attempts.is_transient() {
                 return Err(attempts.error(waited));
             }
-            if is_first_round && std::io::stderr().is_terminal() {
-                eprintln!("the cluster is unavailable; retrying for {RETRY_WINDOW:?}");
-            }
             sleep(backoff).await;
             backoff = BACKOFF_MAX.min(2 * backoff);
         }
+    }
+
+    /// The addresses to try in turn, each with the value of `current` if it responds.
+    fn next_round(&self) -> Vec<(usize, String)> {
+        let fallback = self.fallback.as_ref().and_then(|url| url.borrow().clone());
+        let all = self.addresses.iter().cloned().enumerate();
+        let configured = all.cycle().skip(self.current).take(self.addresses.len());
+        fallback.map(|url| (self.current, url)).into_iter().chain(configured).collect()
     }
 }
 

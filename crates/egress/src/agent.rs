@@ -38,6 +38,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// `HOST:PORT` of the client API, which tasks may always reach. `0.0.0.0` is any host address.
     pub api: Vec<String>,
+    /// A further one, while a dedicated runner uses an address that it has learned.
+    pub api_fallback: watch::Receiver<Option<String>>,
     /// Tasks outlive this process, so a stop leaves the addresses attached.
     pub keeps_tasks: bool,
     /// The clock of the leases.
@@ -230,24 +232,30 @@ impl Agent {
 /// Follows the addresses of the API and of the host's name servers. A name that cannot be resolved
 /// keeps its last addresses.
 async fn follow_services(shared: Arc<Shared>) {
-    let mut known: BTreeMap<&str, Vec<SocketAddrV4>> = BTreeMap::new();
+    let mut known: BTreeMap<String, Vec<SocketAddrV4>> = BTreeMap::new();
+    let mut fallback = shared.options.api_fallback.clone();
     loop {
         let conf = blocking(|| std::fs::read_to_string("/etc/resolv.conf")).await;
         shared.change(|state| state.services.resolvers = resolvers(&conf.unwrap_or_default()));
-        for endpoint in &shared.options.api {
+        let learned = fallback.borrow_and_update().clone();
+        let endpoints = Vec::from_iter(learned.iter().chain(&shared.options.api));
+        known.retain(|endpoint, _| endpoints.contains(&endpoint));
+        for endpoint in endpoints {
             let found = timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(endpoint)).await;
             let Ok(Ok(found)) = found else { continue };
             let found = found.filter_map(|address| match address {
                 SocketAddr::V4(address) if !address.ip().is_loopback() => Some(address),
                 _ => None,
             });
-            known.insert(endpoint, found.collect());
+            known.insert(endpoint.clone(), found.collect());
             let mut api: Vec<SocketAddrV4> = known.values().flatten().copied().collect();
             api.sort_unstable();
             api.dedup();
             shared.change(|state| state.services.api = api);
         }
-        sleep(SERVICES_PERIOD).await;
+        if let Ok(Err(_)) = timeout(SERVICES_PERIOD, fallback.changed()).await {
+            sleep(SERVICES_PERIOD).await;
+        }
     }
 }
 

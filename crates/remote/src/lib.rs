@@ -7,11 +7,15 @@
 mod dispatcher;
 mod egress;
 #[cfg(feature = "calls")]
+mod members;
+#[cfg(feature = "calls")]
 mod packages;
 pub mod shapes;
 pub mod warm;
 
 #[cfg(feature = "calls")]
 pub use dispatcher::Remote;
+#[cfg(feature = "calls")]
+pub use members::{follow_members, recall_members};
 #[cfg(feature = "calls")]
 pub use packages::Packages;

@@ -91,7 +91,7 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
         slots,
         pools,
         capabilities,
-        functions: None,
+        ..Default::default()
     }
 }
 
@@ -104,6 +104,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
         pools,
         capabilities,
         functions: _,
+        configured_addresses: _,
+        used_address: _,
     } = join;
     if pools.len() > WORKER_POOLS_MAX {
         return Err(Unreadable("pools"));

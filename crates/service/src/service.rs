@@ -30,6 +30,7 @@ use crate::options::Options;
 use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
 use crate::routes::RouteRates;
+use crate::runner_addresses::RecentJoins;
 use crate::runner_tokens::RunnerTokens;
 use crate::scan::Pacer;
 use crate::traces::without_traces;
@@ -59,6 +60,7 @@ pub struct Service {
     pub(crate) waiters: Arc<Waiters>,
     /// Written by the operator, read with every token.
     pub(crate) runner_tokens: Mutex<RunnerTokens>,
+    pub(crate) recent_joins: RecentJoins,
     pub(crate) watched: Arc<Watched>,
     pub(crate) active_queues: ActiveQueues,
     /// Set by `start_pushing`.
@@ -100,6 +102,7 @@ impl Service {
             groups: Groups::new(groups, options.tokens_cached_max, desk),
             waiters: Waiters::new(options.waiters_max),
             runner_tokens: Mutex::default(),
+            recent_joins: RecentJoins::default(),
             watched: Arc::default(),
             active_queues: ActiveQueues::default(),
             public_url: OnceLock::new(),

@@ -5,6 +5,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -16,10 +17,12 @@ use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, RootCertStore};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
+use crate::addresses::{Addresses, Resolved};
 use crate::explain::{explain, tls_error};
 use crate::stream::buffered;
 use crate::{Pem, Stream, provider};
@@ -99,36 +102,62 @@ impl Trust {
 /// Opens connections, with TLS if the URL's scheme is `https`.
 #[derive(Clone)]
 pub struct Connector {
-    tcp: HttpConnector,
+    addresses: Addresses,
     trust: Trust,
     alpn: &'static [u8],
 }
 
 impl Connector {
     pub fn http1(trust: Trust) -> Connector {
-        let mut tcp = HttpConnector::new();
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        tcp.set_nodelay(true);
-        tcp.enforce_http(false);
-        Connector { tcp, trust, alpn: b"http/1.1" }
+        Connector { addresses: Addresses::default(), trust, alpn: b"http/1.1" }
     }
 
     pub fn http2(trust: Trust) -> Connector {
         Connector { alpn: HTTP2, ..Connector::http1(trust) }
     }
 
-    /// Fails with [`TlsFailed`] if the server's certificate is refused or it does not use TLS.
-    pub async fn connect(mut self, url: Uri) -> Result<Stream, ConnectError> {
+    /// Makes the next connection to `url` prefer another address of its host than the latest one.
+    pub fn leave(&self, url: &Uri) {
+        self.addresses.record_failure(&name_of(url));
+    }
+
+    /// Tries each address of the host. Fails with [`TlsFailed`] if the server's certificate is
+    /// refused or it does not use TLS, and no other address works.
+    pub async fn connect(self, url: Uri) -> Result<Stream, ConnectError> {
         let is_tls = match url.scheme_str() {
             Some("https") => true,
             Some("http") => false,
             _ => return Err("the URL must start with http:// or https://".into()),
         };
-        let socket = self.tcp.call(url.clone()).await?.into_inner();
-        if !is_tls {
-            return Ok(Stream::Clear(socket));
+        let name = name_of(&url);
+        let mut untried = Vec::from_iter(lookup_host(name.clone()).await?);
+        self.addresses.order(&name, &mut untried);
+        let mut failure = None;
+        loop {
+            let socket = match open(&url, untried.clone()).await {
+                Ok(socket) => socket,
+                Err(error) => return Err(failure.unwrap_or(error)),
+            };
+            let address = socket.peer_addr()?;
+            self.addresses.record_connection(&name, address);
+            if !is_tls {
+                return Ok(Stream::Clear(socket));
+            }
+            let error = match self.handshake(&name.0, socket).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            self.addresses.record_failure(&name);
+            let count = untried.len();
+            untried.retain(|other| *other != address);
+            if untried.is_empty() || untried.len() == count {
+                return Err(error);
+            }
+            failure = Some(error);
         }
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    }
+
+    async fn handshake(&self, host: &str, socket: TcpStream) -> Result<Stream, ConnectError> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| TlsFailed(format!("{host} is not a valid host name for TLS")))?;
         let (roots, trusted) = self.trust.roots();
@@ -157,6 +186,22 @@ impl Connector {
             None => format!("the connection closed during the TLS handshake: {error}").into(),
         })
     }
+}
+
+/// The host, without the brackets of an IPv6 address, and the port.
+fn name_of(url: &Uri) -> (String, u16) {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
+    (host.to_owned(), url.port_u16().unwrap_or(default_port))
+}
+
+/// Connects to the first of `addresses` that accepts. They share `CONNECT_TIMEOUT`.
+async fn open(url: &Uri, addresses: Vec<SocketAddr>) -> Result<TcpStream, ConnectError> {
+    let mut tcp = HttpConnector::new_with_resolver(Resolved(addresses));
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    tcp.set_nodelay(true);
+    tcp.enforce_http(false);
+    Ok(tcp.call(url.clone()).await?.into_inner())
 }
 
 impl Service<Uri> for Connector {

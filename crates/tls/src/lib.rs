@@ -2,6 +2,7 @@
 //!
 //! Clients use only [`client`] and [`web`]; everything else is behind the feature `server`.
 
+mod addresses;
 mod algorithms;
 #[cfg(feature = "server")]
 pub mod certificate;

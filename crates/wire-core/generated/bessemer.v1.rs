@@ -1467,7 +1467,7 @@ pub struct BackupStatus {
     /// Time between scheduled backups; 0 without a target.
     #[prost(uint64, tag = "3")]
     pub interval_ms: u64,
-    /// How many scheduled backups are kept; 0 for all.
+    /// How many scheduled backups are kept, besides `keep_hourly`; 0 for all.
     #[prost(uint32, tag = "4")]
     pub keep: u32,
     /// The cluster's newest scheduled backup in the target, whichever node took it. Absent if there
@@ -1484,6 +1484,10 @@ pub struct BackupStatus {
     /// The age public keys that the node encrypts backups to. Absent if it does not encrypt them.
     #[prost(string, repeated, tag = "8")]
     pub recipients: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many hourly backups are kept. `keep` then counts daily ones. Absent if the schedule has
+    /// only one interval.
+    #[prost(uint32, tag = "9")]
+    pub keep_hourly: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduledBackup {
@@ -6416,6 +6420,33 @@ pub struct RunnerInfo {
     #[prost(string, repeated, tag = "164")]
     pub functions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRunnerAddressesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRunnerAddressesResponse {
+    /// Up to 10,000: first the runners, and then the workers by project.
+    #[prost(message, repeated, tag = "1")]
+    pub runners: ::prost::alloc::vec::Vec<RunnerAddresses>,
+}
+/// How a dedicated runner or a worker reaches the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerAddresses {
+    /// Name of the runner or worker.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A worker's project. Empty for a runner.
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Up to 16 addresses that it was configured with, as `host:port`. Release 0.5.0 reports none.
+    #[prost(string, repeated, tag = "3")]
+    pub configured: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The address at which it last renewed its lease: a configured one, or one that it has learned.
+    #[prost(string, tag = "4")]
+    pub used: ::prost::alloc::string::String,
+    /// Time since then.
+    #[prost(uint64, tag = "5")]
+    pub last_contact_ms: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRunnerRequest {
     #[prost(string, tag = "1")]
@@ -10430,6 +10461,9 @@ pub struct GetGroupsResponse {
     /// Whether this node leads `worker_group`.
     #[prost(bool, tag = "3")]
     pub leads_worker_group: bool,
+    /// This node cannot serve a join now, for example because it has no leader or was removed.
+    #[prost(bool, tag = "4")]
+    pub unhealthy: bool,
 }
 /// Identifies the caller. `boot` is secret, so no other runner can read or report on its tasks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10467,6 +10501,12 @@ pub struct RunnerJoinRequest {
     /// Required from a worker, and refused from other runners.
     #[prost(message, optional, tag = "7")]
     pub functions: ::core::option::Option<WorkerFunctions>,
+    /// The addresses that the runner was configured with, as `host:port`.
+    #[prost(string, repeated, tag = "8")]
+    pub configured_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The address that this request was sent to, which may be a learned one.
+    #[prost(string, tag = "9")]
+    pub used_address: ::prost::alloc::string::String,
 }
 /// The functions that a worker has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10684,6 +10724,9 @@ pub struct RunnerJoinResponse {
     /// Those of the request's names that the token does not cover. The worker gets no tasks of them.
     #[prost(string, repeated, tag = "5")]
     pub uncovered_functions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The API addresses of the cluster's members, as `host:port`, for use if the configured ones fail.
+    #[prost(string, repeated, tag = "6")]
+    pub member_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The worker's version is paused, so it gets no tasks.
     #[prost(bool, tag = "160")]
     pub version_paused: bool,
@@ -10711,6 +10754,9 @@ pub struct RunnerHeldResponse {
     /// response is complete, and so is one about every second.
     #[prost(bool, tag = "3")]
     pub partial: bool,
+    /// As in a join's response, in the first response and when they change. An idle runner joins rarely.
+    #[prost(string, repeated, tag = "4")]
+    pub member_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldTask {

@@ -781,6 +781,13 @@ impl Operation for ListRunnersRequest {
 impl Unary for ListRunnersRequest {}
 impl Routed for ListRunnersRequest {}
 
+impl Operation for ListRunnerAddressesRequest {
+    type Response = ListRunnerAddressesResponse;
+    const SPEC: Spec = Spec { name: "list_runner_addresses", rpc: "/bessemer.v1.FleetService/ListRunnerAddresses", route: Some(Route { method: "GET", path: "/v1/runner-addresses", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
+}
+impl Unary for ListRunnerAddressesRequest {}
+impl Routed for ListRunnerAddressesRequest {}
+
 impl Operation for GetRunnerRequest {
     type Response = RunnerInfo;
     const SPEC: Spec = Spec { name: "get_runner", rpc: "/bessemer.v1.FleetService/GetRunner", route: Some(Route { method: "GET", path: "/v1/runners/{runner}", status: 200 }), action: Action::Operate, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
@@ -1966,6 +1973,7 @@ object!(crate::v1::BackupStatus, self:
     5 Field::new("last_error"), &self.last_error, &mut self.last_error;
     6 Field::new("running"), &self.running, &mut self.running;
     7 Field { omit_empty: true, ..Field::new("recipients") }, &self.recipients, &mut self.recipients;
+    8 Field { omit_empty: true, ..Field::new("keep_hourly") }, &self.keep_hourly, &mut self.keep_hourly;
 );
 object!(crate::v1::BeginWaitRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3130,6 +3138,10 @@ object!(crate::v1::ListRoutesRequest, self:
 object!(crate::v1::ListRoutesResponse, self:
     0 Field::new("routes"), &self.routes, &mut self.routes;
 );
+object!(crate::v1::ListRunnerAddressesRequest);
+object!(crate::v1::ListRunnerAddressesResponse, self:
+    0 Field::new("runners"), &self.runners, &mut self.runners;
+);
 object!(crate::v1::ListRunnersRequest, self:
     0 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
@@ -4264,6 +4276,13 @@ object!(crate::v1::RunScheduleRequest, self:
 object!(crate::v1::RunScheduleResponse, self:
     0 Field::new("id"), &self.id, &mut self.id;
 );
+object!(crate::v1::RunnerAddresses, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("project"), &self.project, &mut self.project;
+    2 Field::new("configured"), &self.configured, &mut self.configured;
+    3 Field::new("used"), &self.used, &mut self.used;
+    4 Field::new("last_contact_ms"), &self.last_contact_ms, &mut self.last_contact_ms;
+);
 object!(crate::v1::RunnerInfo, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field { words: RunnerState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
@@ -5025,6 +5044,7 @@ pub const SPECS: &[Spec] = &[
     ListQueueRoutesRequest::SPEC,
     UnblockMessageRequest::SPEC,
     ListRunnersRequest::SPEC,
+    ListRunnerAddressesRequest::SPEC,
     GetRunnerRequest::SPEC,
     DrainRunnerRequest::SPEC,
     UndrainRunnerRequest::SPEC,
@@ -5242,6 +5262,7 @@ macro_rules! with_operations {
             ListQueueRoutesRequest,
             UnblockMessageRequest,
             ListRunnersRequest,
+            ListRunnerAddressesRequest,
             GetRunnerRequest,
             DrainRunnerRequest,
             UndrainRunnerRequest,

@@ -1,5 +1,7 @@
 //! A worker's connection to its cluster and project.
 
+pub mod members;
+
 use std::time::Duration;
 
 use bessemer_client_core::{Error, Outcome, Runner};
@@ -7,6 +9,7 @@ use bessemer_connection::access::Access;
 use bessemer_connection::exit::{Exit, ended, is_unavailable};
 use bessemer_connection::session::Session;
 use bessemer_host::systemd;
+use tokio::task::JoinSet;
 
 use super::output::status;
 
@@ -23,13 +26,16 @@ pub struct Cluster {
     pub token: String,
     /// For the SDK in the application's processes.
     pub variables: Vec<(String, String)>,
+    _members: JoinSet<()>,
 }
 
 impl Cluster {
     /// Waits until a node accepts or refuses the token.
     pub async fn connect(access: &Access) -> anyhow::Result<Cluster> {
         let target = access.worker_target()?;
-        let (mut session, calls) = (target.session()?, target.grpc_client(0, TIMEOUT)?.runner());
+        let (session, calls) = (target.session()?, target.grpc_client(0, TIMEOUT)?.runner());
+        let (mut session, token) = (session.with_fallback(calls.fallback()), target.token()?);
+        let _members = members::follow(&calls, &token);
         let (group, project) = loop {
             let error = match calls.worker_group().await {
                 Ok(group) => match session.own_project_id().await {
@@ -49,7 +55,7 @@ impl Cluster {
         let (session, mut variables) =
             (session.in_project_with_id(&project), target.variables(&project)?);
         variables.push(("BESSEMER_WORKER".into(), "1".into()));
-        Ok(Cluster { session, calls, group, project, token: target.token()?, variables })
+        Ok(Cluster { session, calls, group, project, token, variables, _members })
     }
 }
 

@@ -18,6 +18,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use crate::application::CurrentFile;
+use crate::cluster::members::publish_fallback;
 use crate::cluster::refused;
 use crate::health::Health;
 use crate::offer::{inherit_name, ready_line};
@@ -54,6 +55,7 @@ pub struct Generation {
     running: JoinSet<()>,
     /// Restores the release's settings after a rollback, while `serve` polls it. It never ends.
     following: Pin<Box<dyn Future<Output = ()>>>,
+    _publishing: JoinSet<()>,
     scratch: Scratch,
 }
 
@@ -65,6 +67,8 @@ impl Generation {
         application.apply |= args.reload;
         let mut found = spawn_blocking(|| application.find()).await??;
         found.launch.env.extend(cluster.variables.iter().cloned());
+        let (publishing, variable) = publish_fallback(&cluster.calls, scratch.path());
+        found.launch.env.push(variable);
         found.launch.env.push(CurrentFile::new(scratch.path()).variable());
         found.launch.env.extend(celery::variable(worker, scratch.path()).await?);
         let mut started = match &found.launch.modules {
@@ -72,13 +76,14 @@ impl Generation {
             None => start_command(worker, &found, &scratch).await?,
         };
         inherit_name(worker, &mut started.offer, &started.registration, &scratch)?;
-        Ok(Generation::join(worker, started, scratch))
+        Ok(Generation::join(worker, started, scratch, publishing))
     }
 
     fn join(
         Worker { args, cluster, runtime, health, printer, .. }: &Worker<'_>,
         Started { offer, registration, processes, parent }: Started,
         scratch: Scratch,
+        publishing: JoinSet<()>,
     ) -> Generation {
         let functions = registration.handlers.keys().map(|name| CodeName::new(name.as_str()));
         let (functions, processes) = (Vec::from_iter(functions), Arc::new(processes));
@@ -120,6 +125,7 @@ impl Generation {
             ready_line,
             stop,
             running,
+            _publishing: publishing,
             scratch,
         }
     }

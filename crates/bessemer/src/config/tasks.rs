@@ -122,6 +122,12 @@ impl RunnerConfig {
         isolation(self.task_account(), !self.insecure_task_metadata, hidden)
     }
 
+    /// How tasks reach the node at `url`, which the runner has learned.
+    pub fn task_endpoint(url: &str) -> Option<Endpoint> {
+        let hosts = std::fs::read("/etc/hosts").unwrap_or_default();
+        endpoint::parse(url, &String::from_utf8_lossy(&hosts), None)
+    }
+
     /// Gives the tasks that run with `settings` one of `nodes`, or `task_api_url`.
     pub fn connect_tasks(&self, settings: &mut Settings) -> Result<(), String> {
         let url = |node: &String| match node.contains("://") {

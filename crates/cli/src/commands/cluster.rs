@@ -2,6 +2,7 @@
 //!
 //! Not here: how a change is made safe (crate `replica`). A change is asked of the leader.
 
+mod clients;
 mod drill;
 mod pause;
 
@@ -18,6 +19,7 @@ use bessemer_wire_core::v1::{
     UpdateSettingsRequest, UpgradeRequest, UpgradeResponse,
 };
 
+use self::clients::Removal;
 use super::output::{dash_if_empty, or_dash, row, show, table};
 use super::stats::duration;
 use crate::cli::examples;
@@ -44,12 +46,16 @@ pub enum RemoteCommand {
         addresses: Addresses,
     },
     /// Remove a node from the cluster.
+    ///
+    /// Lists the workers and runners that are configured with no remaining node.
     #[command(after_help = examples(&["cluster leave 3"]))]
     Leave {
         /// Node id.
         node: u64,
     },
     /// Add one node and remove another in a single change, for example after a lost disk.
+    ///
+    /// Lists the workers and runners that are configured with no remaining node.
     #[command(after_help = examples(&[
         "cluster replace 3 --by 4 --peer node4:7080 --http node4:8080",
     ]))]
@@ -138,12 +144,13 @@ pub async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Resu
         }
         RemoteCommand::Leave { node } => {
             target.confirm(&format!("Remove node {node} from the cluster"))?;
-            change(&target, LeaveRequest { node }, json).await?;
+            remove(&target, (node, None), LeaveRequest { node }, json).await?;
         }
         RemoteCommand::Replace { node: old, by: new, addresses: Addresses { peer, http } } => {
             target.confirm(&format!("Replace node {old} by node {new} in the cluster"))?;
-            let request = ReplaceRequest { old, new, peer_address: peer, http_address: http };
-            change(&target, request, json).await?;
+            let request =
+                ReplaceRequest { old, new, peer_address: peer, http_address: http.clone() };
+            remove(&target, (old, Some(&http)), request, json).await?;
         }
         RemoteCommand::SetAddress { node, peer, http } => {
             let request = SetAddressRequest { node, peer_address: peer, http_address: http };
@@ -182,6 +189,21 @@ pub async fn run_remote(command: RemoteCommand, access: &Access) -> anyhow::Resu
     Ok(())
 }
 
+/// Sends a change that removes `node`, and reports what that means for clients. `new` is the API
+/// address of its replacement.
+async fn remove(
+    target: &Target,
+    (node, new): (u64, Option<&str>),
+    request: impl Routed<Response = ChangeResponse>,
+    json: bool,
+) -> anyhow::Result<()> {
+    let (_, status) = find_leader(target, Instant::now() + RETRY_WINDOW).await?;
+    let removal = Removal::survey(target, &status.members, node, new).await?;
+    change(target, request, json).await?;
+    removal.iter().for_each(Removal::report);
+    Ok(())
+}
+
 /// Sends a membership change to the leader.
 async fn change(
     target: &Target,
@@ -190,7 +212,7 @@ async fn change(
 ) -> anyhow::Result<()> {
     let end = Instant::now() + RETRY_WINDOW;
     let done = loop {
-        let mut leader = find_leader(target, end).await?;
+        let (mut leader, _) = find_leader(target, end).await?;
         leader.wait_longer(MEMBERSHIP_WAIT);
         match leader.call(request.clone()).await {
             // It was no longer the leader, so nothing was applied.
@@ -205,7 +227,7 @@ async fn change(
 
 /// A session with the node that takes itself for the leader: only it changes the membership.
 /// Looks at the given nodes and at those they name; waits while an election runs, until `end`.
-async fn find_leader(target: &Target, end: Instant) -> anyhow::Result<Session> {
+async fn find_leader(target: &Target, end: Instant) -> anyhow::Result<(Session, ClusterStatus)> {
     let (mut known, token) = (target.addresses.clone(), target.admin_token()?);
     loop {
         let (mut responded, mut failure, mut tls_failures) = (false, None, 0);
@@ -215,7 +237,7 @@ async fn find_leader(target: &Target, end: Instant) -> anyhow::Result<Session> {
             let mut session =
                 Session::new(&[address], &token).trusting(&target.trust).without_retries();
             match session.call(GetStatusRequest {}).await {
-                Ok(status) if leads(&status) => return Ok(session),
+                Ok(status) if leads(&status) => return Ok((session, status)),
                 Ok(status) => {
                     responded = true;
                     let named =

@@ -11,7 +11,7 @@ use bessemer_model::{ClusterVersion, CodeName, PackageId, Rejection, RunnerId, T
 use bessemer_remote::shapes::{self, Unreadable};
 use bessemer_remote::warm;
 use bessemer_service::{
-    HeldTasks, OpenPackage, RunnerDesk, RunnerStart, WorkerFunctions, WorkerJoin,
+    HeldTasks, OpenPackage, RunnerDesk, RunnerStart, Service, WorkerFunctions, WorkerJoin,
 };
 use bessemer_wire_core::Message;
 use bessemer_wire_core::v1::{
@@ -55,7 +55,8 @@ impl Handler for GetGroupsRequest {
         let worker_group = cx.service.worker_group(&cx.caller)?.map(|group| group as u32);
         let leads_worker_group = worker_group.is_some_and(|it| cx.service.leads_group(it as usize));
         let groups = cx.service.group_count() as u32;
-        Ok(GetGroupsResponse { groups, worker_group, leads_worker_group })
+        let unhealthy = cx.service.statuses().any(|status| !status.health.is_healthy());
+        Ok(GetGroupsResponse { groups, worker_group, leads_worker_group, unhealthy })
     }
 }
 
@@ -80,9 +81,16 @@ impl Handler for RunnerJoinRequest {
             check_release(&self)?;
         }
         let (again, functions) = (self.again, self.functions.take());
+        let configured = std::mem::take(&mut self.configured_addresses);
+        let used = std::mem::take(&mut self.used_address);
+        let joined = |grant| {
+            cx.service.record_runner_addresses(&cx.caller, desk.runner(), configured, used);
+            let member_addresses = cx.service.member_addresses();
+            RunnerJoinResponse { member_addresses, ..shapes::grant_of(grant) }
+        };
         let offer = shapes::offer(desk.runner().clone(), self).map_err(unreadable)?;
         let Some(functions) = functions else {
-            return Ok(shapes::grant_of(desk.join(offer, again).await?));
+            return Ok(joined(desk.join(offer, again).await?));
         };
         let names = functions.names.into_iter().map(CodeName::new).collect();
         let id = (!functions.version.is_empty())
@@ -97,7 +105,7 @@ impl Handler for RunnerJoinRequest {
             WorkerJoin::Joined { grant, uncovered, is_paused } => RunnerJoinResponse {
                 version_paused: is_paused,
                 uncovered_functions: uncovered.iter().map(ToString::to_string).collect(),
-                ..shapes::grant_of(grant)
+                ..joined(grant)
             },
         })
     }
@@ -135,6 +143,9 @@ const LIST_JOBS_BYTES_MAX: usize = 128 << 10;
 
 struct Lists {
     held: HeldTasks,
+    service: Arc<Service>,
+    /// The members' addresses that the runner knows.
+    members: Vec<String>,
     with_jobs: bool,
     /// The attempts that the runner knows. The first list has no jobs: after a reconnect, its
     /// attempts are running already.
@@ -165,7 +176,13 @@ impl Lists {
             listed.clear();
         }
         listed.extend(tasks.iter().map(|it| (it.task, it.attempt)));
-        Some(RunnerHeldResponse { jobs, partial, ..shapes::list_of(tasks) })
+        let members = (!partial).then(|| self.service.member_addresses());
+        let member_addresses =
+            members.filter(|members| *members != self.members).unwrap_or_default();
+        if !member_addresses.is_empty() {
+            self.members.clone_from(&member_addresses);
+        }
+        Some(RunnerHeldResponse { jobs, partial, member_addresses, ..shapes::list_of(tasks) })
     }
 }
 
@@ -177,7 +194,8 @@ impl StreamHandler for RunnerHeldRequest {
         entered: Arc<Entered>,
     ) -> Result<Frames<RunnerHeldResponse>, Refusal> {
         let held = desk(&cx, self.start)?.held(self.allow_partial).await?;
-        let held = Lists { held, with_jobs: self.with_jobs, listed: None };
+        let (service, members) = (cx.service.clone(), Vec::new());
+        let held = Lists { held, service, members, with_jobs: self.with_jobs, listed: None };
         let ending = ending(entered);
         Ok(Box::pin(unfold(Some((held, ending)), |state| async move {
             let (mut held, ending) = state?;

@@ -4,7 +4,8 @@ use bessemer_model::RunnerId;
 use bessemer_service::{Pause, RunnerSummary};
 use bessemer_wire_core::v1::{
     ClusterPause, DrainRunnerRequest, EndRunnerGracesRequest, EndedGraces, GetRunnerRequest,
-    ListRunnersRequest, ListRunnersResponse, PauseClusterRequest, ResumeClusterRequest, RunnerInfo,
+    ListRunnerAddressesRequest, ListRunnerAddressesResponse, ListRunnersRequest,
+    ListRunnersResponse, PauseClusterRequest, ResumeClusterRequest, RunnerAddresses, RunnerInfo,
     RunnerState, UndrainRunnerRequest,
 };
 
@@ -41,6 +42,20 @@ pub(super) fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
         architecture: runner.architecture.map(|it| it.to_string()).unwrap_or_default(),
         last_contact_ms: runner.last_contact.map(|age| age.0),
         ..Default::default()
+    }
+}
+
+impl Handler for ListRunnerAddressesRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let all = cx.service.list_runner_addresses(&cx.caller)?.into_iter();
+        let runners = all.map(|(id, age, addresses)| RunnerAddresses {
+            name: id.as_worker().map_or(id.as_str(), |(_, name)| name).to_owned(),
+            project: addresses.project.map(|id| id.to_string()).unwrap_or_default(),
+            configured: addresses.configured,
+            used: addresses.used,
+            last_contact_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+        });
+        Ok(ListRunnerAddressesResponse { runners: runners.collect() })
     }
 }
 

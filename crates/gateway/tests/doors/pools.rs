@@ -24,6 +24,7 @@ async fn join(server: &Server, token: &str, runner: &str, pools: &[&str]) -> Res
         boot: 1,
         slots: 2,
         pools,
+        ..Default::default()
     };
     let joined = runners.join(bearing(&format!("Bearer {token}"), body)).await;
     joined.map(|_| ()).map_err(|status| reason(&status).1)

@@ -78,6 +78,7 @@ fn join(runner: &str, boot: u64, again: bool) -> RunnerJoinRequest {
         boot,
         slots: 1,
         pools,
+        ..Default::default()
     }
 }
 

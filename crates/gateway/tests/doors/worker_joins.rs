@@ -40,7 +40,7 @@ fn join(names: &[&str]) -> RunnerJoinRequest {
             egress: Some(Default::default()),
             ..crate::runners::current_release().unwrap()
         }),
-        again: false,
+        ..Default::default()
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bessemer_shim::Route;
 use bessemer_tls::{Pem, Purpose, encode_certificates};
+use tokio::sync::watch;
 
 use super::files::blocking;
 
@@ -33,6 +34,12 @@ pub struct Api {
     ca_file: Option<PathBuf>,
     /// Unset on a node, which has one endpoint.
     serving_node: OnceLock<Arc<AtomicUsize>>,
+    /// The learned address that a dedicated runner uses while `endpoints` fail.
+    fallback: Mutex<Option<Endpoint>>,
+    /// How often `fallback` has changed.
+    fallback_changes: AtomicUsize,
+    /// As `direct_endpoints`, for `fallback`.
+    direct_fallback: watch::Sender<Option<String>>,
     /// The last good content of `ca_file`, which may be in the middle of a rotation.
     certificates: Mutex<Option<String>>,
 }
@@ -54,22 +61,57 @@ impl Api {
         direct.map(|Endpoint { host, port, .. }| format!("{host}:{port}")).collect()
     }
 
+    /// As `direct_endpoints`, for the fallback while there is one.
+    pub fn direct_fallback(&self) -> watch::Receiver<Option<String>> {
+        self.direct_fallback.subscribe()
+    }
+
+    /// Leads new and running tasks to `endpoint` before the configured ones. `None` ends that.
+    pub fn fall_back(&self, endpoint: Option<Endpoint>) {
+        let direct = endpoint.as_ref().filter(|endpoint| endpoint.relayed.is_none());
+        self.direct_fallback.send_replace(direct.map(|it| format!("{}:{}", it.host, it.port)));
+        *lock(&self.fallback) = endpoint;
+        self.fallback_changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether there has ever been a fallback.
+    pub(crate) fn has_fallen_back(&self) -> bool {
+        self.fallback_changes.load(Ordering::Relaxed) > 0
+    }
+
+    /// The content of a task's `BESSEMER_FALLBACK_URL_FILE`; `None` if tasks get no such file. A
+    /// container that is running cannot get another relay.
+    pub(crate) fn fallback_line(&self, in_container: bool) -> Option<Vec<u8>> {
+        self.serving_node.get()?;
+        let fallback = lock(&self.fallback).clone();
+        let url = fallback.filter(|it| !in_container || it.relayed.is_none());
+        let url = url.map(|it| format!("{}://{}:{}", it.scheme, it.host, it.port));
+        Some(format!("{}\n", url.unwrap_or_default()).into_bytes())
+    }
+
     /// Gives tasks the endpoint at this index: the node that sends the runner its tasks. A probe
     /// would also accept a node that is paused or partitioned. Only the first call has an effect.
     pub fn follow(&self, serving_node: Arc<AtomicUsize>) {
         self.serving_node.get_or_init(|| serving_node);
     }
 
-    /// The index of the endpoint for a task that starts now. With `task_api_url` it is always 0.
+    /// Identifies the endpoint for a task that starts now. With `task_api_url` it is always 0.
     pub(crate) fn current(&self) -> usize {
+        match *lock(&self.fallback) {
+            Some(_) => self.endpoints.len() + self.fallback_changes.load(Ordering::Relaxed),
+            None => self.serving_index(),
+        }
+    }
+
+    fn serving_index(&self) -> usize {
         let index = self.serving_node.get().map_or(0, |node| node.load(Ordering::Relaxed));
         index % self.endpoints.len().max(1)
     }
 
     /// All endpoints, starting with the current one.
-    pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
-        let (before, rest) = self.endpoints.split_at(self.current());
-        rest.iter().chain(before)
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        let (before, rest) = self.endpoints.split_at(self.serving_index());
+        lock(&self.fallback).iter().chain(rest).chain(before).cloned().collect()
     }
 
     /// The certificates that are in the CA file now, as PEM; `None` without a private CA.

@@ -15,6 +15,8 @@ use super::results::{ATTRIBUTES, RESPONSE, RESULT, RETRY, attributes_json};
 
 const URL: &str = "BESSEMER_URL";
 const NODE_URLS: &str = "BESSEMER_NODE_URLS";
+/// `$BESSEMER_FALLBACK_URL_FILE`, beside the payload.
+pub(super) const FALLBACK_FILE: &str = "fallback-url";
 const CA_FILE: &str = "ca.pem";
 const BUNDLE_FILE: &str = "ca-bundle.pem";
 /// Where Debian, Red Hat, SUSE and Alpine keep the system's roots.
@@ -70,6 +72,10 @@ impl Environment {
             } else {
                 private.relay = Some(Relay { routes, env });
             }
+            if let Some(line) = api.fallback_line(in_container) {
+                environment.name_file("BESSEMER_FALLBACK_URL_FILE", FALLBACK_FILE);
+                environment.files.push((FALLBACK_FILE, line));
+            }
         }
         if let Some(certificates) = api.certificates().await? {
             // Iron clients have no setting for a CA, so their HTTP libraries must trust it.
@@ -102,7 +108,7 @@ impl Environment {
 /// The variables that lead to the API, and the routes whose port placeholders they contain.
 fn addresses(api: &Api, in_container: bool) -> (Vec<(&'static str, String)>, Vec<Route>) {
     let (mut variables, mut urls, mut routes) = (Vec::new(), Vec::new(), Vec::new());
-    for Endpoint { scheme, host, port, path, relayed } in api.endpoints() {
+    for Endpoint { scheme, host, port, path, relayed } in &api.endpoints() {
         let (host, port) = match relayed.as_ref().filter(|_| in_container) {
             Some(_) if routes.len() == ROUTES_MAX => continue,
             Some((host, route)) => {
@@ -124,7 +130,7 @@ fn addresses(api: &Api, in_container: bool) -> (Vec<(&'static str, String)>, Vec
         }
         urls.push(url);
     }
-    if urls.len() > 1 {
+    if urls.len() > 1 || api.fallback_line(in_container).is_some() {
         variables.push((NODE_URLS, urls.join(",")));
     }
     (variables, routes)

@@ -260,6 +260,26 @@ impl Files {
         fs::rename(new, self.dir.join(BOOT))
     }
 
+    /// Gives `content` to the file `name` beside the payload of each worker that has one. It is
+    /// written in place, as in `Home::replace`.
+    pub fn replace_in_all(&self, name: &str, content: &[u8]) {
+        let replace = |path: PathBuf| -> io::Result<()> {
+            let Some(mut file) = open_regular(&path, OFlags::RDWR)? else { return Ok(()) };
+            let mut found = Vec::new();
+            (&file).take(content.len() as u64 + 1).read_to_end(&mut found)?;
+            if found != content {
+                file.rewind()?;
+                file.write_all(content)?;
+                file.set_len(content.len() as u64)?;
+            }
+            Ok(())
+        };
+        for entry in fs::read_dir(self.attempts()).into_iter().flatten().flatten() {
+            // The worker may have ended, or removed its file.
+            let _ = replace(entry.path().join("mnt").join(name));
+        }
+    }
+
     /// Whether there is any attempt's directory.
     pub fn has_any(&self) -> bool {
         fs::read_dir(self.attempts()).is_ok_and(|mut entries| entries.next().is_some())

@@ -287,6 +287,15 @@ impl Backend for Processes {
         if self.sandboxes.local.is_none() {
             self.instances.renew(until);
         }
+        // With every lease, because a task that was starting may have missed the last change.
+        if self.api.has_fallen_back()
+            && let Some(line) = self.api.fallback_line(self.containers.is_some())
+        {
+            let files = self.files.clone();
+            tokio::task::spawn_blocking(move || {
+                files.replace_in_all(environment::FALLBACK_FILE, &line)
+            });
+        }
     }
 
     fn warm_versions(&self) -> Vec<WarmVersion> {

@@ -141,7 +141,14 @@ impl Machine {
             false => listener.to_string(),
         }));
         let keeps_tasks = self.leaving == Leaving::Keep;
-        let options = Options { dir: self.dir.clone(), api, keeps_tasks, runtime: runtime.clone() };
+        let api_fallback = self.settings.api.direct_fallback();
+        let options = Options {
+            dir: self.dir.clone(),
+            api,
+            api_fallback,
+            keeps_tasks,
+            runtime: runtime.clone(),
+        };
         Ok(Machine { egress: Some(Agent::new(settings, options)?), ..self })
     }
 

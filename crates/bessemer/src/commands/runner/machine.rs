@@ -51,8 +51,9 @@ pub(super) fn machine(
         Settings { limits, stacks, containers, isolation, warm, packages, api, egress };
     config.connect_tasks(&mut settings).map_err(|why| ended(Exit::Usage, why))?;
     // Each group's runner has a directory named by its number.
-    let is_own =
-        |name: &str| name.parse::<u32>().is_ok() || ["origins", "packages"].contains(&name);
+    let is_own = |name: &str| {
+        name.parse::<u32>().is_ok() || ["origins", "packages", super::members::FILE].contains(&name)
+    };
     Machine::make_private(&config.data_dir, is_own);
     let machine = Machine {
         runner: RunnerId::new(name.trim()),

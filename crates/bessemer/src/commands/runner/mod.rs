@@ -6,6 +6,7 @@
 //!   its drain; the process ends when its containers are removed, within a minute.
 
 mod machine;
+mod members;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -87,7 +88,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
     let runtime = TokioRuntime::new();
     let heard = Heard::register(&mut registry, runtime.clone());
     let machine = machine(config, &runtime)?;
-    machine.settings.api.follow(calls.serving_node());
+    let _members = members::follow(config, &calls, machine.settings.api.clone());
     if let Some(containers) = &machine.settings.containers {
         containers.check_nesting(&machine.dir).await.map_err(|why| ended(Exit::Usage, why))?;
     }
