@@ -26,6 +26,18 @@ declare module "node:crypto" {
   function createHash(name: "sha256"): { update(text: string): { digest(as: "hex"): string } };
 }
 
+declare module "node:dns" {
+  interface Address {
+    address: string;
+    family: number;
+  }
+  function lookup(
+    host: string,
+    options: { all: true },
+    done: (error: Error | null, found: Address[]) => void,
+  ): void;
+}
+
 declare module "node:fs" {
   function existsSync(path: string): boolean;
   function readFileSync(path: string, encoding: "utf8"): string;
@@ -37,7 +49,13 @@ declare module "node:http" {
   class Agent {
     constructor(options: { keepAlive: boolean; timeout: number; ca?: string });
   }
+  type Lookup = (
+    host: string,
+    options: { all?: boolean },
+    done: (error: Error | null, found?: string | object[], family?: number) => void,
+  ) => void;
   interface Socket {
+    remoteAddress?: string;
     once(event: "connect" | "secureConnect", listener: () => void): this;
   }
   interface Request {
@@ -63,6 +81,7 @@ declare module "node:http" {
       path: string;
       headers: Record<string, string>;
       signal?: AbortSignal;
+      lookup: Lookup;
     },
   ): Request;
 }
@@ -92,6 +111,7 @@ declare module "node:net" {
     on(event: "data", listener: (part: Uint8Array) => void): this;
     on(event: "error" | "end", listener: (error?: Error) => void): this;
     write(data: string | Uint8Array, done?: () => void): void;
+    end(data?: string | Uint8Array): void;
     ref(): void;
     unref(): void;
     destroy(error?: Error): void;

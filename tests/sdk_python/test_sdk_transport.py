@@ -6,6 +6,7 @@ import email.utils
 import json
 import math
 import os
+import socket
 import sys
 from unittest import mock
 
@@ -67,8 +68,38 @@ def test_a_result_waits_through_an_outage_and_may_be_html(node, one_round, caplo
     node.script(f"{V1}/tasks/1", NO_LEADER, 502, COMPLETE)
     own = Reply(200, {**HTML, "Content-Security-Policy": "sandbox"}, b"<p>own")
     node.script(f"{V1}/tasks/1/result", Reply(200, HTML, b"<p>maintenance"), own)
-    assert bessemer.TaskHandle("1").result() == "<p>own"
-    assert "Still waiting" in caplog.text
+    with mock.patch("bessemer._outage.REPORT_AFTER_SECONDS", 0):
+        assert bessemer.TaskHandle("1").result() == "<p>own"
+    start, end = caplog.messages[:2]
+    assert "has been unavailable" in start
+    assert "is available again" in end
+
+
+def test_a_name_leads_past_an_address_that_serves_nothing(node):
+    with Receiver() as first:
+        first.script(f"{V1}/tasks", NO_LEADER)
+        addresses = [("127.0.0.1", server.port) for server in (first, node)]
+        found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", address) for address in addresses]
+        with mock.patch("socket.getaddrinfo", return_value=found):
+            client = bessemer.Client("http://mq.test", timeout=5)
+            assert [notify.options(client=client).submit(7).id for _ in range(2)] == ["1", "1"]
+        assert len(first.requests(f"{V1}/tasks")) == 1
+
+
+def test_the_workers_fallback_applies_only_to_the_workers_urls(node, tmp_path):
+    file = tmp_path / "fallback"
+    with refusing_url() as down, refusing_url() as other:
+        os.environ.update(BESSEMER_URL=down, BESSEMER_NODE_URLS=down)
+        os.environ["BESSEMER_FALLBACK_URL_FILE"] = str(file)
+        with pytest.raises(bessemer.NotApplied):
+            notify.submit(7)
+        file.write_text(f"{node.url('')}\n")
+        assert notify.submit(7).id == "1"
+        secure = down.replace("http", "https")
+        for url, nodes in (other, down), (secure, secure):
+            os.environ.update(BESSEMER_URL=url, BESSEMER_NODE_URLS=nodes)
+            with pytest.raises(bessemer.NotApplied):
+                notify.submit(7)
 
 
 def test_only_a_task_waits_for_its_first_connection(node):

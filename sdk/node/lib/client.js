@@ -4,7 +4,7 @@
 const { randomUUID } = require("node:crypto");
 const timers = require("node:timers/promises");
 const { version } = require("../package.json");
-const { loadConfig } = require("./config.js");
+const { fallbackUrl, loadConfig } = require("./config.js");
 const { isInTask, isWorker, requestingAttempt } = require("./context.js");
 const {
   ConfigurationError,
@@ -18,6 +18,7 @@ const { exchange } = require("./http.js");
 const { decode } = require("./json.js");
 const { attemptTrace } = require("./metadata.js");
 const { FLAG, NAME, NAMES, between, check } = require("./options.js");
+const { Outage } = require("./outage.js");
 const { imported, tasksOf, waitingForms } = require("./unregistered.js");
 
 /** @import * as api from "./api.js" */
@@ -157,6 +158,7 @@ class Client {
    * @type {boolean | undefined}
    */
   #hasNode;
+  #outage = new Outage();
   #inFlight = 0;
   /** @type {((turn: unknown) => void)[]} */
   #waiting = [];
@@ -233,16 +235,20 @@ class Client {
     // A node that hangs must leave time for another.
     const firstMs = Math.min(FIRST_RESPONSE_MS_MAX, timeoutMs / 2);
     const laterMs = Math.min(RESPONSE_MS_MAX, timeoutMs / Math.min(urls.length, 2));
-    /** The latest failure of each node. @type {string[]} */
-    const reasons = [];
+    /** The latest failure of each node. @type {Map<string, string>} */
+    const reasons = new Map();
+    const allReasons = () => [...reasons].map(([origin, why]) => `${origin}: ${why}`).join("; ");
     let isInDoubt = false;
     let isTransient = false;
-    let node = -1;
+    /** The nodes that this round has not tried yet. @type {URL[]} */
+    let round = [];
+    let [url, isFirst] = [urls[0], true];
     const tryNext = async () => {
       if (remainingMs() <= 0) return undefined;
-      const responseMs = waitMs + (node < 0 ? firstMs : laterMs);
-      node = node < 0 ? this.#preferred : (node + 1) % urls.length;
-      return exchange(urls[node], outgoing, {
+      const responseMs = waitMs + (isFirst ? firstMs : laterMs);
+      isFirst = false;
+      [url, ...round] = round.length > 0 ? round : this.#nextRound(config);
+      return exchange(url, outgoing, {
         ca,
         signal,
         timeoutMs: Math.min(responseMs, remainingMs()),
@@ -256,7 +262,9 @@ class Client {
       this.#hasConnected ||= isResponse || outcome.isSent;
       if (isResponse) {
         const value = resultOf(request, outcome);
-        this.#hasNode ||= Boolean(value ?? decode(outcome.body)?.code);
+        const isFromNode = Boolean(value ?? decode(outcome.body)?.code);
+        this.#hasNode ||= isFromNode;
+        if (value || (isFromNode && outcome.status < 500)) this.#outage.end();
         if (value) return value;
       }
       const { reason, mayBeApplied, rejection, isDecided } = classify(outcome);
@@ -269,16 +277,17 @@ class Client {
         }
       }
       if (rejection && (isDecided || !isInDoubt)) throw rejection;
-      reasons[node] = `${urls[node].origin}: ${reason}`;
+      reasons.set(url.origin, reason);
       if (rejection) break;
       isInDoubt ||= Boolean(key && mayBeApplied);
       isTransient ||= !isResponse && TRANSIENT.includes(`${outcome.error.code}`);
       if (isInDoubt && !isRepeatable(request)) {
         deadline = Math.min(deadline, performance.now() + TIMEOUT_MS_MAX + waitMs);
       }
-      if (this.#preferred === node) this.#preferred = (node + 1) % urls.length;
+      if (urls[this.#preferred] === url) this.#preferred = (this.#preferred + 1) % urls.length;
       const isThrottled = isResponse && outcome.status === 429;
-      if (tries % urls.length > 0 && !isThrottled) continue;
+      if (round.length > 0 && !isThrottled) continue;
+      if (!isThrottled) this.#outage.recordFailure(allReasons());
       if (!this.#hasConnected && !isTransient && !isInTask()) break;
       const backoffMs = Math.min(BACKOFF_MS_MAX, 50 * 2 ** (tries / urls.length));
       const retryAfter = (isThrottled && Number(outcome.headers["retry-after"])) || 0;
@@ -288,10 +297,17 @@ class Client {
       await pause(delayMs, stop);
     }
     signal?.throwIfAborted();
-    const reason = reasons.filter(Boolean).join("; ") || "earlier requests took all the time";
+    const reason = allReasons() || "earlier requests took all the time";
     if (!key) throw new Unavailable(`No node served the request: ${reason}`);
     if (isInDoubt) throw new OutcomeUnknown(reason, key);
     throw new NotApplied(`The request was not applied: ${reason}`);
+  }
+
+  /** The nodes to try, in order. @param {Config} config */
+  #nextRound(config) {
+    const [{ urls }, fallback] = [config, fallbackUrl(config)];
+    const configured = [...urls.slice(this.#preferred), ...urls.slice(0, this.#preferred)];
+    return fallback ? [fallback, ...configured] : configured;
   }
 
   /** Whether a failure is an outage, rather than a wrong address. @param {api.Client} [given] */

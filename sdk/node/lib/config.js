@@ -8,7 +8,14 @@ const { ConfigurationError } = require("./errors.js");
 const { decode } = require("./json.js");
 
 /** @import { ClientOptions } from "./api.js" */
-/** @typedef {{ urls: URL[], project: string, token?: string, ca?: string }} Config */
+/**
+ * @typedef {object} Config
+ * @property {URL[]} urls
+ * @property {string} project
+ * @property {string} [token]
+ * @property {string} [ca]
+ * @property {string} [fallbackFile]
+ */
 
 /** `trim` also removes a byte order mark. @param {string} name */
 function variable(name) {
@@ -62,16 +69,39 @@ function environmentUrls() {
   return nodes?.split(",")[0] === url ? nodes : url;
 }
 
+/** Applies only to a client of the cluster that its worker or runner uses. @param {string[]} urls */
+function fallbackFileOf(urls) {
+  const nodes = variable("BESSEMER_NODE_URLS")?.split(",") ?? [];
+  const applies = urls.every((url) => nodes.includes(url));
+  return applies ? variable("BESSEMER_FALLBACK_URL_FILE") : undefined;
+}
+
+/**
+ * The node that the worker or runner uses while the configured ones fail.
+ * @type {(config: Config) => URL | undefined}
+ */
+function fallbackUrl({ urls, fallbackFile }) {
+  if (!fallbackFile) return undefined;
+  try {
+    const line = /^(.+)\n/.exec(readFileSync(fallbackFile, "utf8"))?.[1];
+    const scheme = urls.some((url) => url.protocol === "https:") ? "https://" : "http://";
+    return line?.startsWith(scheme) ? parseUrl(line) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** @type {(options: ClientOptions) => Config} */
 function loadConfig(options) {
   const given = options.url ?? environmentUrls();
   const saved = given ? {} : developmentCluster();
-  const urls = `${given ?? saved.url ?? ""}`.match(/[^,\s]+/g)?.map(parseUrl);
-  if (!urls) {
+  const texts = `${given ?? saved.url ?? ""}`.match(/[^,\s]+/g);
+  if (!texts) {
     throw new ConfigurationError(
       "No cluster is selected. Set BESSEMER_URL, or start `bessemer dev`.",
     );
   }
+  const urls = texts.map(parseUrl);
   const project = options.project ?? variable("BESSEMER_PROJECT") ?? saved.project;
   if (!project)
     throw new ConfigurationError("No project is selected. Set BESSEMER_PROJECT to its id.");
@@ -86,7 +116,7 @@ function loadConfig(options) {
   if (ca !== undefined && !ca.includes("CERTIFICATE-----")) {
     throw new ConfigurationError(`${caFile} has no PEM certificate. Check BESSEMER_CA_FILE.`);
   }
-  return { urls, project, token, ca };
+  return { urls, project, token, ca, fallbackFile: fallbackFileOf(texts) };
 }
 
-module.exports = { loadConfig };
+module.exports = { fallbackUrl, loadConfig };

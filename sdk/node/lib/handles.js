@@ -56,7 +56,6 @@ class Wait {
    */
   async read(request, isDone) {
     const { client, signal } = this;
-    let hasWarned = false;
     for (;;) {
       const waitMs = isDone ? this.pollMs() : 0;
       let outage;
@@ -65,11 +64,7 @@ class Wait {
         if (!isDone || isDone(value)) return value;
       } catch (cause) {
         if (!(cause instanceof Unavailable)) throw cause;
-        if (this.deadline === Infinity) {
-          if (!Client.knowsCluster(client)) throw cause;
-          if (!hasWarned) console.warn(`Still waiting for ${this.subject}: ${cause.message}`);
-          hasWarned = true;
-        }
+        if (this.deadline === Infinity && !Client.knowsCluster(client)) throw cause;
         outage = { cause };
       }
       if (performance.now() >= this.deadline) {

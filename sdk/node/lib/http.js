@@ -1,5 +1,6 @@
 // One HTTP exchange. `fetch` would neither take a CA nor tell whether a failed request was sent.
 
+const dns = require("node:dns");
 const http = require("node:http");
 const https = require("node:https");
 
@@ -21,6 +22,27 @@ const IDLE_MS_MAX = 20_000;
  * @type {Map<string, http.Agent>}
  */
 const agents = new Map();
+/**
+ * By origin, the order in which its addresses are tried: negative for one that has served a
+ * request, and otherwise the time of its latest failure.
+ * @type {Map<string, Map<string, number>>}
+ */
+const ranks = new Map();
+
+/**
+ * Node tries a name's addresses in turn, but would always return to one that accepts connections
+ * and serves no request.
+ * @type {(origin: string) => http.Lookup}
+ */
+const rankedLookup = (origin) => (host, options, done) =>
+  dns.lookup(host, { ...options, all: true }, (error, found) => {
+    if (error) return done(error);
+    /** @param {dns.Address} one */
+    const rankOf = (one) => ranks.get(origin)?.get(one.address) ?? 0;
+    ranks.set(origin, new Map(found.map((one) => [one.address, rankOf(one)])));
+    found.sort((one, other) => rankOf(one) - rankOf(other));
+    return options.all ? done(null, found) : done(null, found[0].address, found[0].family);
+  });
 
 /**
  * @param {URL} url
@@ -36,12 +58,14 @@ function exchange(url, { body, ...head }, { ca, timeoutMs, signal }) {
   agents.set(key, agent);
 
   return new Promise((resolve) => {
-    const sending = request(url, { ...head, agent, signal });
+    const sending = request(url, { ...head, agent, signal, lookup: rankedLookup(url.origin) });
     const expire = () =>
       sending.destroy(Object.assign(new Error("timed out"), { code: "ETIMEDOUT" }));
     const connectTimer = setTimeout(expire, CONNECT_MS_MAX);
     const responseTimer = setTimeout(expire, timeoutMs);
     let isSent = false;
+    /** @type {string | undefined} */
+    let address;
     const onConnect = () => {
       isSent = true;
       clearTimeout(connectTimer);
@@ -53,11 +77,19 @@ function exchange(url, { body, ...head }, { ca, timeoutMs, signal }) {
       // Behind a load balancer, the agent's other connections may lead to the same failed node.
       const hasFailed = "error" in outcome ? !signal?.aborted : outcome.status >= 500;
       if (hasFailed && agents.get(key) === agent) agents.delete(key);
+      if (address) ranks.get(url.origin)?.set(address, hasFailed ? performance.now() : -1);
       resolve(outcome);
     };
     sending.on("socket", (socket) => {
-      if (sending.reusedSocket) onConnect();
-      else socket.once(isTls ? "secureConnect" : "connect", onConnect);
+      const noteAddress = () => {
+        address = socket.remoteAddress;
+      };
+      if (sending.reusedSocket) {
+        noteAddress();
+        onConnect();
+      } else {
+        socket.once("connect", noteAddress).once(isTls ? "secureConnect" : "connect", onConnect);
+      }
     });
     sending.on("response", (response) => {
       const { statusCode: status, headers } = response;

@@ -1,11 +1,17 @@
 // The SDK behind proxies, in outages, and inside a task, against a scripted node on loopback.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
+import fs from "node:fs";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
 import { test } from "node:test";
 import timers from "node:timers/promises";
 import { configure, current, group, Queue, Retry, remote, TaskHandle } from "bessemer";
+
+const { Outage } = createRequire(import.meta.url)("../lib/outage.js");
 
 const HTML = { "content-type": "text/html" };
 const CREATED = [201, {}, '{"ids":["1"]}'];
@@ -56,8 +62,43 @@ test("a result waits through an outage, and may be HTML", async (t) => {
     [200, { ...HTML, "content-security-policy": "sandbox" }, "<p>own"],
   );
   oneRound(t);
+  const { reportAfterMs } = Outage;
+  t.after(() => Object.assign(Outage, { reportAfterMs }));
+  Outage.reportAfterMs = 0;
   assert.equal(await new TaskHandle("1").result(), "<p>own");
-  assert.match(warn.calls[0].arguments[0], /Still waiting for task 1/);
+  assert.match(warn.calls[0].arguments[0], /has been unavailable/);
+  assert.match(warn.calls[1].arguments[0], /is available again/);
+});
+
+test("a name leads past an address that serves nothing", async (t) => {
+  const { port } = new URL((await start(t, CREATED)).url);
+  const first = createServer((_, response) => response.writeHead(503).end('{"code":"NoLeader"}'));
+  await once(first.listen(port, "127.0.0.2"), "listening");
+  t.after(() => first.close().closeAllConnections());
+  const found = () => ["127.0.0.2", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  t.mock.method(dns, "lookup", (_host, _options, done) => setImmediate(done, null, found()));
+  configure({ url: `http://mq.test:${port}`, timeoutMs: 5000 });
+  assert.equal((await remote("a").submit()).id, "1");
+});
+
+test("the worker's fallback applies only to the worker's URLs", async (t) => {
+  const { server, url: down } = await start(t, CREATED);
+  const { url } = await start(t, CREATED);
+  await once(server.close(), "close");
+  const folder = fs.mkdtempSync(`${tmpdir()}/bessemer-test-`);
+  t.after(() => fs.rmSync(folder, { recursive: true }));
+  process.env.BESSEMER_FALLBACK_URL_FILE = `${folder}/fallback`;
+  const submit = (own, nodes) => {
+    Object.assign(process.env, { BESSEMER_URL: own, BESSEMER_NODE_URLS: nodes });
+    configure();
+    return remote("a").submit();
+  };
+  await assert.rejects(submit(down, down), { name: "NotApplied" });
+  fs.writeFileSync(`${folder}/fallback`, `${url}\n`);
+  assert.equal((await submit(down, down)).id, "1");
+  const secure = down.replace("http", "https");
+  await assert.rejects(submit(down, secure), { name: "NotApplied" });
+  await assert.rejects(submit(secure, secure), { name: "NotApplied" });
 });
 
 test("only a task waits for its first connection", async (t) => {

@@ -24,6 +24,7 @@ from ._config import Config, is_in_task, is_on, refuse_while_describing
 from ._errors import NotApplied, OutcomeUnknown, Rejected, TaskFailed, Unavailable
 from ._http import Node, Response
 from ._io import Io
+from ._outage import Outage
 from ._request import IMPORTED, Request, segment
 from ._values import Duration, decode, encode, milliseconds
 
@@ -44,14 +45,18 @@ BEFORE_THE_LOG = {"Unauthorized", "Forbidden", "RequestTooLarge", "TlsRequired",
 MAY_WAIT = {"CodeMissing", "RetryKeyMismatch"}
 # Unaffected by the application's seed and by `fork`.
 RANDOM = random.SystemRandom()
+URL_BYTES_MAX = 512
 
 
 class Cluster:
     """The connections that all clients with the same URLs share."""
 
-    def __init__(self, urls: tuple[str, ...], ca_file: str | None) -> None:
+    def __init__(self, urls: tuple[str, ...], ca_file: str | None, fallback_file: str) -> None:
         self.nodes = [Node(url, ca_file) for url in urls]
         self.preferred = 0
+        self.ca_file, self.fallback_file = ca_file, fallback_file
+        self.fallback: Node | None = None
+        self.outage = Outage()
         self.was_reached = False
         self.has_node: bool | None = None
         """Whether any response came from a node instead of a proxy. None before the first."""
@@ -59,6 +64,32 @@ class Cluster:
     def is_known(self) -> bool:
         """Whether a failure is an outage, rather than a wrong address."""
         return is_in_task() or (self.was_reached and self.has_node is not False)
+
+    def next_round(self) -> list[Node]:
+        """The nodes to try. A worker or runner names a fallback only while the others fail."""
+        first, fallback, url = self.preferred, self.fallback, self.fallback_url()
+        nodes = self.nodes[first:] + self.nodes[:first]
+        if not url:
+            return nodes
+        if not fallback or fallback.url != url:
+            fallback = self.fallback = Node(url, self.ca_file)
+        return [fallback, *nodes]
+
+    def fallback_url(self) -> str:
+        if not self.fallback_file:
+            return ""
+        try:
+            with open(self.fallback_file, encoding="ascii", errors="replace") as file:
+                line = file.readline(URL_BYTES_MAX)
+        except OSError:
+            return ""
+        scheme = "https://" if any(node.uses_tls for node in self.nodes) else "http://"
+        return line.strip() if line.startswith(scheme) and line.endswith("\n") else ""
+
+    def leave(self, node: Node) -> None:
+        index = self.preferred
+        if self.nodes[index] is node:
+            self.preferred = (index + 1) % len(self.nodes)
 
 
 shared_cluster = functools.lru_cache(maxsize=32)(Cluster)
@@ -104,6 +135,7 @@ class Tries:
         self.in_doubt_since = math.inf
         self.is_transient = False
         self.is_disk_full = False
+        self.is_throttled = False
         self.retry_after = 0
 
     @property
@@ -112,6 +144,7 @@ class Tries:
 
     def record(self, node: Node, reason: object, *, may_have_applied: bool) -> None:
         self.failures[node.url] = str(reason)
+        self.is_throttled = False
         self.is_transient |= isinstance(reason, TRANSIENT)
         if may_have_applied and self.key:
             self.in_doubt_since = min(self.in_doubt_since, time.monotonic())
@@ -128,6 +161,7 @@ class Tries:
         self.record(node, detail, may_have_applied=is_unknown)
         self.is_disk_full = code == "DiskFull"
         if status == 429:
+            self.is_throttled = True
             seconds = response.headers.get("retry-after", "")
             self.retry_after = int(seconds) if seconds.isdecimal() else 0
         elif 300 <= status < 500 and status != 408:
@@ -174,7 +208,7 @@ class Client:
         if not 0 < self._timeout <= TIMEOUT_SECONDS_MAX:
             raise ValueError(f"timeout must be above 0 and at most {TIMEOUT_SECONDS_MAX} seconds")
         config = Config(url, project, token, ca_file)
-        self._cluster = shared_cluster(config.urls, config.ca_file)
+        self._cluster = shared_cluster(config.urls, config.ca_file, config.fallback_file)
         self._project = config.project
         self._prefix = f"/v1/projects/{segment(config.project)}"
         self._headers = f"Authorization: Bearer {config.token}\r\nUser-Agent: {USER_AGENT}\r\n"
@@ -227,6 +261,8 @@ class Client:
             deadline = min(until, time.monotonic() + timeout + wait)
             backoff = BACKOFF_SECONDS_MIN
             while not (response := await self._try_nodes(io, request, tries, deadline)):
+                if not tries.is_throttled:
+                    self._cluster.outage.record_failure(tries.error())
                 if not request.is_repeatable():
                     deadline = min(deadline, tries.in_doubt_since + self._timeout + wait)
                 pause = max(tries.retry_after, RANDOM.uniform(backoff / 2, backoff))
@@ -245,22 +281,22 @@ class Client:
         self, io: Io, request: Request[Any], tries: Tries, deadline: float
     ) -> Response | None:
         cluster = self._cluster
-        first, count = cluster.preferred, len(cluster.nodes)
-        for index in range(first, first + count):
-            node = cluster.nodes[index % count]
+        for node in cluster.next_round():
             response = await self._try_node(io, node, request, tries, deadline)
             if response and (value := value_of(request, response)) is not None:
                 cluster.has_node = True
+                cluster.outage.end()
                 return response._replace(value=value)
             if response:
                 code, detail = problem_of(response)
                 cluster.has_node = cluster.has_node or bool(code)
+                if code and response.status < 500:
+                    cluster.outage.end()
                 tries.record_response(node, response, code, detail)
             if not response or response.status >= 500:
                 # Behind a load balancer, its other connections may lead to the same node.
                 node.idle.clear()
-            if cluster.preferred == index % count:
-                cluster.preferred = (index + 1) % count
+            cluster.leave(node)
             if tries.retry_after or time.monotonic() >= deadline:
                 break
         return None
@@ -281,12 +317,15 @@ class Client:
         self._cluster.was_reached = True
         try:
             deadline = min(deadline, time.monotonic() + seconds + request.wait_seconds())
-            return await connection.exchange(io, data, deadline)
+            response = await connection.exchange(io, data, deadline)
         except (OSError, EOFError, ValueError) as error:
             tries.record(node, error, may_have_applied=True)
-            return None
+            response = None
         finally:
             node.release(connection)
+        if not response or response.status >= 500:
+            node.avoid(connection.address)
+        return response
 
     def _encode(self, node: Node, request: Request[Any], key: str) -> bytes:
         body = request.body if isinstance(request.body, bytes) else encode(request.body).encode()

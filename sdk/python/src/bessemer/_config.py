@@ -9,9 +9,10 @@ from typing import Any
 
 from ._errors import ConfigurationError
 
+ADDRESSES = ("URL", "NODE_URLS", "FALLBACK_URL_FILE")
 VARIABLES = [
     f"BESSEMER_{name}"
-    for name in ("URL", "NODE_URLS", "PROJECT", "TOKEN", "CA_FILE", "DIR", "ACCEPT_UNKNOWN")
+    for name in (*ADDRESSES, "PROJECT", "TOKEN", "CA_FILE", "DIR", "ACCEPT_UNKNOWN")
 ]
 NO_TASK_TOKEN = (
     "A task's token is available only while its function runs, not at import or in other threads. "
@@ -88,6 +89,8 @@ class Config:
         # A task that has changed BESSEMER_URL may mean another cluster.
         if not url and urls == nodes[:1]:
             urls = nodes
+        is_runners_cluster = bool(urls) and set(urls) <= set(nodes)
+        self.fallback_file = setting("FALLBACK_URL_FILE") if is_runners_cluster else ""
         # Its token is never sent to a URL from elsewhere.
         local = {} if urls else development_cluster()
         self.urls = tuple(urls or (node["http"] for node in local["nodes"]))

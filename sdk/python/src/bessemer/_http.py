@@ -40,6 +40,7 @@ class Connection:
 
     io: Io
     deadline: float
+    address: Any
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
@@ -52,6 +53,7 @@ class Connection:
         self.socket.close()
 
     async def open(self, address: Any, host: str, tls: ssl.SSLContext | None) -> None:
+        self.address = address
         self.socket.setblocking(False)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
@@ -178,6 +180,8 @@ class Node:
         self.uses_tls, self.ca_file = parts.scheme == "https", ca_file
         self.tls: ssl.SSLContext | None = None
         self.idle: list[Connection] = []
+        self.failed_at: dict[Any, float] = {}
+        """When each address of the host last failed. The most recent failure is tried last."""
         try:
             self.load_ca()
         except OSError as error:
@@ -198,7 +202,9 @@ class Node:
                 connection.socket.close()
             return connection
         failure = OSError("the host has no address")
-        for family, kind, protocol, _, address in await io.resolve(self.host, self.port, deadline):
+        found = await io.resolve(self.host, self.port, deadline)
+        self.failed_at = failed_at = {one[4]: self.failed_at.get(one[4], 0) for one in found}
+        for family, kind, protocol, _, address in sorted(found, key=lambda one: failed_at[one[4]]):
             try:
                 with contextlib.ExitStack() as on_failure:
                     connection = Connection(socket.socket(family, kind, protocol))
@@ -213,7 +219,14 @@ class Node:
                 failure = OSError(f"TLS failed: {error.verify_message}; check BESSEMER_CA_FILE")
             except OSError as error:
                 failure = error
+            self.avoid(address)
+            if time.monotonic() >= deadline:
+                break
         raise failure
+
+    def avoid(self, address: Any) -> None:
+        """Makes new connections prefer the host's other addresses."""
+        self.failed_at[address] = time.monotonic()
 
     def release(self, connection: Connection) -> None:
         if connection.reusable_until and len(self.idle) < IDLE_CONNECTIONS_MAX:

@@ -6,7 +6,7 @@ import math
 import time
 from typing import Any, TypeVar, cast
 
-from ._client import LOG, Client
+from ._client import Client
 from ._errors import ResultTimeout, Unavailable
 from ._http import Response
 from ._io import Io
@@ -40,16 +40,12 @@ class Wait:
         await self.io.sleep(PAUSE_SECONDS)
 
     async def response(self, request: Request[Any]) -> Response:
-        has_warned = False
         while True:
             try:
                 return await self.client._send(self.io, request, self.request_deadline())
             except Unavailable as error:
                 if self.deadline == math.inf and not self.client._cluster.is_known():
                     raise
-                if self.deadline == math.inf and not has_warned:
-                    LOG.warning("Still waiting for a result: %s", error)
-                    has_warned = True
                 await self.pause(str(error))
 
     async def read(self, request: Request[T]) -> T:
