@@ -60,13 +60,22 @@ class Warnings(BuildTest):
             self.assertRegex(warning, f"send is not deployed.* {second} in package.modules")
             self.assertEqual(self.warnings(f"package.modules = {[first, second]}"), [])
 
-    def test_private_keys(self):
-        self.write({"deploy.pem": KEY, "account.json": json.dumps({"key": KEY}), "test.pem": KEY})
-        self.write({".gitignore": "*.pem\ndist", "dist/a.js": repr(KEY.splitlines()[0])})
+    def test_private_files_stop_a_deploy_until_they_are_listed(self):
+        manifest = 'name = "app"\npackage.exclude = ["!test.pem"]\ncode.hello.command = "true"'
+        self.write({"bessemer.app.toml": manifest, "worker.token": self.token, "db.sqlite3": ""})
+        self.write({"account.json": json.dumps({"key": KEY}), "test.pem": KEY})
+        self.write({"dist/a.js": repr(KEY.splitlines()[0]), "htmlcov/index.html": ""})
+        self.write({".gitignore": "test.pem\ndist\n*.sqlite3\nhtmlcov"})
         self.write({"ca.pem": KEY.replace("PRIVATE KEY", "CERTIFICATE")})
-        found = self.warnings('package.exclude = ["!test.pem"]\ncode.hello.command = "true"')
-        self.assertEqual([text.split()[0] for text in found], ["account.json", "deploy.pem"])
-        self.assertIn("deploy.pem", self.deployed())
+        report = self.bessemer("deploy", status=2).stderr
+        lines = ["/account.json", "/db.sqlite3", "/dist/", "/worker.token"]
+        self.assertEqual(re.findall("`(.*?)` leaves it out", report), lines)
+        self.assertNotIn(self.token, report)
+        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes"))["codes"], [])
+        self.write({".bessemerignore": "\n".join([*lines, "!dist/"])})
+        self.bessemer("deploy")
+        expected = {".bessemerignore", ".gitignore", "ca.pem", "dist/a.js", "test.pem"}
+        self.assertEqual(set(self.deployed()), expected)
 
     def test_prune_keeps_the_destinations_of_unfinished_work(self):
         first = 'code.first.command = "true"\ncode.first.revision = "pinned"\n'

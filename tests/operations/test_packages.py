@@ -159,11 +159,13 @@ class Packing(PackageTest):
         found = [self.info()[key] for key in ["config", "stack", "writable_root"]]
         self.assertEqual(found, ['{"a": 1}', "python-3", True])
 
-    def test_git_and_env_get_a_warning_unless_ignored(self):
+    def test_git_and_env_are_left_out_and_an_ignored_file_stops_an_upload(self):
         self.files({"run.sh": "ls -A", ".env": "A=1", ".git/HEAD": ""})
         done = self.upload(".")
-        self.assertEqual(done.stdout, "revision 1\n")
-        self.assertRegex(done.stderr, r"\Awarning: .*\.git/.*\nwarning: .*\.env.*\n\Z")
+        self.assertRegex(done.stderr, r"\Awarning: \.env is left out.*\n\Z")
+        self.assertEqual(self.output_of("job"), "run.sh\n")
+        self.files({".gitignore": ".db", ".db": ""})
+        self.assertIn(".db is git-ignored", self.upload(".", status=2).stderr)
         self.files({".bessemerignore": ".*\n"})
         self.assertEqual(self.upload(".").stderr, "")
         self.assertEqual(self.output_of("job"), "run.sh\n")

@@ -9,11 +9,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bessemer_model::limits::PACKAGE_BYTES_CEILING;
-use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
 use crate::Error;
 use crate::archive::Limits;
-use crate::pack::{failed, is_ignored, relative, rules_of};
+use crate::pack::{failed, relative};
+use crate::screen::Screen;
 
 /// What a name in a package refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,24 +36,22 @@ pub struct Filter<'a> {
     pub parents: usize,
     /// Paths that no pattern or link can include.
     pub is_private: fn(&Path) -> bool,
+    /// Fails at a private key, a token or a git-ignored file that no pattern lists.
+    pub is_strict: bool,
 }
 
 impl Files {
     /// The contents of `dir`, under the name `prefix`. A link that leaves `dir` becomes a copy.
     pub fn select(dir: &Path, prefix: &Path, filter: &Filter) -> Result<Files, Error> {
         let root = dir.canonicalize().map_err(|error| failed(dir, error))?;
-        let mut patterns = GitignoreBuilder::new(&root);
-        for pattern in filter.patterns {
-            patterns.add_line(None, pattern).map_err(|error| failed(dir, error))?;
-        }
-        let mut rules = vec![patterns.build().map_err(|error| failed(dir, error))?];
-        for parent in root.ancestors().skip(1).take(filter.parents) {
-            rules.insert(1, rules_of(parent)?);
-        }
+        let mut screen = Screen::new(filter.is_strict);
+        let outer = Vec::from_iter(root.ancestors().skip(1).take(filter.parents));
+        screen.start(&root, &outer, filter.patterns)?;
         let roots = vec![(root.clone(), prefix.to_owned())];
         let mut walk =
-            Walk { files: Files::default(), roots, rules, is_private: filter.is_private };
+            Walk { files: Files::default(), roots, screen, is_private: filter.is_private };
         walk.directory(&root, prefix)?;
+        walk.screen.findings.refuse()?;
         Ok(walk.files)
     }
 
@@ -91,24 +89,19 @@ struct Walk {
     files: Files,
     /// The canonical path and the name of the top directory, and of each copied link target.
     roots: Vec<(PathBuf, PathBuf)>,
-    /// The outermost first.
-    rules: Vec<Gitignore>,
+    screen: Screen,
     is_private: fn(&Path) -> bool,
 }
 
 impl Walk {
     fn directory(&mut self, dir: &Path, name: &Path) -> Result<(), Error> {
-        let listed = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let mut entries = listed.map_err(|error| failed(dir, error))?;
-        entries.sort_by_key(fs::DirEntry::file_name);
-        self.rules.push(rules_of(dir)?);
-        for entry in entries {
+        for entry in self.screen.enter(dir)? {
             let path = entry.path();
-            if !is_ignored(&self.rules, &path) && !(self.is_private)(&path) {
+            if !(self.is_private)(&path) && self.screen.admits(&path) {
                 self.entry(path, name.join(entry.file_name()))?;
             }
         }
-        self.rules.pop();
+        self.screen.leave();
         Ok(())
     }
 

@@ -10,16 +10,17 @@ use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use bessemer_model::encoding::decode;
 use bessemer_model::limits::PACKAGE_BYTES_CEILING;
-use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 use crate::archive::Limits;
 use crate::files::{Files, Item};
+use crate::findings::from_current;
+use crate::rules::Verdict;
+use crate::screen::Screen;
 use crate::tree::is_system_python;
-use crate::{Error, warnings};
+use crate::{Error, private};
 
 /// Lists what to leave out, in the syntax of `.gitignore`.
 pub const IGNORE_FILE: &str = ".bessemerignore";
@@ -30,8 +31,9 @@ const SLICE_BYTES: u64 = 8 << 20;
 /// Writes a zip to the empty file `to`: files and folders under their own names, and for a path
 /// without a name (`.`), its contents. Returns warnings for the user, a sentence each.
 ///
-/// Ignore files apply to what is found in folders, never to `paths` themselves. They are read
-/// from every packed folder, its parent, and the folders up to the current one.
+/// Ignore files exclude what is found in folders, never `paths` themselves. They are read from
+/// every packed folder, its parent, and the folders up to the current one. `.env` files and the
+/// like are left out. Fails at a private key, a token or a git-ignored file that they do not list.
 pub fn pack(paths: &[PathBuf], to: &File) -> Result<Vec<String>, Error> {
     let name = |path: &PathBuf| path.file_name().map(PathBuf::from).unwrap_or_default();
     pack_as(paths.iter().map(|path| (path.as_path(), name(path))), to)
@@ -64,23 +66,27 @@ fn pack_as<'a>(
         roots.push((path.canonicalize().map_err(|error| failed(path, error))?, name));
     }
     let mut packer = Packer::new(to, roots.clone());
-    let current = std::env::current_dir().ok();
     for (real, name) in &roots {
-        packer.rules.clear();
-        let is_near = |(up, folder): &(usize, &Path)| {
-            (*up == 0 && name.file_name().is_some())
-                || current.as_ref().is_some_and(|current| folder.starts_with(current))
-        };
-        let above: Vec<_> = real.ancestors().skip(1).enumerate().filter(is_near).collect();
-        for (_, folder) in above.into_iter().rev().filter(|_| real.is_dir()) {
-            packer.rules.push(rules_of(folder)?);
+        packer.screen.start(real, &outer_folders(real, name.file_name().is_some()), &[])?;
+        if packer.screen.admits_contents(real) {
+            packer.add_target(real, name)?;
         }
-        packer.add_target(real, name)?;
     }
-    let Packer { zip, private, notes, .. } = packer;
+    let Packer { zip, screen, mut notes, .. } = packer;
+    screen.findings.refuse()?;
     zip.finish().map_err(io::Error::from)?.flush()?;
-    let all = private.into_iter().map(str::to_owned).chain(notes);
-    Ok(all.take(WARNINGS_MAX).collect())
+    notes.truncate(WARNINGS_MAX);
+    Ok(notes)
+}
+
+/// The folders around the canonical path `real` whose ignore files apply, the nearest first.
+pub(crate) fn outer_folders(real: &Path, has_own_name: bool) -> Vec<&Path> {
+    let current = std::env::current_dir().ok();
+    let is_near = |(up, folder): &(usize, &Path)| {
+        (*up == 0 && has_own_name)
+            || current.as_ref().is_some_and(|current| folder.starts_with(current))
+    };
+    real.ancestors().skip(1).enumerate().filter(is_near).map(|(_, folder)| folder).collect()
 }
 
 struct Packer<'a> {
@@ -88,11 +94,9 @@ struct Packer<'a> {
     file: &'a File,
     /// The canonical path of everything that is packed from the top, and its name in the zip.
     roots: Vec<(PathBuf, PathBuf)>,
-    /// Ignore files of the folders around the current path, the outermost first.
-    rules: Vec<Gitignore>,
+    screen: Screen,
     names: BTreeSet<String>,
     unpacked_bytes: u64,
-    private: BTreeSet<&'static str>,
     notes: Vec<String>,
     /// Maps a file's permissions to those in the zip.
     mode: fn(u32) -> u32,
@@ -104,10 +108,9 @@ impl Packer<'_> {
             zip: ZipWriter::new(BufWriter::new(to)),
             file: to,
             roots,
-            rules: Vec::new(),
+            screen: Screen::new(true),
             names: BTreeSet::new(),
             unpacked_bytes: 0,
-            private: BTreeSet::new(),
             notes: Vec::new(),
             mode: |mode| mode,
         }
@@ -116,8 +119,6 @@ impl Packer<'_> {
     /// Adds what `path` leads to.
     fn add_target(&mut self, path: &Path, name: &Path) -> Result<(), Error> {
         let about = fs::metadata(path).map_err(|error| failed(path, error))?;
-        let own = name.file_name().unwrap_or_default().to_string_lossy();
-        self.private.extend(warnings::private(&own, about.is_dir()));
         if about.is_dir() {
             return self.add_folder(path, name);
         }
@@ -153,14 +154,11 @@ impl Packer<'_> {
     }
 
     fn add_folder(&mut self, path: &Path, name: &Path) -> Result<(), Error> {
-        let listed = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let mut entries = listed.map_err(|error| failed(path, error))?;
-        entries.sort_by_key(fs::DirEntry::file_name);
-        self.rules.push(rules_of(path)?);
+        let entries = self.screen.enter(path)?;
         let count_before = self.names.len();
         for entry in entries {
             let (path, name) = (entry.path(), name.join(entry.file_name()));
-            if is_ignored(&self.rules, &path) {
+            if self.omits(&path) || !self.screen.admits(&path) {
                 continue;
             }
             match path.is_symlink() {
@@ -168,7 +166,7 @@ impl Packer<'_> {
                 false => self.add_target(&path, &name)?,
             }
         }
-        self.rules.pop();
+        self.screen.leave();
         // Other folders are implied by their contents.
         if self.names.len() == count_before && name.file_name().is_some() {
             let name = self.claim(path, name)?;
@@ -176,6 +174,32 @@ impl Packer<'_> {
             added.map_err(|error| failed(path, error))?;
         }
         Ok(())
+    }
+
+    /// Whether `path`, or what it links to, is a repository's history or a file of credentials that
+    /// the user has not included.
+    fn omits(&mut self, path: &Path) -> bool {
+        let target = path.is_symlink().then(|| path.canonicalize().ok()).flatten();
+        let paths = [Some(path), target.as_deref()].into_iter().flatten();
+        let mut names = paths.filter_map(|path| path.file_name()?.to_str());
+        if names.clone().any(private::is_history) {
+            return true;
+        }
+        let is_folder = path.is_dir();
+        let is_private = names.any(|name| private::holds_credentials(name, is_folder))
+            || (is_folder && private::is_development_cluster(path));
+        if !is_private || self.screen.verdict(path) != Verdict::Unlisted {
+            return false;
+        }
+        // Otherwise a program that needs the file would silently use its fallback settings.
+        if !self.screen.is_installed() {
+            self.notes.push(format!(
+                "{} is left out, because it usually has credentials. Give them to tasks with \
+                 --secret, and list it in {IGNORE_FILE}",
+                from_current(path)
+            ));
+        }
+        true
     }
 
     fn add_link(&mut self, path: &Path, name: &Path) -> Result<(), Error> {
@@ -234,28 +258,6 @@ impl Packer<'_> {
         };
         Err(failed(path, format!("{why}; rename it, or list it in {IGNORE_FILE}")))
     }
-}
-
-pub(crate) fn is_ignored(rules: &[Gitignore], path: &Path) -> bool {
-    let is_folder = path.is_dir();
-    let mut verdicts = rules.iter().rev().map(|rules| rules.matched(path, is_folder));
-    verdicts.find(|verdict| !verdict.is_none()).is_some_and(|verdict| verdict.is_ignore())
-}
-
-/// The rules of the ignore file in `folder`; none without one.
-pub(crate) fn rules_of(folder: &Path) -> Result<Gitignore, Error> {
-    let path = folder.join(IGNORE_FILE);
-    if !path.exists() {
-        return Ok(Gitignore::empty());
-    }
-    // Skipping a rule that cannot be read could upload a secret.
-    let bytes = fs::read(&path).map_err(|error| failed(&path, error))?;
-    let text = decode(&bytes).map_err(|why| failed(&path, why))?;
-    let mut rules = GitignoreBuilder::new(folder);
-    for line in text.split(['\r', '\n']) {
-        rules.add_line(None, line).map_err(|error| failed(&path, error))?;
-    }
-    rules.build().map_err(|error| failed(&path, error))
 }
 
 /// The target for a link named `link` that leads to `target`; both are names in the zip.

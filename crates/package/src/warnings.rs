@@ -4,25 +4,23 @@ use std::collections::BTreeSet;
 
 use crate::archive::Kind;
 use crate::entry::Entry;
+use crate::private::is_env_file;
 use crate::shown;
 use crate::start::Start;
 use crate::tree::{Id, Leads, Tree};
 
-const GIT: &str = "The package contains .git/, the history of a repository. Leave it out: add \
-    .git/ to .bessemerignore";
-const ENV: &str = "The package contains a .env file, which every token of the project can \
-    download. If it holds secrets, leave it out: add it to .bessemerignore";
+// The CLI packs neither unasked, but a zip can come from any client.
+const GIT: &str = "The package contains .git/, the history of a repository, which every reader of \
+    the project can download";
+const ENV: &str = "The package contains a .env file, which every reader of the project can \
+    download. If it holds secrets, rotate them, and upload the package without it";
 
 /// Python and Node can run a folder that has one of these.
 const FOLDER_ENTRY_POINTS: [&str; 3] = ["__main__.py", "index.js", "package.json"];
 
 /// The warning for a file or folder that is rarely meant to be uploaded.
-pub(crate) fn private(name: &str, is_folder: bool) -> Option<&'static str> {
-    let is_env = match name.strip_prefix(".env.") {
-        Some(suffix) => !["example", "sample", "template", "dist"].contains(&suffix),
-        None => name == ".env",
-    };
-    if is_folder { (name == ".git").then_some(GIT) } else { is_env.then_some(ENV) }
+fn private(name: &str, is_folder: bool) -> Option<&'static str> {
+    if is_folder { (name == ".git").then_some(GIT) } else { is_env_file(name).then_some(ENV) }
 }
 
 /// All warnings about the part of `tree` below `root`. `pythons` are links and their targets.

@@ -9,7 +9,7 @@ use bessemer_connection::terminal::warn;
 use bessemer_deploy::packing::{has_shebang, pack_error};
 use bessemer_model::runtimes;
 use bessemer_model::work::{CodeSettings, Program};
-use bessemer_package::{Entry, pack, pack_contents};
+use bessemer_package::{Entry, open_zip, pack, pack_contents};
 use clap::builder::NonEmptyStringValueParser;
 
 use super::missing_dependencies;
@@ -19,7 +19,8 @@ const ENTRY_STEMS: [&str; 5] = ["run", "main", "__main__", "index", "worker"];
 
 #[derive(Debug, clap::Args)]
 pub struct What {
-    /// Files and directories to pack, or one zip file. A .bessemerignore file excludes paths.
+    /// Files and directories to pack, or one zip file. Packing omits .env and .git, and stops at a
+    /// private key, a token or a git-ignored file until .bessemerignore excludes or includes it.
     files: Vec<PathBuf>,
     /// Shell command to run. Default: the first file, or the entry point of a directory.
     #[arg(long)]
@@ -141,7 +142,7 @@ impl What {
         }
         let (package, mut warnings) = match &self.files[..] {
             [] => (None, Vec::new()),
-            [one] if is_zip(one) => (Some(open(one)?), Vec::new()),
+            [one] if is_zip(one) => (Some(open_zip(one).map_err(pack_error)?), Vec::new()),
             files => {
                 let zip = tempfile::tempfile().context("cannot create a temporary file")?;
                 let packed = match contents_of {
@@ -277,11 +278,6 @@ fn runtime_of(path: &Path) -> Option<&'static str> {
 
 fn is_zip(path: &Path) -> bool {
     ending(path).eq_ignore_ascii_case("zip") && !path.is_dir()
-}
-
-fn open(path: &Path) -> anyhow::Result<File> {
-    let unreadable = |error| ended(Exit::Usage, format!("cannot read {}: {error}", path.display()));
-    File::open(path).map_err(unreadable)
 }
 
 /// Words as the shell parts them again.

@@ -1,12 +1,10 @@
-//! Inspects a built package: which CPU it needs, and whether it cannot start or exposes a private key.
+//! Inspects a built package: which CPU it needs, and whether it cannot start.
 //!
 //! Invariant: none of the application's code runs.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use bessemer_connection::terminal::{escaped, warn};
 use bessemer_model::work::{Architecture, CodeSettings};
 use bessemer_package::{Files, Item};
 
@@ -17,7 +15,6 @@ use super::{
 };
 use crate::syntax::requirements::{logical_lines, name_of};
 
-const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
 /// npm's names of the architectures.
 const NODE_CPUS: [&str; 2] = ["x64", "arm64"];
 
@@ -54,39 +51,6 @@ fn is_native(files: &Files, name: &Path, path: &Path) -> bool {
         };
         has_extension(name, "node") && !name.ancestors().any(has_both)
     }
-}
-
-/// A file that `exclude` lists as `!NAME` is packed on purpose.
-pub(super) fn warn_of_private_keys(files: &Files, exclude: &[String]) {
-    for (name, item) in &files.0 {
-        let Item::File(path) = item else { continue };
-        let mut included = exclude.iter().filter_map(|pattern| pattern.strip_prefix('!'));
-        if included.any(|file| name.ends_with(file.trim_start_matches('/')))
-            || name.iter().any(|part| part == "node_modules")
-            || path.metadata().is_ok_and(|about| about.len() > KEY_FILE_BYTES_MAX)
-        {
-            continue;
-        }
-        if fs::read(path).is_ok_and(|bytes| has_private_key(&String::from_utf8_lossy(&bytes))) {
-            warn(&escaped(&format!(
-                "{} has a private key, and every reader of the project can download the package. \
-                 Add the file to .bessemerignore, and store the key as a secret",
-                shown(path)
-            )));
-        }
-    }
-}
-
-/// PEM, also inside a JSON string, or PuTTY's format. Code that only names the header has none.
-fn has_private_key(text: &str) -> bool {
-    let mut blocks = text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split_once("-----"));
-    text.starts_with("PuTTY-User-Key-File-")
-        || blocks.any(|(label, body)| {
-            let body = body.trim_start_matches("\\r");
-            let body = body.strip_prefix("\\n").or(body.strip_prefix(['\r', '\n']));
-            label.contains("PRIVATE KEY")
-                && body.is_some_and(|body| body.trim_start().starts_with(char::is_alphanumeric))
-        })
 }
 
 /// Why the handler or the file of a `[code]` table would fail to start.

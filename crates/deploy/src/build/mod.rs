@@ -91,7 +91,6 @@ pub fn build(source: &Source) -> anyhow::Result<Built> {
     let own = select::application(source)?;
     let language = source.language()?;
     let list = source.dependency_file(language);
-    checks::warn_of_private_keys(&own, &source.exclude);
     source.warn_of_unreadable_env_file();
     let assemble = |list: Option<&Path>| match language {
         Language::Python => python::build(source, list, own.clone()),

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use bessemer_package::Files;
 
-use super::checks::warn_of_private_keys;
 use super::workspace::Workspace;
 use super::{NODE_FILE, Source, document, has_path, link, select};
 
@@ -31,9 +30,7 @@ impl Workspace {
         let is_whole = source.dir.canonicalize()? == self.root;
         let mut members = if is_whole { select::application(source)? } else { Files::default() };
         for dir in self.used(project, &tree).into_iter().filter(|_| !is_whole) {
-            let files = select::member(dir, &self.root)?;
-            warn_of_private_keys(&files, &source.exclude);
-            let files = files.0.into_iter();
+            let files = select::member(dir, &self.root)?.0.into_iter();
             members.0.extend(files.map(|(name, item)| (self.relative(dir).join(name), item)));
         }
         for (name, dir) in &self.members {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_package::{Files, pack_contents};
+use bessemer_package::{Files, pack_files};
 use serde_json::json;
 
 use super::cache::{self, Key};
@@ -273,7 +273,7 @@ fn empty_sdk(work: &Path) -> anyhow::Result<PathBuf> {
     fs::write(metadata.join("WHEEL"), format)?;
     fs::write(metadata.join("RECORD"), "")?;
     let wheel = work.join(format!("{SDK}-py3-none-any.whl"));
-    pack_contents(&work.join("sdk"), &File::create(&wheel)?)?;
+    pack_files(&select::installed(&work.join("sdk"), "", &[])?, &File::create(&wheel)?)?;
     Ok(wheel)
 }
 

@@ -1,4 +1,5 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
 mod packing;
+mod private;
 mod zips;

@@ -8,7 +8,7 @@ use bessemer_package::{Start, pack, pack_contents, unpack};
 use tempfile::TempDir;
 
 /// Files, folders (ending in `/`) and links (text that begins with `->`) in a new directory.
-fn tree(entries: &[(&str, &str)]) -> TempDir {
+pub fn tree(entries: &[(&str, &str)]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     for (name, text) in entries {
         let path = dir.path().join(name);
@@ -39,7 +39,7 @@ fn listing(folder: &Path, prefix: &str) -> Vec<String> {
 }
 
 /// What a task finds, and the warnings.
-fn round_trip(from: &TempDir, paths: &[&str]) -> Result<(Vec<String>, Vec<String>), String> {
+pub fn round_trip(from: &TempDir, paths: &[&str]) -> Result<(Vec<String>, Vec<String>), String> {
     let (zip, to) = (tempfile::tempfile().unwrap(), tempfile::tempdir().unwrap());
     let full: Vec<PathBuf> = paths.iter().map(|path| from.path().join(path)).collect();
     let is_contents = paths[0] == "." || paths[0].ends_with("/.");
@@ -136,15 +136,6 @@ fn ignore_files_are_decoded_or_refused() {
         let why = packed(&rules).unwrap_err();
         assert!(why.contains(".bessemerignore") && why.contains("save it as UTF-8"), "{why}");
     }
-}
-
-#[test]
-fn git_and_env_are_packed_with_a_warning() {
-    let from = tree(&[(".git/HEAD", ""), ("sub/.env", ""), (".env.example", "")]);
-    let (found, warnings) = round_trip(&from, &["."]).unwrap();
-    assert_eq!(found.len(), 3);
-    assert!(warnings[0].contains(".git/") && warnings[1].contains(".env"), "{warnings:?}");
-    assert_eq!(round_trip(&from, &[".env.example"]).unwrap().1, [""; 0]);
 }
 
 #[test]

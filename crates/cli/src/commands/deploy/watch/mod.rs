@@ -78,7 +78,7 @@ fn scan(args: &DeployArgs) -> Snapshot {
     let mut paths = vec![args.manifest_path()];
     for source in super::sources(args).unwrap_or_default() {
         paths.extend(source.dependencies.iter().map(|file| source.dir.join(file)));
-        let files = select::application(&source).unwrap_or_default();
+        let files = select::candidates(&source).unwrap_or_default();
         paths.extend(files.0.into_iter().map(|(name, item)| match item {
             Item::File(path) => path,
             Item::Link(_) => source.dir.join(name),
