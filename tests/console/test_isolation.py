@@ -40,7 +40,8 @@ class Isolation(ConsoleTest):
     def test_a_workers_page_runs_no_script_and_has_no_origin(self) -> None:
         self.api("PUT", "codes/page", {"command": WORKER})
         self.cli("route", "add", "GET", "/page", "--code", "page")
-        url = self.url(f"/r/{self.project}/page?token={self.token()}&kind=", node=1)
+        token = self.api("POST", "tokens", {"allow": ["invoke:page"]})["token"]
+        url = self.url(f"/r/{self.project}/page?token={token}&kind=", node=1)
         cookies = self.context.cookies()
         (cookie,) = cookies
         self.assertEqual((cookie["httpOnly"], cookie["sameSite"]), (True, "Strict"))

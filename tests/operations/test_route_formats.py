@@ -59,6 +59,7 @@ class RouteFormats(ProjectTest):
 
     def test_each_format_has_its_event(self) -> None:
         self.deploy(MANIFEST)
+        token = self.output("token", "create", "--allow", "invoke:app").strip()
         credentials = {"Cookie": "session=1", "X-Copy": self.token, "X-Forwarded-For": "proxy"}
         for path, key, parameters, forwarded in [
             ("/plain", "$default", None, "proxy"),
@@ -66,13 +67,13 @@ class RouteFormats(ProjectTest):
             ("/other", "$default", None, "proxy, 127.0.0.1"),
             ("/url", "$default", None, "proxy, 127.0.0.1"),
         ]:
-            reply = self.hit(f"{path}?token={self.token}", headers=credentials)
+            reply = self.hit(f"{path}?token={token}", headers=credentials)
             event = reply.json()
             self.assertEqual((event["routeKey"], event["requestContext"]["routeKey"]), (key, key))
             self.assertEqual(event.get("pathParameters"), parameters)
             self.assertEqual(event["headers"]["x-forwarded-for"], forwarded)
             self.assertFalse(event["isBase64Encoded"])
-            self.assertNotRegex(reply.body.decode(), f"{self.token}|session|authorization")
+            self.assertNotRegex(reply.body.decode(), f"{self.token}|{token}|session|authorization")
         for content_type, body, encoded in [
             ("application/x-www-form-urlencoded", b"a=1", (False, True, True)),
             ("Application/LD+JSON; charset=utf-8", '"é"'.encode(), (False, False, False)),

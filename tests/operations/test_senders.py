@@ -78,12 +78,27 @@ class Senders(ProjectTest):
             self.post(url + own, CHALLENGE)
         self.assertEqual(self.created(), len(urls), "from another sender, that body is data")
 
+    def test_only_the_iron_apis_accept_a_broad_token_in_a_url(self) -> None:
+        *native, iron_worker, iron_mq = self.token_urls()
+        member = self.new_token(role="member")
+        for token in member, self.new_token(allow=["post:q", "invoke:c", "deploy:c"]):
+            for url in native:
+                reply = self.post(url + token, b"a")
+                self.assertEqual((reply.status, self.head(url + token)), (403, 403), url)
+                self.assertIn("bessemer code webhook NAME", reply.json()["detail"])
+        self.assertEqual(self.created(), 0)
+        for url in iron_worker, iron_mq:
+            self.assertIn("Bessemer-Warning", self.post(url + member, b"a").headers)
+        self.post(f"{self.v1}/codes/c/webhook", b"a", {"Authorization": f"Bearer {member}"})
+        self.assertEqual(self.created(), 3)
+
     def test_head_needs_no_signature_and_yields_to_its_own_route(self) -> None:
         self.assertEqual(self.head(self.route("/in", queue="q", auth="github")), 200)
         self.assertEqual(self.head(self.route("/get", queue="q", method="GET")), 405)
         self.assertEqual(self.created(), 0)
         url = self.route("/in", queue="q", method="HEAD")
-        self.assertEqual(self.head(f"{url}?token={self.token}"), 201)
+        token = self.new_token(allow=["post:q"])
+        self.assertEqual(self.head(f"{url}?token={token}"), 201)
 
     def test_svix_headers_stand_for_the_standard_ones(self) -> None:
         def svix(body: bytes, **how: object) -> dict[str, str]:
@@ -172,7 +187,8 @@ class Senders(ProjectTest):
         self.assertEqual(chunked.status, 413)
 
     def test_the_size_limit_says_that_headers_count(self) -> None:
-        reply = self.post(f"{self.route('/in', queue='q')}?token={self.token}", bytes(1 << 20))
+        token = self.new_token(allow=["post:q"])
+        reply = self.post(f"{self.route('/in', queue='q')}?token={token}", bytes(1 << 20))
         self.assertEqual((reply.status, reply.json()["code"]), (400, "LengthOutOfRange"))
         self.assertRegex(reply.json()["detail"], "at most 1 MiB .* headers count too")
 

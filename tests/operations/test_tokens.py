@@ -110,10 +110,10 @@ class TokenTest(ProjectTest):
             self.node.call("PUT", f"{self.v1}/queues/pooled", worker, token).status, 403
         )
 
-    def test_a_role_in_a_webhook_url_works_and_gets_a_warning(self):
+    def test_a_role_in_a_webhook_url_is_refused_and_counted(self):
         self.put_code("hook", "true")
         status, _ = self.send(f"{self.v1}/codes/hook/webhook?token={self.token}", b"")
-        self.assertEqual(status, 201)
+        self.assertEqual(status, 403)
         self.assertIn("bessemer code webhook", self.node.log())
         self.assertNotIn(self.token, self.node.log())
         self.assertGreaterEqual(self.node.metric("bessemer_webhook_broad_tokens_total"), 1)

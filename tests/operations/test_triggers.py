@@ -183,7 +183,8 @@ class Triggers(ProjectTest):
         refused += [fetch(self.node.url, it, f"/r/{self.project}/any") for it in ["PUT", "OPTIONS"]]
         self.assertEqual([reply.status for reply in refused], [405, 405, 404, 401, 401])
         self.assertEqual(self.tasks(), [])
-        self.assertEqual(preflight(f"/any?token={self.token}").task, self.first_task()["id"])
+        token = self.output("token", "create", "--allow", "invoke:*").strip()
+        self.assertEqual(preflight(f"/any?token={token}").task, self.first_task()["id"])
 
     def test_a_redirect_to_a_path_of_the_route_stays_in_the_project(self) -> None:
         def sent(path: str, location: str, headers: dict | None = None) -> str:

@@ -16,9 +16,10 @@ class WebhookTest(ProjectTest):
     def setUp(self):
         super().setUp()
         self.put_code("hook", SHOW)
+        self.narrow = self.output("token", "create", "--allow", "invoke:hook").strip()
         self.urls = [
-            f"{self.v1}/codes/hook/webhook?token={self.token}",
-            f"{self.v2}/tasks/webhook?code_name=hook&oauth={self.token}",
+            f"{self.v1}/codes/hook/webhook?token={self.narrow}",
+            f"{self.v2}/tasks/webhook?code_name=hook&oauth={self.narrow}",
         ]
         self.queue_url = f"{self.v3}/queues/q/webhook?oauth={self.token}"
 
@@ -46,7 +47,7 @@ class WebhookTest(ProjectTest):
                 ("X-City", "Köln".encode("latin-1")),
                 ("Authorization", "Bearer the-senders-own"),
                 ("X-Original-URI", url),
-                ("X-Escaped", "".join(f"%{byte:02x}" for byte in self.token.encode())),
+                ("X-Escaped", "".join(f"%{byte:02x}" for byte in self.narrow.encode())),
                 ("Cookie", "session=1"),
             ]
             headers, digest = self.deliver(url, body, sent)

@@ -18,7 +18,7 @@ use crate::client_address::ClientAddress;
 const FAILURE_LOG_PERIOD: Duration = Duration::from_secs(10);
 const WEBHOOK_LOG_PERIOD: Duration = Duration::from_secs(3_600);
 
-/// The fix for a token with a role in a URL, which proxies and senders store.
+/// The fix for a broad token in a URL, which proxies and senders store.
 pub(crate) const BROAD_WEBHOOK_TOKEN: &str = "This webhook URL contains a token that can do more \
     than the webhook needs. Replace it with the URL of `bessemer code webhook NAME`, or for a queue \
     with a token of `bessemer token create --allow post:QUEUE`, and revoke the old token";
@@ -76,7 +76,7 @@ impl AuthEvents {
         );
         registry.register(
             "bessemer_webhook_broad_tokens",
-            "Webhook requests whose URL has a token with a role instead of a scoped one",
+            "Webhook requests whose URL has a broad token, which only /2 and /3 accept",
             events.broad_webhooks.clone(),
         );
         for reason in ["refused", "unavailable"] {

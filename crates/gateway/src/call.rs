@@ -14,7 +14,7 @@ use bessemer_model::limits::SECRET_BYTES_MAX;
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
-use bessemer_service::{ServiceError, Undo};
+use bessemer_service::{Denial, ServiceError, Undo};
 use bessemer_wire_core::http::without_zero_fraction;
 use bessemer_wire_core::operation::{Admission, Operation, Resource, Spec, Target};
 use bessemer_wire_core::v1::PutSecretRequest;
@@ -114,7 +114,7 @@ impl Door {
                 let result = match admitted.unwrap_or_else(|| Err(overdue(false).into())) {
                     Ok((call, upload)) => {
                         let body_bytes = call.body.len();
-                        let is_broad = door.has_broad_token(&call);
+                        let is_broad = door.has_broad_token(&call.query, &call.identity);
                         if is_broad {
                             door.pipeline.auth().broad_webhook(&call.caller);
                         }
@@ -183,10 +183,18 @@ impl Door {
         query.get(self.webhook_token?)
     }
 
-    /// Whether `call` is a webhook request with an unscoped token in its URL.
-    fn has_broad_token(&self, call: &Call) -> bool {
-        self.token_in_url(&call.query) == Some(call.identity.token())
-            && call.caller.permissions().is_none()
+    /// Whether this is a webhook request that a broad token in its URL has authenticated.
+    fn has_broad_token(&self, query: &Query, identity: &Identity) -> bool {
+        self.token_in_url(query) == Some(identity.token()) && identity.caller().is_broad()
+    }
+
+    /// The Iron APIs define no narrow token, so their requests only get a warning.
+    fn refuse_broad_token(&self, query: &Query, identity: &Identity) -> Result<(), Refusal> {
+        if self.kind != DoorKind::Native || !self.has_broad_token(query, identity) {
+            return Ok(());
+        }
+        self.pipeline.auth().broad_webhook(identity.caller());
+        Err(ServiceError::Forbidden(Denial::BroadTokenInUrl).into())
     }
 
     async fn call(
@@ -204,7 +212,10 @@ impl Door {
         let key = idempotency_key(&headers)?;
         let is_upload = spec.admission == Admission::Upload;
         let target = names.target(spec.resource);
-        let authorized = match self.pipeline.authorize(&identity, spec, target) {
+        let authorized = self
+            .refuse_broad_token(&query, &identity)
+            .and_then(|()| self.pipeline.authorize(&identity, spec, target));
+        let authorized = match authorized {
             Ok(authorized) => authorized,
             Err(refusal) => {
                 // Rare paths are boxed: every request copies this future.

@@ -101,6 +101,15 @@ impl Caller {
         }
     }
 
+    /// Whether its token is too powerful for a URL: it has a role, or can change what a project
+    /// runs or keeps.
+    pub fn is_broad(&self) -> bool {
+        use bessemer_model::ScopedAction::{Deploy, Erase, Manage, Work};
+        self.permissions().is_none_or(|allow| {
+            allow.iter().any(|one| matches!(one.action, Deploy | Manage | Erase | Work))
+        })
+    }
+
     pub(crate) fn attempt(&self) -> Option<&RunningAttempt> {
         match &self.principal {
             Principal::Task { attempt, .. } => Some(attempt),
@@ -168,6 +177,8 @@ pub enum Denial {
     SignIn,
     /// A request to the console's session or API did not come from the console's own page.
     NotConsole,
+    /// A URL of the native API or of a route has a token that `Caller::is_broad`.
+    BroadTokenInUrl,
 }
 
 pub(crate) fn role_name(role: Role) -> &'static str {
@@ -260,6 +271,12 @@ impl fmt::Display for Denial {
             Denial::SignIn => f.write_str(
                 "A task's token cannot sign in. Use a project token, an operator token or the \
                  admin token",
+            ),
+            Denial::BroadTokenInUrl => f.write_str(
+                "This URL has a token with a role, or one that may deploy, manage, erase or work, \
+                 and URLs end up in logs. Use the URL of `bessemer code webhook NAME`, or a token \
+                 of `bessemer token create --allow invoke:NAME` or `--allow post:QUEUE`. Then \
+                 revoke this token",
             ),
             Denial::NotConsole => f.write_str(
                 "This request did not come from the console: it lacks X-Bessemer-Console, or is \

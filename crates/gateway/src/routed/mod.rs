@@ -17,7 +17,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bessemer_model::ProjectId;
 use bessemer_model::route::{METHODS, Route, RouteAuth, RouteTarget, SignatureScheme};
-use bessemer_service::{RouteGrant, RouteMatch, RouteOutcome, Signed};
+use bessemer_service::{Denial, RouteGrant, RouteMatch, RouteOutcome, ServiceError, Signed};
 use bessemer_wire_core::operation::Operation;
 use bessemer_wire_core::v1::InvokeCodeRequest;
 use http::header::ALLOW;
@@ -164,6 +164,12 @@ impl Routed {
         let tokens = bearer(&head.headers).into_iter().chain(request::tokens_in_url(head));
         let (tokens, spec) = (Vec::from_iter(tokens), InvokeCodeRequest::SPEC.named(verb));
         let identity = self.pipeline.authenticate(&spec, tokens, &address).await?;
+        if identity.caller().is_broad()
+            && request::tokens_in_url(head).any(|token| token == identity.token())
+        {
+            self.pipeline.auth().broad_webhook(identity.caller());
+            return Err(ServiceError::Forbidden(Denial::BroadTokenInUrl).into());
+        }
         Ok(self.pipeline.service.grant_by_token(identity.caller(), project, route)?)
     }
 

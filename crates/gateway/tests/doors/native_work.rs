@@ -376,7 +376,7 @@ async fn a_webhook_takes_any_body_and_its_token_in_the_address() {
         name: "".into(),
         role: Role::Member,
         expires_at: None,
-        allow: Default::default(),
+        allow: [bessemer_model::Permission::all(bessemer_model::ScopedAction::Invoke)].into(),
     };
     let project = &server.world.project;
     let minted = server.world.service.create_token(Caller::admin(), project, new, None).await;

@@ -99,17 +99,22 @@ async fn refusals_are_counted_on_every_api() {
     }
     fixture.code("c", &[]).await;
     let member = fixture.role(Role::Member).await.token;
-    for (token, is_broad) in [(&scoped, false), (&member, true)] {
-        let path = format!("/v1/projects/p/codes/c/webhook?token={token}");
+    let (native, iron) = ("/v1/projects/p/codes/c/webhook?token", "/2/projects/p/tasks/webhook");
+    for (path, status, is_warned) in [
+        (format!("{native}={scoped}"), 201, false),
+        (format!("{native}={member}"), 403, false),
+        (format!("{iron}?code_name=c&oauth={member}"), 200, true),
+    ] {
         let answer = transport::http(&fixture.server, None, "POST", &path, "a").await;
-        assert_eq!((answer.status, answer.header("bessemer-warning").is_some()), (201, is_broad));
+        let found = (answer.status, answer.header("bessemer-warning").is_some());
+        assert_eq!(found, (status, is_warned));
     }
     let metrics = ops::get(&fixture.server, "/metrics").await;
     for line in [
         "bessemer_auth_failures_total{reason=\"missing\"} 6\n",
         "bessemer_auth_failures_total{reason=\"invalid\"} 12\n",
-        "bessemer_auth_denials_total 12\n",
-        "bessemer_webhook_broad_tokens_total 1\n",
+        "bessemer_auth_denials_total 13\n",
+        "bessemer_webhook_broad_tokens_total 2\n",
     ] {
         assert!(metrics.contains(line), "{line} in {metrics}");
     }

@@ -59,6 +59,14 @@ impl Identity {
         self.actor.starts_with("user:")
     }
 
+    /// Whether only the Iron APIs accept its token in a URL.
+    pub fn is_broad(&self) -> bool {
+        let Kind::Scoped(allow) = &self.kind else { return self.kind != Kind::Invalid };
+        allow
+            .iter()
+            .any(|one| ["deploy:", "manage:", "erase:"].iter().any(|it| one.starts_with(it)))
+    }
+
     pub fn verdict(&self, rule: &str) -> Verdict {
         let is_allowed = match (rule, &self.kind) {
             ("open", _) => true,

@@ -129,6 +129,13 @@ impl Case {
         }
     }
 
+    fn verdict(&self, identity: &Identity) -> Verdict {
+        match self.path.contains("token={bearer}") && identity.is_broad() {
+            true => Verdict::Forbidden,
+            false => identity.verdict(self.rule),
+        }
+    }
+
     /// This route may be refused before the body tells a clear from an ack.
     fn is_ambiguous(&self) -> bool {
         (self.method, self.path) == ("DELETE", "/3/projects/{project}/queues/{queue}/messages")
@@ -508,7 +515,7 @@ impl Run {
 
     /// Returns whether the request was proposed.
     async fn check(&self, identity: &Identity) -> Result<bool, String> {
-        let (case, expected) = (&self.case, identity.verdict(self.case.rule));
+        let (case, expected) = (&self.case, self.case.verdict(identity));
         let mark = self.fixture.mark().await;
         let verdict = self.send(identity.token.as_deref()).await?;
         if verdict != expected {
@@ -550,7 +557,7 @@ async fn failures(case: Case) -> Vec<String> {
     let mut run = Run::start(case).await;
     // Refusals first: they leave the objects as they are.
     let mut order: Vec<usize> = (0..run.identities.len()).collect();
-    order.sort_by_key(|place| run.identities[*place].verdict(case.rule) == Verdict::Allowed);
+    order.sort_by_key(|place| case.verdict(&run.identities[*place]) == Verdict::Allowed);
     order.retain(|place| !(case.is_console && run.identities[*place].is_task()));
     let (mut failures, mut is_used) = (Vec::new(), false);
     for place in order {
@@ -561,12 +568,12 @@ async fn failures(case: Case) -> Vec<String> {
         }
         let identity = &run.identities[place];
         let evicts = matches!(case.name(), "assign_egress" | "set_egress_rules");
-        if evicts && identity.verdict(case.rule) == Verdict::Allowed {
+        if evicts && case.verdict(identity) == Verdict::Allowed {
             // The request would wait 10 s for the runner to stop them.
             run.fixture.end_all_tasks();
         }
         let checked = run.check(identity).await;
-        is_used = checked != Ok(false) && identity.verdict(case.rule) == Verdict::Allowed;
+        is_used = checked != Ok(false) && case.verdict(identity) == Verdict::Allowed;
         if let Err(why) = checked {
             failures.push(format!("{} {}, {}: {why}", case.method, case.path, identity.label));
         }
