@@ -140,7 +140,7 @@ class Queues(SqsQueueTest):
             "Policy": '{"Statement": []}',
             "RedriveAllowPolicy": '{"redrivePermission": "allowAll"}',
             "SqsManagedSseEnabled": "true",
-            "KmsMasterKeyId": "alias/a",
+            "KmsMasterKeyId": "alias/aws/sqs",
             "KmsDataKeyReusePeriodSeconds": "60",
         }
         redrive = {"RedrivePolicy": self.redrive_policy("dead.fifo", "7")}
@@ -167,6 +167,9 @@ class Queues(SqsQueueTest):
             ("MessageRetentionPeriod", "59", "InvalidAttributeValue"),
             ("MaximumMessageSize", "1023", "InvalidAttributeValue"),
             ("Policy", "[", "InvalidAttributeValue"),
+            ("Policy", '{"Statement": {"Effect": "Deny"}}', "InvalidAttributeValue"),
+            ("RedriveAllowPolicy", '{"redrivePermission": "none"}', "InvalidAttributeValue"),
+            ("KmsMasterKeyId", "alias/own", "InvalidAttributeValue"),
             ("FifoQueue", "true", "InvalidAttributeValue"),
             ("ContentBasedDeduplication", "true", "InvalidAttributeName"),
             ("QueueArn", "a", "InvalidAttributeName"),
@@ -210,6 +213,25 @@ class Queues(SqsQueueTest):
                 self.sqs.tag_queue(QueueUrl=url, Tags=tags)
         self.assertEqual(self.sqs.list_queue_tags(QueueUrl=url)["Tags"], {"b": "", "é" * 128: "3"})
         self.assertNotIn("Tags", self.sqs.list_queue_tags(QueueUrl=self.create("untagged")))
+
+    def test_a_policy_may_only_allow(self):
+        allow = {"Effect": "Allow", "Condition": {"ArnEquals": {"aws:SourceArn": "topic"}}}
+        with self.refused("InvalidAttributeValue", "scoped access keys"):
+            self.create(Policy=json.dumps({"Statement": [allow, {"Effect": "Deny"}]}))
+        self.assertNotIn("QueueUrls", self.sqs.list_queues())
+        policy = json.dumps({"Statement": [allow]})
+        self.assertEqual(self.attributes(self.create(Policy=policy))["Policy"], policy)
+
+    def test_a_dead_letter_queue_admits_only_the_sources_of_its_policy(self):
+        by_queue = {"redrivePermission": "byQueue", "sourceQueueArns": [self.arn("a")]}
+        self.create("dead", RedriveAllowPolicy=json.dumps(by_queue))
+        self.create("closed", RedriveAllowPolicy='{"redrivePermission": "denyAll"}')
+        url = self.create("a", RedrivePolicy=self.redrive_policy("dead"))
+        with self.refused(INVALID, "RedriveAllowPolicy"):
+            self.create("b", RedrivePolicy=self.redrive_policy("dead"))
+        with self.refused(INVALID, "RedriveAllowPolicy"):
+            closed = {"RedrivePolicy": self.redrive_policy("closed")}
+            self.sqs.set_queue_attributes(QueueUrl=url, Attributes=closed)
 
     def test_permissions_edit_the_policy(self):
         url = self.create()

@@ -24,6 +24,7 @@ mod policy;
 mod protocol;
 mod queues;
 mod receive;
+mod restrictions;
 mod send;
 mod settings;
 mod text;

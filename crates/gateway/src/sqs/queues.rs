@@ -11,6 +11,7 @@ use super::address::{queue_named, queue_of};
 use super::error::{Code, Error};
 use super::params::Param;
 use super::protocol::{ATTRIBUTE_NAMES, ATTRIBUTES, Collection, TAGS};
+use super::restrictions::check_redrive;
 use super::settings::{self, Getter, Shown};
 use super::text::{is_fifo_name, is_queue_name, is_xml_text};
 use crate::pipeline::Context;
@@ -186,12 +187,14 @@ impl QueueRequest {
         let queue = call.queue.clone();
         match self {
             QueueRequest::Create(patch) => {
+                check_redrive(call, &patch).await?;
                 let url = call.site.url(&queue);
                 let put = Box::pin(service.put_queue(caller, project, queue, *patch, None));
                 put.await.map_err(create_refused)?;
                 call.out.text("QueueUrl", &url);
             }
             QueueRequest::Update(patch) => {
+                check_redrive(call, &patch).await?;
                 let put = Box::pin(service.put_queue(caller, project, queue, *patch, None));
                 put.await.map_err(update_refused)?;
             }

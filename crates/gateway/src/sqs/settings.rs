@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 
 use super::address::{Site, queue_of, split_arn};
 use super::error::{Code, Error};
+use super::restrictions::{REDRIVE_ALLOW_POLICY, check_kms_key, check_policy, redrive_sources};
 use super::text::{is_fifo_name, is_xml_text};
 
 pub(super) const VISIBILITY_SECONDS_MAX: u32 = (VISIBILITY_MAX.0 / 1000) as u32;
@@ -95,7 +96,7 @@ static GETTERS: [Getter; 21] = [
         q.if_fifo(&q.stored("FifoThroughputLimit", Some(THROUGHPUT_DEFAULT))?)
     }),
     (POLICY, |q| q.stored(POLICY, None)),
-    ("RedriveAllowPolicy", |q| q.stored("RedriveAllowPolicy", None)),
+    (REDRIVE_ALLOW_POLICY, |q| q.stored(REDRIVE_ALLOW_POLICY, None)),
     ("SqsManagedSseEnabled", |q| q.stored("SqsManagedSseEnabled", Some(SSE_DEFAULT))),
     (KMS_KEY, |q| q.stored(KMS_KEY, None)),
     ("KmsDataKeyReusePeriodSeconds", |q| {
@@ -176,14 +177,20 @@ pub(super) fn patch(
                 given.either(THROUGHPUT_DEFAULT, "perMessageGroupId")?;
                 store(value, THROUGHPUT_DEFAULT);
             }
-            POLICY | "RedriveAllowPolicy" => {
-                if !value.is_empty() && json_object(value).is_none() {
-                    return Err(given.invalid("It must be a JSON object of at most 32 KiB"));
-                }
+            POLICY | REDRIVE_ALLOW_POLICY if value.is_empty() => store(value, ""),
+            POLICY => {
+                check_policy(&given.object()?).map_err(|why| given.invalid(why))?;
+                store(value, "");
+            }
+            REDRIVE_ALLOW_POLICY => {
+                redrive_sources(&given.object()?).map_err(|why| given.invalid(why))?;
                 store(value, "");
             }
             "SqsManagedSseEnabled" => store(&given.boolean()?.to_string(), SSE_DEFAULT),
-            KMS_KEY if is_xml_text(value) => store(value, ""),
+            KMS_KEY if is_xml_text(value) => {
+                check_kms_key(value).map_err(|why| given.invalid(why))?;
+                store(value, "");
+            }
             KMS_KEY => return Err(given.invalid("It must be text")),
             "KmsDataKeyReusePeriodSeconds" => {
                 store(&given.integer(60..=86_400)?.to_string(), KEY_REUSE_DEFAULT);
@@ -222,6 +229,11 @@ impl Given<'_> {
             return Err(self.invalid(&format!("It must be {first} or {second}")));
         }
         Ok(self.value == second)
+    }
+
+    fn object(&self) -> Result<Map<String, Value>, Error> {
+        json_object(self.value)
+            .ok_or_else(|| self.invalid("It must be a JSON object of at most 32 KiB"))
     }
 
     fn boolean(&self) -> Result<bool, Error> {
