@@ -54,6 +54,15 @@ def decline(*_, size=1):
     raise Declined("x" * size, 402)
 
 
+@app.task(shared=False, bind=True)
+def quote(self, gate):
+    url = "db://app:" + "hunter2" + "@db"
+    self.update_state(state="PROGRESS", meta={"done": 1, "sources": [url]})
+    while not path(gate).exists():
+        time.sleep(0.01)
+    raise Declined(url, 402)
+
+
 @task
 def record_error(request, error, traceback, name):
     append(name, type(error).__name__)

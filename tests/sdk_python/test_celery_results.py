@@ -71,6 +71,15 @@ class Results(Base):
         self.assertEqual(raised.exception.args, ("x", 402))
         self.assertIn("in decline", result.traceback)
 
+    def test_stored_progress_and_failures_are_masked(self):
+        result, url = self.tasks.quote.delay(gate := uuid()), "db://app:***@db"
+        self.reaches(result, "PROGRESS")
+        self.assertEqual(result.info, {"done": 1, "sources": [url]})
+        self.tasks.path(gate).touch()
+        error = self.outcome(result)
+        self.assertEqual((type(error), error.args), (self.tasks.Declined, (url, 402)))
+        self.assertIn(url, result.traceback)
+
     def test_oversized_outcomes(self):
         error = self.outcome(self.tasks.multiply.delay("x", 1 << 20))
         self.assertIn("the limit is 1048576", str(error))

@@ -114,8 +114,9 @@ class Serving(RustWorkerTest):
         self.check_arguments()
         self.check_failures()
         self.execute(example("test_app"), "handles")
-        parent = self.function("parent").submit(41)
-        self.assertEqual(parent.result(60), 42)
+        # It reports its key as progress.
+        parent = self.function("parent").options(key="db://a:hunter2@db").submit(41)
+        self.assertEqual((parent.result(60), parent.status()["message"]), (42, "db://a:***@db"))
         self.assertEqual(self.ended(self.logs(parent.id).strip())["started_by"], parent.id)
         self.assertEqual(worker.stop(), 0)
         # No panic has ended the process, and the code after `serve` has run.

@@ -339,7 +339,11 @@ impl Guard {
         let on_close = move || events.send(Event::OutputClosed);
         let output = self.output.take().ok_or(io::ErrorKind::AlreadyExists)?;
         let logs = (log.try_clone()?, dir.clone());
-        let copying = Copying::start(output, logs, private.masked, move || waker.wake(), on_close)?;
+        let mut masked = private.masked;
+        if let Some(application) = &spec.application {
+            masked.extend(crate::mask::credentials_of_application(application, &spec.env));
+        }
+        let copying = Copying::start(output, logs, masked, move || waker.wake(), on_close)?;
         self.instance = self.serve_runtime_api(&mut spec, &copying)?;
         // Before the worker begins: who sees that it has must find its guard.
         let socket = if spec.lasts { Some(files::listen(&dir)?) } else { None };

@@ -3,11 +3,15 @@
 //! Encoders differ in which characters they escape, and how. So the output is decoded for the
 //! search, and no encoded form of a secret is stored.
 //! Invariants: the result does not depend on how the stream is split into writes; only a suffix
-//! that could still become a secret is held back, so at most one escaped secret is buffered.
+//! that could still become a secret is held back, so at most one escaped secret or URL is buffered.
 
+mod credentials;
+mod environment;
 mod escapes;
 mod patterns;
+mod urls;
 
+pub(crate) use environment::credentials_of_application;
 use escapes::Encoding::{Backslash, Percent};
 use escapes::{Decoded, Encoding};
 pub(crate) use patterns::Masker;
@@ -24,8 +28,8 @@ const VIEWS: [&[Encoding]; 5] =
 pub(crate) struct Search {
     /// Input that could be the start of a secret in some view.
     held: Vec<u8>,
-    /// For each of `VIEWS`, the offset in `held` where its search resumes.
-    resume_at: [usize; VIEWS.len()],
+    /// For each of `VIEWS`, and then for URLs, the offset in `held` where its search resumes.
+    resume_at: [usize; VIEWS.len() + 1],
     /// Start and end of the secrets that were found in `held`.
     found: Vec<(usize, usize)>,
     /// Leading bytes of `held` that belong to a mask that was already written.
@@ -50,9 +54,6 @@ impl Search {
 
     /// Returns the output that `input` makes final.
     pub fn push(&mut self, masker: &Masker, input: &[u8]) -> Vec<u8> {
-        if masker.is_empty() && self.held.is_empty() {
-            return input.to_vec();
-        }
         self.held.extend_from_slice(input);
         self.search(masker, false);
         self.release()
@@ -89,6 +90,11 @@ impl Search {
             }
             *resume_at = in_held(decided);
         }
+        // Folding would turn a `+` in a password into the space that ends a URL.
+        let from = self.resume_at[VIEWS.len()];
+        let (spans, decided) = urls::find(&self.held[from..], is_last);
+        self.found.extend(spans.into_iter().map(|(start, end)| (from + start, from + end)));
+        self.resume_at[VIEWS.len()] = from + decided;
     }
 
     /// Masks and removes the bytes that all views have passed. Overlapping secrets share one mask.
@@ -158,6 +164,36 @@ mod tests {
         ] {
             assert_masks(values, input, expected);
         }
+    }
+
+    #[test]
+    fn the_password_of_any_url_is_masked() {
+        for (input, expected) in [
+            ("'postgres://app:pw@db/shop', x", "'postgres://app:***@db/shop', x"),
+            ("redis://:a+b/c#d@e@cache/0?to=a@b", "redis://:***@cache/0?to=a@b"),
+            ("a://u@host:p@one;a://u:q@two", "a://u@host:***@one;a://u:***@two"),
+        ] {
+            assert_masks(&[], input, expected);
+        }
+        for ordinary in [
+            "http://host:80/a@b http://host:80,a@b http://host:80 a@b",
+            r#"["http://host:80","a@b"] http://[::1]:80/a@b a://u:@h :/ :"#,
+            "ssh://git@host:team/code@main https://host/a:b@c",
+        ] {
+            assert_masks(&[], ordinary, ordinary);
+        }
+    }
+
+    #[test]
+    fn the_password_in_a_secret_url_is_masked_alone() {
+        assert_masks(&["db://app:hunter%32@db"], "db://app:hunter%32@db hunter2", "*** ***");
+    }
+
+    #[test]
+    fn an_endless_url_is_not_buffered() {
+        let (masker, mut search) = (masker(&[]), Search::default());
+        assert_eq!(search.push(&masker, b"a://u:"), b"a");
+        assert_eq!(search.push(&masker, &[b'x'; 5000]).len(), 5005);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 mod forward;
 mod mixer;
+mod service;
 mod shared;
 mod utf8;
 

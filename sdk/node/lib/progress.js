@@ -1,6 +1,7 @@
 // Reports a task's progress. Invariant: a report never fails the task that makes it.
 
 const { send } = require("./client.js");
+const { masked } = require("./masking.js");
 const operations = require("./operations.js");
 
 const MESSAGE_BYTES_MAX = 1024;
@@ -18,7 +19,8 @@ async function reportProgress(taskId, percent, message) {
   try {
     const request = operations.setProgress(taskId, {
       percent: Math.min(100, Math.max(0, Math.floor(Number(percent)) || 0)),
-      message: truncate(String(message ?? "")),
+      // A secret that the limit cuts could not be recognized afterwards.
+      message: truncate(await masked(String(message ?? ""))),
     });
     await send(undefined, request, { timeoutMs: TIMEOUT_MS });
   } catch (error) {

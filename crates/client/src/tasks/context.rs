@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, panic};
 
 use super::attempt::{Attempt, CURRENT};
+use super::mask::masked;
 use super::{Failure, Project, truncated};
 use crate::{Error, latest};
 
@@ -96,15 +97,18 @@ impl<S> Context<S> {
         self.attempt.log(format!("{line}\n").as_bytes());
     }
 
-    /// Reports progress, clamped to 100 percent and 1 KiB of text. A failure is only logged.
+    /// Reports progress, clamped to 100 percent and 1 KiB of text, with secrets masked. A failure
+    /// is only logged.
     pub async fn progress(&self, percent: u32, message: &str) {
         let report = async {
             let project = self.project()?;
+            // A secret that the limit cuts could not be recognized afterwards.
+            let message = masked(message).await;
             let request = latest::SetProgressRequest::default()
                 .with_project(project.id())
                 .with_task(self.task_id())
                 .with_percent(percent.min(100))
-                .with_message(truncated(message, PROGRESS_BYTES_MAX));
+                .with_message(truncated(&message, PROGRESS_BYTES_MAX));
             project.client().0.with_timeout(PROGRESS_TIMEOUT).call(request).await
         };
         if let Err(error) = report.await {

@@ -32,6 +32,7 @@ mod failure;
 mod frames;
 mod handle;
 mod log;
+mod mask;
 mod payload;
 mod project;
 mod router;

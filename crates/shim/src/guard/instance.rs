@@ -50,6 +50,9 @@ impl Guard {
             None => "AWS_LAMBDA_RUNTIME_API",
         };
         spec.env.push((variable.to_owned(), listener.local_addr()?.to_string()));
+        if spec.application.is_some() {
+            spec.env.extend(copying.output.serve_masking()?);
+        }
         if warm.is_command {
             copying.output.forward_between_attempts()?;
         }

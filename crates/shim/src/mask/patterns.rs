@@ -1,10 +1,12 @@
 //! The parts of secrets that are masked, and the search for them.
 //!
-//! Invariants: the patterns have at most three times the bytes of the secrets; each is UTF-8, so a
+//! Invariants: the patterns have at most seven times the bytes of the secrets; each is UTF-8, so a
 //! match neither starts nor ends inside a character.
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind, BuildError};
 use serde_json::Value;
+
+use super::credentials::embedded;
 
 /// Shorter values and lines occur by chance, and masking them would reveal them.
 const MASKED_BYTES_MIN: usize = 4;
@@ -32,11 +34,12 @@ pub(crate) struct Masker {
 }
 
 impl Masker {
-    /// Each value, its lines, and the lines of its long JSON strings, without surrounding white
-    /// space.
+    /// Each value, its lines, the passwords in it, and the lines of its long JSON strings, without
+    /// surrounding white space.
     pub fn new(values: &[String]) -> Result<Masker, BuildError> {
         let mut strings = Vec::new();
         for value in values {
+            strings.extend(embedded(value));
             if let Ok(json) = serde_json::from_str(value.trim_start_matches('\u{feff}')) {
                 collect_strings(json, JSON_STRING_BYTES_MIN, &mut strings);
             }
@@ -80,10 +83,6 @@ impl Masker {
         if let Ok(index) = self.tokens.binary_search(&token.bytes().map(fold).collect()) {
             self.tokens.remove(index);
         }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.sorted.is_empty() && self.tokens.is_empty()
     }
 
     /// The start of the longest suffix that more text could make a match; else the text's length.

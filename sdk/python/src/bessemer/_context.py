@@ -17,6 +17,7 @@ from ._client import LOG, TIMEOUT_SECONDS_MAX, Client
 from ._config import VARIABLES, refuse_while_describing
 from ._errors import Error, Retry
 from ._io import ASYNCIO, BLOCKING, Io, run
+from ._masking import masked
 from ._metadata import real_parent
 from ._values import Delay, delay_milliseconds
 
@@ -92,14 +93,14 @@ class Attempt:
     def progress(self, percent: int | float, message: str = "") -> None:
         """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
 
-        Outside a cluster it does nothing.
+        A worker masks secrets in the text. Outside a cluster it does nothing.
         """
         run(self._progress(BLOCKING, percent, message))
 
     async def aprogress(self, percent: int | float, message: str = "") -> None:
         """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
 
-        Outside a cluster it does nothing.
+        A worker masks secrets in the text. Outside a cluster it does nothing.
         """
         await self._progress(ASYNCIO, percent, message)
 
@@ -151,7 +152,8 @@ class Attempt:
         if not self._can_report():
             return
         try:
-            text = ("" if message is None else str(message)).encode(errors="replace")
+            # A secret that the limit cuts could not be recognized afterwards.
+            text = masked("" if message is None else str(message)).encode(errors="replace")
             message = text[:PROGRESS_BYTES_MAX].decode(errors="ignore")
             # In this order, NaN becomes 0.
             whole = int(min(100, max(0, float(percent))))

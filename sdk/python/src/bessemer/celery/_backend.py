@@ -20,6 +20,7 @@ from kombu.utils.compat import detect_environment
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from .._errors import TaskFailed, Unavailable
+from .._masking import masked_value
 from .._schemas import Reference
 from .._values import bytes_field
 from . import _chords, _internals, _references, _replacement, _state, _submit, _successor, _waiting
@@ -133,6 +134,7 @@ class Backend(_internals.BackendBase):
         found: Reference | None,
     ) -> bytes:
         """Keeps the marks of `found`, which is the reference before this state."""
+        result, traceback = _chords.without_secrets(self, result, state), masked_value(traceback)
         meta = {**self.new_meta(result, state, traceback, request), "task_id": celery_id}
         if marks := self.marks_of(found):
             meta[MARKS] = marks

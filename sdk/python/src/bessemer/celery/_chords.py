@@ -21,6 +21,7 @@ from celery.result import GroupResult, allow_join_result, result_from_tuple
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
+from .._masking import has_secret, masked_value
 from .._schemas import Reference
 from .._values import bytes_field
 from . import _references, _state
@@ -109,6 +110,16 @@ def shorten(backend: Any, stored: Any) -> Any:
     return {**brief, "exc_message": [str(error)[:TEXT_LENGTH_MAX]]}
 
 
+def without_secrets(backend: Any, stored: Any, state: str) -> Any:
+    """Masks a stored exception, or the details of a custom state. A result stays as it is."""
+    if state == states.SUCCESS or not has_secret(stored):
+        return stored
+    # With pickle, the exception itself is stored.
+    if isinstance(stored, BaseException):
+        stored = backend.prepare_exception(backend.exception_to_python(stored), "json")
+    return masked_value(stored)
+
+
 def too_large(celery_id: str, data: bytes) -> str:
     return (
         f"The result of {celery_id} has {len(data)} bytes, and the limit is {VALUE_BYTES_MAX}. "
@@ -121,7 +132,7 @@ def pack(backend: Any, request: Any, state: str, result: Any) -> bytes:
         part = [request.group_index, request.id, state, value]
         return bytes(ensure_bytes(Backend.encode(backend, part)))
 
-    value = backend.encode_result(result, state)
+    value = without_secrets(backend, backend.encode_result(result, state), state)
     if len(data := encode(state, value)) <= VALUE_BYTES_MAX:
         return data
     if state in states.EXCEPTION_STATES:
