@@ -90,12 +90,13 @@ def teams(body: Body) -> str:
 class PagerDuty:
     """Keeps the payloads of the open alerts, by their deduplication keys."""
 
-    def __init__(self) -> None:
+    def __init__(self, key: str = ROUTING_KEY) -> None:
+        self.key = key
         self.alerts: dict[str, Body] = {}
 
     def __call__(self, body: Body) -> str:
         check_fields(body, "routing_key event_action dedup_key", "payload client client_url links")
-        require(body["routing_key"] == ROUTING_KEY, f"Invalid routing key {body['routing_key']}")
+        require(body["routing_key"] == self.key, f"Invalid routing key {body['routing_key']}")
         key = text_within(body["dedup_key"], 255)
         if body["event_action"] == "resolve":
             self.alerts.pop(key, None)
@@ -133,7 +134,7 @@ def chat_services() -> dict[str, Service]:
     """By format, each with the status of its success."""
     return {
         "slack": Service(slack),
-        "discord": Service(discord, 204),
+        "discord": Service(discord),
         "google_chat": Service(google_chat),
         "mattermost": Service(mattermost),
         "teams": Service(teams, 202),

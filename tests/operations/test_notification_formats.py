@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 
 from notification_receivers import ROUTING_KEY, Body, PagerDuty, Service, chat_services, require
-from test_notifications import HOOK, SECRET, with_key
+from test_notifications import HOOK, SECRET, reported, with_key
 from testkit import ClusterTest, Node, ProjectTest, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply
 
 WRONG_KEY = "Wfedcba9876543210fedcba987654321"
 MARKUP = "<!channel> @here <users/all> [pay](http://a.invalid) <http://a.invalid|pay>\n# Urgent"
+MARKUP += " www.a.invalid/login _pay_ ~pay~ `pay`"
 MANIFEST = """
 name = "shop"
 [notifications.pager]
@@ -98,6 +99,39 @@ class NotificationFormatTest(ProjectTest):
         self.assertRegex(self.notify("test", "n"), "^accepted")
         self.assertEqual(service.refusals, [])
 
+    def test_a_new_routing_key_gets_the_open_alerts(self) -> None:
+        old, new = PagerDuty(WRONG_KEY), PagerDuty()
+        self.receiver.script(HOOK, Service(old, 202))
+        self.notify("add", "n", "--routing-key-env", "KEY", "--url", self.url, key=WRONG_KEY)
+        self.pause("orders")
+        wait_until("an alert", 60, lambda: old.alerts)
+        same = self.notify("add", "n", "--routing-key-env", "KEY", key=WRONG_KEY)
+        self.assertNotIn("warning", same)
+        self.receiver.script(HOOK, service := Service(new, 202))
+        changed = self.notify("add", "n", "--routing-key-env", "KEY")
+        wait_until("the alert in the new service", 20, lambda: new.alerts)
+        self.assertIn("Resolve them there", changed)
+        self.delete("orders")
+        self.shown(service, "resolved")
+        self.assertEqual((len(service.shown), new.alerts), (2, {}))
+
+    def test_discord_confirms_messages_and_gets_none_after_a_404(self) -> None:
+        self.receiver.script(HOOK, Reply(404, body=b'{"message": "Unknown Webhook"}'))
+        self.notify("add", "n", "--url", f"{self.url}?thread_id=7", "--format", "discord")
+        self.notify("add", "witness", "--url", self.receiver.url("/witness"))
+        self.pause("orders")
+        self.assertEqual(self.receiver.wait(HOOK)[0].path, f"{HOOK}?thread_id=7&wait=true")
+        reason = wait_until("the failure", 60, lambda: self.stored().get("last_error"))
+        self.assertRegex(reason, "404: .*Unknown Webhook.*nothing more is sent")
+        self.pause("mail")
+        reported(self.receiver, "appeared", "queue_paused", "mail", "/witness")
+        self.delete("mail")
+        reported(self.receiver, "cleared", "queue_paused", "mail", "/witness")
+        self.assertEqual((len(self.receiver.requests(HOOK)), self.stored()["pending"]), (1, 0))
+        service = chat_services()["discord"]
+        self.notify("add", "n", "--url", self.receiver.script("/new", service))
+        self.shown(service, "orders")
+
     def test_a_refused_message_is_sent_in_its_minimal_form(self) -> None:
         self.receiver.script(HOOK, Reply(400, body=f"invalid_blocks at {HOOK}".encode()), 200)
         self.notify("add", "n", "--url", self.url)
@@ -165,7 +199,9 @@ class NotificationFormatTest(ProjectTest):
                 self.shown(service, f"job-{number}")
             self.assertEqual(service.refusals, [], name)
             text = "\n".join(service.shown)
-            self.assertNotRegex(text, r"@here|\]\(http://a|http://a|\n#", name)
+            self.assertNotRegex(text, r"@here|\]\(http://a|http://a|\n#|www\.a", name)
+            if name != "teams":
+                self.assertNotRegex(text, r"(?<!\\)([_~`])pay\1", name)
             self.assertEqual("Urgent" in text, name != "slack", name)
             if name in ("google_chat", "mattermost"):
                 self.assertNotRegex(text, "<!|<users", name)

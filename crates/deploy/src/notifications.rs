@@ -6,13 +6,14 @@
 use anyhow::Context;
 use bessemer_connection::exit::{Exit, code_of};
 use bessemer_connection::session::Session;
+use bessemer_connection::terminal::warn;
 use bessemer_wire_core::v1::{self, Notification, NotificationFormat, NotificationSettings};
 use serde_json::{Value, json};
 
 use super::document::{Node, Problems};
 use super::schema::Type::{Flag, List, Name, OneOf, Parsed};
 use super::schema::{Key, Type, choice};
-use crate::receivers::{FORMATS, format_of, variable};
+use crate::receivers::{FORMATS, changes_receiver, format_of, open_alerts_warning, variable};
 
 /// Without dots, so that `APPLICATION.NAME` has one owner.
 pub const NAME: Type = Parsed(|name| check_word(name, b"_-", "letters, digits, '_' and '-'"));
@@ -50,6 +51,8 @@ pub struct NotificationStep {
     details: Vec<String>,
     /// `None` deletes it.
     settings: Option<NotificationSettings>,
+    /// Printed once the step is applied.
+    warning: Option<String>,
 }
 
 impl NotificationStep {
@@ -78,7 +81,9 @@ impl NotificationStep {
         };
         result.with_context(|| {
             format!("the deploy is incomplete; the next one continues it\ncannot {}", self.line())
-        })
+        })?;
+        self.warning.iter().for_each(|warning| warn(warning));
+        Ok(())
     }
 }
 
@@ -107,10 +112,11 @@ impl NotificationPlan {
             let old = live.iter().position(|one| one.name == name).map(|at| live.remove(at));
             declared.push((&table.at, name, settings(table, old.as_ref(), &mut problems), old));
         }
-        for Notification { name, .. } in live {
+        for old in live {
+            let (warning, name) = (open_alerts_warning(&old), old.name);
             if prunes {
-                let (action, details) = ("delete", Vec::new());
-                plan.steps.push(NotificationStep { action, name, details, settings: None });
+                let (action, details, settings) = ("delete", Vec::new(), None);
+                plan.steps.push(NotificationStep { action, name, details, settings, warning });
             } else {
                 plan.kept.push(name);
             }
@@ -177,6 +183,7 @@ async fn compare(
     old: Option<Notification>,
     new: NotificationSettings,
 ) -> anyhow::Result<Option<NotificationStep>> {
+    let warning = old.as_ref().and_then(open_alerts_warning);
     let old = old.map(|Notification { format, kinds, include_errors, .. }| NotificationSettings {
         format,
         kinds,
@@ -200,5 +207,6 @@ async fn compare(
         Some(_) if changes.is_empty() => return Ok(None),
         Some(_) => ("update", changes),
     };
-    Ok(Some(NotificationStep { action, name, details, settings }))
+    let warning = warning.filter(|_| changes_receiver(&details));
+    Ok(Some(NotificationStep { action, name, details, settings, warning }))
 }

@@ -1,6 +1,6 @@
 //! The URL and the format of a notification's receiver, for the manifest and `bessemer notify`.
 
-use bessemer_wire_core::v1::NotificationFormat;
+use bessemer_wire_core::v1::{Notification, NotificationFormat};
 
 pub const FORMATS: [&str; 7] =
     ["json", "slack", "pagerduty", "teams", "google_chat", "discord", "mattermost"];
@@ -21,6 +21,24 @@ pub fn format_of(url: &str) -> Option<NotificationFormat> {
         [.., "hooks", id] if id.len() == 26 => NotificationFormat::Mattermost,
         ["v2", "enqueue"] => NotificationFormat::Pagerduty,
         _ => return None,
+    })
+}
+
+/// Whether these settings, as a dry run names them, send the messages elsewhere.
+pub fn changes_receiver(changes: &[String]) -> bool {
+    changes.iter().any(|name| matches!(name.as_str(), "url" | "routing_key" | "format"))
+}
+
+/// The warning for a notification that is removed or gets another receiver, if that leaves alerts
+/// open. Only the key that has triggered an alert can resolve it.
+pub fn open_alerts_warning(old: &Notification) -> Option<String> {
+    let Notification { name, active, pending, .. } = old;
+    let may_have_alerts = !active.is_empty() || *pending > 0;
+    (old.format() == NotificationFormat::Pagerduty && may_have_alerts).then(|| {
+        format!(
+            "the alerts that notification {name} has triggered stay open in its previous PagerDuty \
+             service. Resolve them there"
+        )
     })
 }
 

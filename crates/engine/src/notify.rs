@@ -13,8 +13,8 @@ use bessemer_model::notify::{
 };
 use bessemer_model::push::{PushPatch, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    ClusterVersion, Command, Millis, NewMessage, OrderingKey, Outcome, ProjectId, QueuePatch,
-    Quota, Rejection, RoutingCommand,
+    ClusterVersion, Command, Millis, NewMessage, OrderingKey, Outcome, ProjectId, QueueName,
+    QueuePatch, Quota, Rejection, RoutingCommand,
 };
 use bessemer_seam::kv::Table;
 
@@ -104,6 +104,12 @@ pub(crate) fn form(project: &ProjectId, queued: Vec<u8>, is_minimal: bool) -> Ve
     if is_minimal { forms.next_back() } else { forms.next() }.unwrap_or_default().to_vec()
 }
 
+/// Whether `status`, in response to a message of `queue`, means that its receiver is deleted.
+pub(crate) fn is_gone(state: &State, queue: &QueueName, status: u16) -> Result<bool, Fault> {
+    let Some((Stream::Events, project, name)) = Stream::of_queue(queue) else { return Ok(false) };
+    Ok(lookup::subscription(&state.rows, &project, name)?.is_some_and(|row| row.is_gone(status)))
+}
+
 fn put(
     state: &mut State,
     project: &ProjectId,
@@ -123,6 +129,18 @@ fn put(
     if is_new {
         create_queues(state, project, name)?;
     }
+    let format = patch.format.unwrap_or(before.format);
+    let mut repeat_before = before.repeat_before;
+    if state.is_at_least(ClusterVersion::V6) {
+        if (&url, &routing_key, format) != (&before.url, &before.routing_key, before.format) {
+            let ends = before.open.iter().map(|item| item.since.after(Millis(1)));
+            repeat_before = ends.max().unwrap_or_default();
+        }
+        if format != before.format {
+            // The new receiver could not read the undelivered messages.
+            queue::clear::apply(state, &outbox(), &Stream::Events.queue(project, name))?;
+        }
+    }
     let now = state.now();
     let row = SubscriptionRow {
         name: name.into(),
@@ -131,7 +149,8 @@ fn put(
         routing_key,
         heartbeat_url: patch.heartbeat_url.unwrap_or(before.heartbeat_url),
         signing_secret: patch.signing_secret.unwrap_or(before.signing_secret),
-        format: patch.format.unwrap_or(before.format),
+        format,
+        repeat_before,
         kinds: patch.kinds.unwrap_or(before.kinds),
         include_errors: patch.include_errors.unwrap_or(before.include_errors),
         muted_until: match patch.mute_for {

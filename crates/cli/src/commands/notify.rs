@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use bessemer_connection::access::Access;
 use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::session::Session;
-use bessemer_connection::terminal::escaped;
+use bessemer_connection::terminal::{escaped, warn};
 use bessemer_connection::text;
-use bessemer_deploy::receivers::{FORMATS, format_of, variable};
+use bessemer_deploy::receivers::{
+    FORMATS, changes_receiver, format_of, open_alerts_warning, variable,
+};
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{self, Notification, NotificationFormat, NotificationSettings};
 use clap::{Arg, ArgAction};
@@ -207,12 +209,15 @@ pub async fn run(command: NotifyCommand, access: &Access) -> anyhow::Result<()> 
         }
         NotifyCommand::Remove(named) => {
             access.target()?.confirm(&format!("Delete notification {:?}", named.name))?;
+            // The deletion reports an error better.
+            let old = named.find(access).await.ok().flatten();
             let done = call!(
                 access,
                 named,
                 DeleteNotificationRequest | DeleteClusterNotificationRequest {}
             );
             show(access.json, &done, "deleted");
+            old.as_ref().and_then(open_alerts_warning).iter().for_each(|warning| warn(warning));
         }
         NotifyCommand::Mute { named, duration_ms } => mute(named, duration_ms, access).await?,
         NotifyCommand::Unmute(named) => mute(named, 0, access).await?,
@@ -224,7 +229,7 @@ pub async fn run(command: NotifyCommand, access: &Access) -> anyhow::Result<()> 
 async fn add(args: AddArgs, access: &Access) -> anyhow::Result<()> {
     let named = Named { name: args.named.name.clone(), ..args.named };
     let old = named.find(access).await?;
-    let is_new = old.is_none();
+    let (is_new, mut warning) = (old.is_none(), old.as_ref().and_then(open_alerts_warning));
     let settings = args.settings(old.unwrap_or_default())?;
     if is_new && settings.routing_key.is_none() {
         if settings.format() == NotificationFormat::Pagerduty {
@@ -236,11 +241,22 @@ async fn add(args: AddArgs, access: &Access) -> anyhow::Result<()> {
         }
     }
     let settings = Some(settings);
+    if warning.is_some() {
+        // Only the cluster can compare URLs and keys.
+        let (settings, dry_run) = (settings.clone(), true);
+        let planned = call!(
+            access,
+            named,
+            PutNotificationRequest | PutClusterNotificationRequest { settings, dry_run }
+        );
+        warning = warning.filter(|_| changes_receiver(&planned.changes));
+    }
     let done =
         call!(access, named, PutNotificationRequest | PutClusterNotificationRequest { settings });
     let verb = if is_new { "created" } else { "updated" };
     let (name, flag) = (named.name, if named.scope.cluster { " --cluster" } else { "" });
     show(access.json, &done, format!("{verb}; check it with `bessemer notify test {name}{flag}`"));
+    warning.iter().for_each(|warning| warn(warning));
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use bessemer_model::{
 };
 
 use crate::fault::Fault;
+use crate::notify;
 use crate::push::channels::{self, SHARED};
 use crate::push::delivery::Delivery;
 use crate::push::{finish, settings_of};
@@ -77,6 +78,14 @@ pub(crate) fn report(
             if std::mem::replace(&mut delivery.row.is_minimal, true) {
                 delivery.row.round = settings.retries;
             }
+            fail(state, place, delivery, (status, &detail), Millis::ZERO)
+        }
+        AttemptResult::Response { status, detail, .. }
+            if is_outbox(&place.project.id)
+                && state.is_at_least(ClusterVersion::V6)
+                && notify::is_gone(state, &place.queue.name, status)? =>
+        {
+            delivery.row.round = settings.retries;
             fail(state, place, delivery, (status, &detail), Millis::ZERO)
         }
         AttemptResult::Response { status, retry_after, detail } => {

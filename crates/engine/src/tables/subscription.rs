@@ -11,6 +11,8 @@ use crate::tables::bytes_key;
 const VERSION: u8 = 1;
 /// Added by format 5.
 const ROUTING_KEY: u8 = 1;
+/// Added by format 6.
+const REPEAT_BEFORE: u8 = 2;
 
 pub(crate) const ALL: &[u8] = b"$";
 
@@ -35,6 +37,9 @@ pub struct SubscriptionRow {
     /// In the past unless it is muted.
     pub muted_until: Millis,
     pub open: Vec<OpenItem>,
+    /// An open item with an earlier `since` was announced to a previous receiver. Always zero below
+    /// cluster version 6.
+    pub repeat_before: Millis,
 }
 
 pub(crate) fn prefix(project: &ProjectId) -> Vec<u8> {
@@ -58,6 +63,12 @@ impl SubscriptionRow {
     pub fn ciphertexts(&self) -> impl Iterator<Item = &Vec<u8>> {
         let all = [&self.url, &self.heartbeat_url, &self.signing_secret, &self.routing_key];
         all.into_iter().filter(|ciphertext| !ciphertext.is_empty())
+    }
+
+    /// Whether `status` means that the receiver is deleted. Discord restricts a sender that goes on,
+    /// whereas another receiver may respond with 404 while it is being deployed.
+    pub fn is_gone(&self, status: u16) -> bool {
+        self.format == NotifyFormat::Discord && status == 404
     }
 
     /// The URL and the routing key after `patch`. A routing key is only ever sent to the URL that
@@ -96,6 +107,7 @@ impl SubscriptionRow {
         writer.list(&self.open, put_item);
         let routing_key = Some(&self.routing_key[..]).filter(|key| !key.is_empty());
         writer.field(ROUTING_KEY, routing_key, Writer::slice);
+        writer.number_field(REPEAT_BEFORE, self.repeat_before.0, 0);
         writer.finish()
     }
 
@@ -118,6 +130,7 @@ impl SubscriptionRow {
                 Some([]) => return Err(reader.malformed()),
                 key => key.unwrap_or_default().to_vec(),
             },
+            repeat_before: Millis(reader.number_field(REPEAT_BEFORE, 0)?),
         };
         reader.end()?;
         Ok(row)

@@ -71,7 +71,9 @@ pub fn subscriptions(world: &World) -> Vec<String> {
         let all = Stream::ALL.map(|it| read_notify::status(view, project, &row.name, it).unwrap());
         let mut words = vec![row.name.to_string()];
         words.extend(row.ciphertexts().map(|it| ciphertext_words(it)));
-        words.extend(row.open.iter().map(|item| format!("+{}", item.subject)));
+        // `?` marks an item that the present receiver has not had.
+        let sign = |item: &OpenItem| if item.since < row.repeat_before { '?' } else { '+' };
+        words.extend(row.open.iter().map(|item| format!("{}{}", sign(item), item.subject)));
         words.extend((row.muted_until > world.now()).then(|| "muted".into()));
         words.extend(all[0].last_delivered_at.map(|at| format!("delivered at {}", at.0)));
         format!("{} {:?}", words.join(" "), all.map(|status| status.pending))

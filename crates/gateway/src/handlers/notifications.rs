@@ -15,6 +15,8 @@ use crate::respond::Refusal;
 
 const TEST_WAIT_MS_MAX: u64 = 10_000;
 const TEST_POLL_PERIOD: Duration = Duration::from_millis(100);
+/// Follows the last error of a notification whose receiver is deleted.
+const STOPPED: &str = ". The webhook does not exist, so nothing more is sent. Set a new URL";
 
 /// `None` for the cluster.
 type Scope<'a> = Option<&'a ProjectId>;
@@ -198,6 +200,7 @@ fn shown(view: SubscriptionView) -> v1::Notification {
         since_ms: item.since.0,
     });
     let is_past_refusal = view.has_recent_refusal && view.delivery.failures_in_a_row == 0;
+    let stopped = if view.is_stopped { STOPPED } else { "" };
     v1::Notification {
         name: view.name,
         format: format.into(),
@@ -210,7 +213,7 @@ fn shown(view: SubscriptionView) -> v1::Notification {
         last_success_at_ms: view.delivery.last_delivered_at.map(|at| at.0),
         last_failure_at_ms: view.delivery.last_failure.as_ref().map(|last| last.at.0),
         failures_in_a_row: view.delivery.failures_in_a_row,
-        last_error: last_error(&view.delivery),
+        last_error: last_error(&view.delivery) + stopped,
         heartbeat_error: view.heartbeat.as_ref().map(last_error).unwrap_or_default(),
         active: active.collect(),
         default_url: !view.has_url,

@@ -19,6 +19,7 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::KvRead;
 
+use super::transition::is_stopped;
 use super::{
     DeliveryStatus, Event, NotifyFormat, OpenItem, is_cluster, notification_kinds, render,
 };
@@ -73,6 +74,8 @@ pub struct SubscriptionView {
     pub delivery: DeliveryStatus,
     /// Whether the last failure in `delivery` is a refusal of the last day.
     pub has_recent_refusal: bool,
+    /// Whether nothing is sent, because the last failure in `delivery` shows a deleted receiver.
+    pub is_stopped: bool,
     pub test: DeliveryStatus,
     /// The HTTP status of the last test that has ended.
     pub test_response: Option<u16>,
@@ -377,6 +380,7 @@ fn shown(
     let has_heartbeat = !row.heartbeat_url.is_empty();
     let (delivery, now) = (status(Stream::Events)?, read::group(view)?.log_time);
     let refusal = delivery.last_failure.as_ref().filter(|last| is_refusal(last.status));
+    let test = status(Stream::Tests)?;
     Ok(SubscriptionView {
         name: row.name.to_string(),
         format: row.format,
@@ -388,8 +392,9 @@ fn shown(
         muted_until: (row.muted_until > now).then_some(row.muted_until),
         changed_at: row.changed_at,
         has_recent_refusal: refusal.is_some_and(|last| now < last.at.after(REFUSAL_AGE_MAX)),
+        is_stopped: is_stopped(&row, &delivery, &test),
         delivery,
-        test: status(Stream::Tests)?,
+        test,
         test_response: read_notify::last_response(view, project, &row.name, Stream::Tests)?,
         heartbeat: has_heartbeat.then(|| status(Stream::Heartbeats)).transpose()?,
         open: row.open,

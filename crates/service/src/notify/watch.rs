@@ -16,7 +16,7 @@ use bessemer_seam::consensus::Consensus;
 
 use super::damping::{Damper, Transition};
 use super::subscriptions::command;
-use super::transition::{refused_at, with_repeats};
+use super::transition::{is_stopped, refused_at, with_repeats};
 use super::{Event, Labels, OpenItem, Problems, cluster, is_cluster, project};
 use crate::race::{First, race};
 use crate::service::{Service, keyed};
@@ -161,26 +161,23 @@ impl Watcher {
         let next_at = now + self.options.interval * GAP_INTERVALS;
         let status =
             |stream| self.group.find(|it| read_notify::status(it, project, &row.name, stream)).ok();
-        let pending = |stream| status(stream).map_or(PENDING_MAX, |status| status.pending);
+        // An unreadable state stops the node.
+        let [Some(events), Some(tests), Some(heartbeats)] = Stream::ALL.map(status) else { return };
         memory.update_labels(row, found);
-        memory.refused_at =
-            status(Stream::Events).as_ref().and_then(refused_at).or(memory.refused_at);
-        let mut change =
-            memory.damper.observe(row, found, (now, log_time), self.options.clear_after);
-        if let Some(refused_at) = memory.refused_at {
-            change = with_repeats(change, (row, found), refused_at, log_time);
-        }
-        if let Some(change) = change
+        memory.refused_at = refused_at(row, &events).or(memory.refused_at);
+        let change = memory.damper.observe(row, found, (now, log_time), self.options.clear_after);
+        if let Some(change) = with_repeats(change, (row, found), memory.refused_at, log_time)
             && now >= memory.next_message_at
             && row.muted_until <= log_time
-            && pending(Stream::Events) < PENDING_MAX
+            && events.pending < PENDING_MAX
+            && !is_stopped(row, &events, &tests)
             && self.propose(project, row, self.report(project, row, change, &memory.labels)).await
         {
             memory.next_message_at = next_at;
         }
         if !row.heartbeat_url.is_empty()
             && now >= memory.next_heartbeat_at
-            && pending(Stream::Heartbeats) == 0
+            && heartbeats.pending == 0
             && self.propose(project, row, NotifyAction::Heartbeat).await
         {
             memory.next_heartbeat_at = next_at;
@@ -203,7 +200,8 @@ impl Watcher {
         open.extend(appeared.iter().map(|problem| OpenItem {
             kind: problem.kind.into(),
             subject: problem.subject.as_str().into(),
-            since: empty.at,
+            // Log time may not have advanced since the receiver changed.
+            since: empty.at.max(row.repeat_before),
         }));
         let is_silent = appeared.is_empty() && cleared.is_empty();
         let event = Event { appeared, cleared, open: open.len(), labels: labels.clone(), ..empty };

@@ -48,6 +48,7 @@ pub(super) fn credentials(
     let url = match (stream, row.format) {
         (Stream::Heartbeats, _) => decrypt(&row.heartbeat_url)?,
         (_, NotifyFormat::PagerDuty) if row.url.is_empty() => Some(Sensitive(PAGERDUTY_URL.into())),
+        (_, NotifyFormat::Discord) => decrypt(&row.url)?.map(|url| with_confirmation(&url.0)),
         _ => decrypt(&row.url)?,
     };
     Ok(Credentials {
@@ -55,6 +56,15 @@ pub(super) fn credentials(
         signing_secret: decrypt(&row.signing_secret)?,
         routing_key: decrypt(&row.routing_key)?,
     })
+}
+
+/// Without `wait=true`, Discord reports success even for a message that it does not save.
+fn with_confirmation(url: &str) -> Sensitive {
+    let url = url.split_once('#').map_or(url, |(start, _fragment)| start);
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    let others = query.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("wait="));
+    let query = Vec::from_iter(others.chain(["wait=true"])).join("&");
+    Sensitive(format!("{path}?{query}").into())
 }
 
 const UNREADABLE: &str = "A node cannot decrypt the URL or the signing secret. Ask the operator to \
@@ -100,6 +110,18 @@ impl Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn notify_asks_discord_for_a_confirmation() {
+        for (query, expected) in [
+            ("", "?wait=true"),
+            ("?#part", "?wait=true"),
+            ("?wait=false&thread_id=7", "?thread_id=7&wait=true"),
+        ] {
+            let url = with_confirmation(&format!("https://chat.test/1/a{query}"));
+            assert_eq!(*url.0, format!("https://chat.test/1/a{expected}"));
+        }
+    }
 
     #[test]
     fn a_result_does_not_quote_the_url() {

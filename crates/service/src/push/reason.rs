@@ -7,9 +7,9 @@ use percent_encoding::percent_decode_str;
 
 const HIDDEN: &str = "***";
 /// These are in every URL of some service, so they are no secret, and its reasons need them.
-const PUBLIC_WORDS: [&str; 17] = [
+const PUBLIC_WORDS: [&str; 19] = [
     "api", "com", "event", "events", "hook", "hooks", "http", "https", "key", "message",
-    "messages", "service", "space", "token", "trigger", "webhook", "workflow",
+    "messages", "service", "space", "token", "trigger", "true", "wait", "webhook", "workflow",
 ];
 /// A shorter word is hidden only if it equals a word of a secret.
 const PART_BYTES_MIN: usize = 3;

@@ -23,6 +23,8 @@ export const FORMATS = [
   { value: "mattermost", label: "Mattermost", paths: /\/hooks\/[a-z0-9]{26}$/ },
 ];
 
+const ENCRYPTED = "URLs and keys are stored encrypted, and cannot be read back.";
+
 /** The fields that say where messages go, and in which format. @param {{before?: Notification}} props */
 function Receiver({ before }) {
   const [format, setFormat] = useState(before?.format ?? "json");
@@ -135,7 +137,10 @@ export function NotificationDialog({ base, ofCluster, list, notification: before
     FormDialog,
     {
       title: before ? `Edit ${before.name}` : "Add a notification",
-      description: "URLs and keys are stored encrypted, and cannot be read back.",
+      description:
+        before?.format === "pagerduty"
+          ? `${ENCRYPTED} If you change the receiver, resolve the open alerts in PagerDuty.`
+          : ENCRYPTED,
       wide: true,
       onSubmit,
       onClose,

@@ -172,6 +172,7 @@ function Actions({ base, notification, onEdit }) {
           onConfirm: (key) => api.delete(url, undefined, { key }),
         },
         "Its URL and its pending messages are deleted.",
+        notification.format === "pagerduty" && " Resolve its open alerts in PagerDuty.",
         notification.heartbeat &&
           " Its heartbeat stops, so the outside monitor will report an outage.",
       ),

@@ -2,7 +2,7 @@
 //!
 //! Invariant: users' text is escaped, and never starts a line.
 
-use super::syntax::{defused, length, object, one_line, quoted, with_entities};
+use super::syntax::{defused, length, object, one_line, quoted, with_entities, without_marks};
 use super::{Forms, Item, Message, TEST_TITLE};
 
 /// Of a detail or an error, so that both fit in a message of Discord.
@@ -31,7 +31,7 @@ impl Markup {
         let text = defused(text);
         match self {
             // Its syntax has no escapes, and angle brackets enclose its mentions and links.
-            Markup::GoogleChat => text.replace('<', "‹").replace('>', "›"),
+            Markup::GoogleChat => without_marks(&text).replace('<', "‹").replace('>', "›"),
             Markup::Discord => with_backslashes(&text, "\\*_~`|[]<"),
             // It converts Slack's `<!channel>` before it parses Markdown, even after a backslash.
             Markup::Mattermost => with_entities(&with_backslashes(&text, "\\*_~`|[]$")),

@@ -4,7 +4,7 @@
 //! Invariant: users' text is in a `plain_text` block, escaped in `text`, or percent-encoded in a
 //! link.
 
-use super::syntax::{array, defused, object, quoted, truncated, with_entities};
+use super::syntax::{array, defused, object, quoted, truncated, with_entities, without_marks};
 use super::{Forms, Message, TEST_TITLE, TEXT_CHARS_MAX};
 
 /// Per list. Slack accepts 50 blocks, each with 3,000 characters.
@@ -13,12 +13,14 @@ const BLOCK_CHARS_MAX: usize = 2_900;
 
 pub(super) fn forms(message: &Message<'_>) -> Forms {
     let sender = format!("<{}|Bessemer>", with_entities(&message.home));
+    // Unlike a `plain_text` block, `text` is formatted.
+    let summary = |sender: &str| quoted(&message.summary(sender, |it| without_marks(&escaped(it))));
     let full = object(&[
-        ("text", quoted(&message.summary(&sender, escaped))),
+        ("text", summary(&sender)),
         ("unfurl_links", false.to_string()),
         ("blocks", array(&blocks(message))),
     ]);
-    [full, object(&[("text", quoted(&message.summary("Bessemer", escaped)))])]
+    [full, object(&[("text", summary("Bessemer"))])]
 }
 
 fn blocks(message: &Message<'_>) -> Vec<String> {
