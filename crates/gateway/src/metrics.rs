@@ -57,7 +57,7 @@ impl DoorMetrics {
         };
         registry.register(
             "bessemer_http_requests",
-            "Requests handled, by API (door), operation (verb) and status class",
+            "Requests and gRPC stream frames handled, by API (door), operation (verb) and status class",
             metrics.requests.clone(),
         );
         registry.register_with_unit(
@@ -108,6 +108,14 @@ impl DoorMetrics {
         self.times.get_or_create(&Times { door, verb }).observe(took.as_secs_f64());
     }
 
+    /// For an operation that a stream carries many times.
+    pub(crate) fn meter(self: &Arc<Self>, door: &'static str, verb: &'static str) -> Meter {
+        let succeeded =
+            self.requests.get_or_create(&Requests { door, verb, status: "2xx" }).clone();
+        let times = self.times.get_or_create(&Times { door, verb }).clone();
+        Meter { metrics: self.clone(), door, verb, succeeded, times }
+    }
+
     /// Counts a connection until the answer is dropped.
     pub(crate) fn opened(&self) -> Open {
         self.connections.inc();
@@ -124,6 +132,26 @@ impl DoorMetrics {
 
     pub(crate) fn set_waiters(&self, waiters: usize) {
         self.waiters.set(i64::try_from(waiters).unwrap_or(i64::MAX));
+    }
+}
+
+/// The series of one operation, so that a success needs no lookup of its labels.
+pub(crate) struct Meter {
+    metrics: Arc<DoorMetrics>,
+    door: &'static str,
+    verb: &'static str,
+    succeeded: Counter,
+    times: Histogram,
+}
+
+impl Meter {
+    /// `failure` is the status of HTTP, or its equivalent, unless the operation has succeeded.
+    pub fn record(&self, failure: Option<u16>, took: Duration) {
+        if let Some(status) = failure {
+            return self.metrics.answered(self.door, self.verb, status, took);
+        }
+        self.succeeded.inc();
+        self.times.observe(took.as_secs_f64());
     }
 }
 

@@ -23,7 +23,7 @@ use crate::auth_events::AuthEvents;
 use crate::client_address::ClientAddress;
 use crate::drain::Drain;
 use crate::limits::{BodyReader, HeldBody};
-use crate::metrics::DoorMetrics;
+use crate::metrics::{DoorMetrics, Meter};
 use crate::respond::{DoorKind, Refusal};
 use crate::trace_context;
 
@@ -176,6 +176,11 @@ impl Pipeline {
     /// Counts a response. `status` is that of HTTP, or its equivalent.
     pub fn record(&self, protocol: &'static str, name: &'static str, status: u16, took: Duration) {
         self.metrics.answered(protocol, name, status, took);
+    }
+
+    /// Counts the frames of a stream like requests of the operation `spec`.
+    pub fn meter(&self, protocol: &'static str, spec: &Spec) -> Meter {
+        self.metrics.meter(protocol, spec.name)
     }
 }
 

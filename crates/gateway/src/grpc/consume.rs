@@ -14,7 +14,9 @@ use bessemer_model::limits::{RESERVE_COUNT_MAX, WAIT_MAX};
 use bessemer_model::{Failure, Millis, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
 use bessemer_service::{Delivery, Holding, Service, ServiceError, Settle};
+use bessemer_wire_core::operation::Operation;
 use bessemer_wire_core::v1::{self, ConsumeRequest, ConsumeResponse, SettleOutcome};
+use tokio::time::Instant;
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
@@ -23,8 +25,9 @@ use super::entered::Entered;
 use super::gate::Gate;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
-use super::status::problem;
+use super::status::{class_of_error, problem};
 use crate::handlers::metadata::shown_metadata;
+use crate::metrics::Meter;
 use crate::respond::Refusal;
 
 /// Messages a client may hold at once.
@@ -32,6 +35,27 @@ const WINDOW_MAX: u32 = 1000;
 
 /// Results of one frame's acks and releases.
 type Settled = Vec<Result<(), Failure>>;
+
+/// A stream's operations count like the requests that do the same.
+struct Meters {
+    reserves: Meter,
+    acks: Meter,
+    releases: Meter,
+}
+
+impl Meters {
+    /// A frame counts once for its acks, which come first, and once for its releases. Each time, it
+    /// has the status of its worst failure.
+    fn record_frame(&self, settled: &Settled, ack_count: usize, started: Instant) {
+        let ((acks, releases), took) = (settled.split_at(ack_count), started.elapsed());
+        for (meter, results) in [(&self.acks, acks), (&self.releases, releases)] {
+            if !results.is_empty() {
+                let failures = results.iter().filter_map(|result| result.as_ref().err());
+                meter.record(failures.map(|it| class_of_error(&it.clone().into())).max(), took);
+            }
+        }
+    }
+}
 
 /// The deliveries to a consumer.
 pub(super) struct Consuming {
@@ -42,15 +66,23 @@ pub(super) struct Consuming {
     opening: Option<BoxFuture<'static, Result<Holding, ServiceError>>>,
     holding: Option<Holding>,
     window: u32,
-    reserving: Option<BoxFuture<'static, Result<Delivery, ServiceError>>>,
+    /// With the time of its start.
+    reserving: Option<(BoxFuture<'static, Result<Delivery, ServiceError>>, Instant)>,
     reserving_gate: Gate,
     settling: InFlight<Settled>,
     /// Pieces the connection had taken when the last deliveries were given to it.
     given_at: Option<u64>,
+    meters: Arc<Meters>,
 }
 
 impl Consuming {
     pub fn new(entered: Arc<Entered>, frames: Streaming<ConsumeRequest>) -> Consuming {
+        let meter = |spec| entered.pipeline.meter("grpc", &spec);
+        let meters = Arc::new(Meters {
+            reserves: meter(v1::ReserveMessagesRequest::SPEC),
+            acks: meter(v1::AckMessagesRequest::SPEC),
+            releases: meter(v1::ReleaseMessageRequest::SPEC),
+        });
         Consuming {
             frames: Inbound::new(entered.clone(), frames),
             service: entered.pipeline.service.clone(),
@@ -62,6 +94,7 @@ impl Consuming {
             reserving_gate: Gate::new(),
             settling: InFlight::new(),
             given_at: None,
+            meters,
         }
     }
 
@@ -101,6 +134,7 @@ impl Consuming {
             }
             self.window = window;
         }
+        let ack_count = frame.acks.len();
         let acks = frame.acks.into_iter().map(|number| (number, Settle::Ack));
         let releases = frame.releases.into_iter().map(|release| {
             let delay = Millis(release.delay_ms);
@@ -118,10 +152,13 @@ impl Consuming {
                 if !settles.is_empty() {
                     self.service.check_still_current(self.entered.identity.caller())?;
                     let (count, pipeline) = (settles.len(), self.entered.pipeline.clone());
+                    let (meters, started) = (self.meters.clone(), Instant::now());
                     let settle = holding.settle(settles);
                     self.settling.push(Box::pin(async move {
                         let settled = pipeline.drain.in_time(pin!(settle)).await;
-                        settled.unwrap_or_else(|| vec![Err(Failure::Unknown); count])
+                        let settled = settled.unwrap_or_else(|| vec![Err(Failure::Unknown); count]);
+                        meters.record_frame(&settled, ack_count, started);
+                        settled
                     }));
                 }
                 Ok(())
@@ -155,18 +192,20 @@ impl Consuming {
                 return Vec::new();
             };
             let room = || (self.window as usize).saturating_sub(holding.count());
-            let reserve = match &mut self.reserving {
+            let (reserve, started) = match &mut self.reserving {
                 Some(reserving) => reserving,
                 None => {
                     let count = room().min(RESERVE_COUNT_MAX as usize) as u32;
                     if count == 0 {
                         return Vec::new();
                     }
-                    self.reserving.insert(holding.reserve(count, WAIT_MAX))
+                    self.reserving.insert((holding.reserve(count, WAIT_MAX), Instant::now()))
                 }
             };
             let polled = self.reserving_gate.poll(cx, |cx| reserve.as_mut().poll(cx));
             let Poll::Ready(reserved) = polled else { return Vec::new() };
+            let failure = reserved.as_ref().err().map(class_of_error);
+            self.meters.reserves.record(failure, started.elapsed());
             self.reserving = None;
             match reserved {
                 Ok(mut delivery) => {

@@ -22,7 +22,7 @@ use super::gzip::{self, Decompressed, Gzip};
 use super::health::Health;
 use super::reflection;
 use super::rpcs::{Kind, Rpc};
-use super::status::{explained, status};
+use super::status::{class_of_code, explained, status};
 use super::{runners, upload};
 use crate::client_address::ClientAddress;
 use crate::drain::overdue;
@@ -217,12 +217,7 @@ fn with_details(response: Response<Body>, rpc: Option<&Rpc>) -> Response<Body> {
 /// The status of HTTP that metrics count a response as. A status in the head is bad news.
 fn class_of(headers: &HeaderMap) -> u16 {
     let Some(status) = headers.get(Status::GRPC_STATUS) else { return 200 };
-    match Code::from_bytes(status.as_bytes()) {
-        Code::Ok => 200,
-        Code::Unavailable => 503,
-        Code::Unknown | Code::Internal | Code::DataLoss | Code::DeadlineExceeded => 500,
-        _ => 400,
-    }
+    class_of_code(Code::from_bytes(status.as_bytes()))
 }
 
 /// Reads `grpc-timeout`: up to 8 digits and a unit. Source: gRPC over HTTP/2, "Timeout".

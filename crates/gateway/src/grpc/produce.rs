@@ -11,15 +11,20 @@ use std::task::{Context, Poll};
 
 use bessemer_model::{MessageId, NotDone, ProjectId, QueueName};
 use bessemer_service::{Service, ServiceError};
-use bessemer_wire_core::v1::{ProduceOutcome, ProduceRequest, ProduceResponse};
+use bessemer_wire_core::operation::Operation;
+use bessemer_wire_core::v1::{
+    PostMessagesRequest, ProduceOutcome, ProduceRequest, ProduceResponse,
+};
+use tokio::time::Instant;
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
 use super::entered::Entered;
 use super::in_flight::InFlight;
 use super::inbound::Inbound;
-use super::status::problem;
+use super::status::{class_of_error, problem};
 use crate::handlers::shapes::all_messages;
+use crate::metrics::Meter;
 use crate::names::key;
 use crate::respond::{Refusal, log};
 
@@ -33,6 +38,7 @@ pub(super) struct Producing {
     in_flight: InFlight<ProduceOutcome>,
     /// The rate limit refused a frame. Later frames would overtake it, so the stream ends.
     rate_limited: Arc<AtomicBool>,
+    posts: Arc<Meter>,
 }
 
 impl Producing {
@@ -40,7 +46,8 @@ impl Producing {
         let (service, frames) =
             (entered.pipeline.service.clone(), Inbound::new(entered.clone(), frames));
         let (in_flight, rate_limited) = (InFlight::new(), Arc::default());
-        Producing { service, entered, frames, queue: None, in_flight, rate_limited }
+        let posts = Arc::new(entered.pipeline.meter("grpc", &PostMessagesRequest::SPEC));
+        Producing { service, entered, frames, queue: None, in_flight, rate_limited, posts }
     }
 
     /// Takes frames as long as there are some and room for them.
@@ -77,6 +84,7 @@ impl Producing {
             self.entered.bytes.free(bytes);
             return Ok(());
         }
+        let (posts, started) = (self.posts.clone(), Instant::now());
         let messages = all_messages(frame.messages);
         let (service, entered) = (self.service.clone(), self.entered.clone());
         let rate_limited = self.rate_limited.clone();
@@ -86,6 +94,7 @@ impl Producing {
                 Ok(messages) => messages,
                 Err(refusal) => {
                     entered.bytes.free(bytes);
+                    posts.record(Some(400), started.elapsed());
                     return refused(&refusal);
                 }
             };
@@ -101,6 +110,7 @@ impl Producing {
                 rate_limited.store(true, Ordering::Relaxed);
             }
             entered.bytes.free(bytes);
+            posts.record(posted.as_ref().err().map(class_of_error), started.elapsed());
             outcome(posted)
         }));
         Ok(())

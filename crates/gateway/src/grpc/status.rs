@@ -86,6 +86,21 @@ pub(super) fn explained(found: Status) -> Status {
     }
 }
 
+/// The status of HTTP that metrics count a call with this code as.
+pub(super) fn class_of_code(code: Code) -> u16 {
+    match code {
+        Code::Ok => 200,
+        Code::Unavailable => 503,
+        Code::Unknown | Code::Internal | Code::DataLoss | Code::DeadlineExceeded => 500,
+        _ => 400,
+    }
+}
+
+/// The same for a frame that fails with `error`.
+pub(super) fn class_of_error(error: &ServiceError) -> u16 {
+    class_of_code(code_of_service(error))
+}
+
 fn code_of(refusal: &Refusal) -> Code {
     match refusal {
         Refusal::Service(error) => code_of_service(error),

@@ -389,3 +389,34 @@ async fn a_consumer_of_nothing_and_of_too_much_is_told() {
     let wide = consumed.answers.message().await.expect_err("a window too wide");
     assert_eq!(reason(&wide), expected(Code::InvalidArgument, "RequestMalformed"));
 }
+
+#[tokio::test]
+async fn frames_are_measured_like_requests() {
+    let server = Server::start().await;
+    let mut produced = Produced::open(&server).await;
+    server.world.node.fail_next(Failure::NotDone(NotDone::Overloaded));
+    for bodies in [&["refused"][..], &["a", "b"], &["c"]] {
+        produced.send(frame(bodies)).await;
+        produced.outcome().await;
+    }
+    let mut consumed = Consumed::open(&server, 3, None).await;
+    consumed.take(3).await;
+    let pause = ConsumeRequest { window: Some(0), ..ConsumeRequest::default() };
+    consumed.frames.send(pause).await.expect("open");
+    for (acks, releases) in [(&[1, 2][..], &[3][..]), (&[99], &[])] {
+        consumed.settle(acks, releases).await;
+        consumed.next().await;
+    }
+    let text = crate::ops::get(&server, "/metrics").await;
+    for series in [
+        r#"requests_total{door="grpc",verb="post",status="2xx"} 2"#,
+        r#"requests_total{door="grpc",verb="post",status="503"} 1"#,
+        r#"request_seconds_count{door="grpc",verb="post"} 3"#,
+        r#"request_seconds_count{door="grpc",verb="reserve"} 1"#,
+        r#"requests_total{door="grpc",verb="ack",status="2xx"} 1"#,
+        r#"requests_total{door="grpc",verb="ack",status="4xx"} 1"#,
+        r#"request_seconds_count{door="grpc",verb="release"} 1"#,
+    ] {
+        assert!(text.contains(&format!("bessemer_http_{series}\n")), "{series} in {text}");
+    }
+}
