@@ -28,7 +28,15 @@ spec:
         - name: worker
           image: registry.example.com/shop:1.4.2
           # Set --processes, because the default does not follow the pod's CPU request.
-          command: [bessemer, worker, shop.tasks, --app=shop, --processes=4, --drain-secs=300]
+          command:
+            - bessemer
+            - worker
+            - shop.tasks
+            - --app=shop
+            - --processes=4
+            - --drain-secs=300
+            # In KiB. A process is replaced above 400 MiB, so that four stay below the memory limit.
+            - --max-memory-per-child=409600
           env:
             # The image has no git history, so this names the version. Change it with the image.
             - {name: BESSEMER_RELEASE, value: "1.4.2"}
@@ -54,6 +62,8 @@ spec:
             failureThreshold: 6
           resources:
             requests: {cpu: "1", memory: 1Gi}
+            # At this limit, the kernel kills the whole container with all its tasks, and those
+            # with at_most_once fail. Leave room for the peaks of tasks that run at the same time.
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
@@ -67,6 +77,7 @@ spec:
           secret:
             secretName: shop-worker
             items: [{key: ca.pem, path: ca.pem}]
+        # It outlasts a restart of the container, so the tasks of a killed worker run again at once.
         - {name: tmp, emptyDir: {}}
 ---
 apiVersion: keda.sh/v1alpha1
@@ -76,6 +87,8 @@ metadata:
 spec:
   secretTargetRef:
     - {parameter: token, name: shop-worker, key: token}
+    # KEDA 2.18 and later ignore this CA with a bearer token. Also mount ca.pem in the directory
+    # /custom/ca of keda-operator, or nothing scales.
     - {parameter: ca, name: shop-worker, key: ca.pem}
 ---
 apiVersion: keda.sh/v1alpha1

@@ -6,6 +6,7 @@ import package_support as support
 from package_support import blocks, run, wait_until
 from test_compose import compose_prelude
 from testkit import temporary_directory
+from testkit.wait import wait_within
 
 PAGE = "docs/worker.md"
 PROGRAMS = "/srv/shop/.venv/bin"
@@ -64,7 +65,11 @@ class Examples(support.DockerTest):
         found = json.loads(self.task(f"info {task} --json"))
         return found["state"], len(found["attempts"])
 
-    def test_the_unit_becomes_ready_and_drains(self) -> None:
+    def wait_for_rerun(self, task: str) -> None:
+        """The shortest grace is a minute, so only the restarted worker can cause this so soon."""
+        wait_within("it runs again", 60, lambda: self.state(task)[1] == 2, 0.5)
+
+    def test_the_unit_becomes_ready_survives_a_kill_and_drains(self) -> None:
         unit = blocks(PAGE, "## systemd", "ini")[0]
         self.host.write("/etc/systemd/system/shop-worker.service", unit)
         variables = self.variables + "BESSEMER_OPS_LISTEN=127.0.0.1:9090\n"
@@ -72,11 +77,13 @@ class Examples(support.DockerTest):
         self.host.run("systemctl enable --now shop-worker")
         self.assertIn(" is ready", self.host.sh("systemctl show -P StatusText shop-worker"))
         task = self.start_task()
+        self.host.run("systemctl kill --kill-whom=main --signal=KILL shop-worker")
+        self.wait_for_rerun(task)
         self.host.run("systemctl stop shop-worker")
-        self.assertEqual(self.state(task), ("complete", 1))
+        self.assertEqual(self.state(task), ("complete", 2))
         self.assertEqual(self.host.sh("systemctl show -P Result shop-worker"), "success")
 
-    def test_the_service_becomes_healthy_reaps_orphans_and_drains(self) -> None:
+    def test_the_service_becomes_healthy_reaps_orphans_survives_a_kill_and_drains(self) -> None:
         directory = self.enterContext(temporary_directory())
         network = f"    network_mode: container:{self.host.name}\n"
         service = blocks(PAGE, "## Docker Compose", "yaml")[0]
@@ -89,13 +96,16 @@ class Examples(support.DockerTest):
             script = f"{prelude}docker compose {words}"
             return run("bash", "-c", script, cwd=directory, env=env).stdout
 
-        self.addCleanup(compose, "down")
+        self.addCleanup(compose, "down --volumes")
         compose("up --wait")
         orphan = compose("exec -T worker sh -c 'sleep 1 & echo $!'").strip()
         wait_until(
             "no zombie", 60, lambda: orphan not in compose("exec -T worker ls /proc").split()
         )
         task = self.start_task()
+        compose("kill")
+        compose("start")
+        self.wait_for_rerun(task)
         compose("stop")
-        self.assertEqual(self.state(task), ("complete", 1))
+        self.assertEqual(self.state(task), ("complete", 2))
         self.assertIn("Exited (0)", compose("ps --all"))

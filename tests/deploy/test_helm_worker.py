@@ -104,6 +104,8 @@ class WorkerExampleTest(unittest.TestCase):
         (container,) = pod["containers"]
         flags = dict(word.split("=") for word in container["command"] if "=" in word)
         self.assertGreater(pod["terminationGracePeriodSeconds"], int(flags["--drain-secs"]) + 10)
+        limit_kib = int(container["resources"]["limits"]["memory"].removesuffix("Gi")) << 20
+        self.assertLess(int(flags["--processes"]) * int(flags["--max-memory-per-child"]), limit_kib)
         worker = self.start(pod)
         eventually("it is ready", lambda: self.passes(container, "readinessProbe"), self.logs)
         self.assertEqual(self.scale(), 1)

@@ -1,5 +1,5 @@
-//! Reports a node's or runner's state to systemd, for `Type=notify`. Does nothing without
-//! `NOTIFY_SOCKET`.
+//! Reports the state of a node, a runner or a worker to systemd, for `Type=notify`. Does nothing
+//! without `NOTIFY_SOCKET`.
 //!
 //! Invariant: a reload is reported only between `ready` and `stopping`, because the report of its
 //! end, `READY=1`, would otherwise announce a process that does not serve.
@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
+/// Added to the time of a step of the start, for what follows it until the next report.
+const START_MARGIN: Duration = Duration::from_secs(60);
 /// Added to the time that a process expects its stop to take.
 const STOP_MARGIN: Duration = Duration::from_secs(5);
 
@@ -17,6 +19,14 @@ static SERVING: Mutex<Option<String>> = Mutex::new(None);
 
 fn serving() -> MutexGuard<'static, Option<String>> {
     SERVING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A step of the start begins, and ends `within` that time, which extends the unit's
+/// `TimeoutStartSec` if necessary. Does nothing while the process serves.
+pub fn starting(within: Duration) {
+    if serving().is_none() {
+        send(&[NotifyState::Custom(&extension(within.saturating_add(START_MARGIN)))]);
+    }
 }
 
 /// Startup is complete. `status` is one line for `systemctl status`; call again to change it.
@@ -44,9 +54,13 @@ pub fn reloaded(succeeded: bool) {
 pub fn stopping(within: Duration) {
     let mut serving = serving();
     *serving = None;
-    let timeout_us = u32::try_from((within + STOP_MARGIN).as_micros()).unwrap_or(u32::MAX);
-    let timeout = NotifyState::ExtendTimeoutUsec(timeout_us);
-    send(&[NotifyState::Stopping, NotifyState::Status("stopping"), timeout]);
+    let timeout = extension(within.saturating_add(STOP_MARGIN));
+    send(&[NotifyState::Stopping, NotifyState::Status("stopping"), NotifyState::Custom(&timeout)]);
+}
+
+/// `NotifyState::ExtendTimeoutUsec` holds only 71 minutes.
+fn extension(time: Duration) -> String {
+    format!("EXTEND_TIMEOUT_USEC={}", u64::try_from(time.as_micros()).unwrap_or(u64::MAX))
 }
 
 fn send(states: &[NotifyState<'_>]) {

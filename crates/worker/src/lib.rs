@@ -44,6 +44,8 @@ use crate::application::ApplicationArgs;
 
 /// How long running tasks may delay a reload.
 const RELOAD_DRAIN_MAX: Duration = Duration::from_secs(5);
+/// After a drain, for the exit of the processes and for handing back the unfinished tasks.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(20);
 
 const HELP: &str = "\
 Tasks are not isolated from the worker: they have its user, files, variables and token.
@@ -200,7 +202,9 @@ impl Worker<'_> {
                 }
                 () = signals.next() => {
                     status("waiting for running tasks; a second signal stops them");
-                    systemd::stopping(Duration::ZERO);
+                    // Without --drain-secs, the unit's `TimeoutStopSec` is the only limit.
+                    let stop_max = drain_secs.map(|_| drain_max + EXIT_TIME_MAX);
+                    systemd::stopping(stop_max.unwrap_or_default());
                     (drain_max, Some(Ok(())))
                 }
             };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_connection::exit::{Exit, ended};
+use bessemer_host::systemd;
 use bessemer_model::work::Offer;
 use bessemer_runner::backend::Backend;
 use bessemer_runner::process::{Local, LocalProgram, Processes};
@@ -34,9 +35,11 @@ pub async fn start_loaders(
     modules: &Modules,
     scratch: &Scratch,
 ) -> anyhow::Result<Started> {
+    systemd::starting(start_max(worker));
     let (described, mut parent) = describe(worker, &found.launch, modules, scratch.path()).await?;
     let (offer, registration) = register(worker, found.described(&described)?).await?;
     if let Some(parent) = &mut parent {
+        systemd::starting(start_max(worker));
         parent.start(start_max(worker)).await?;
     }
     let program = LocalProgram::Loader {
@@ -47,6 +50,7 @@ pub async fn start_loaders(
     let processes =
         open(worker, &found.launch, (program, parent.is_some()), &registration.configured, scratch)
             .await?;
+    systemd::starting(start_max(worker));
     if let Err(why) = processes.start_local().await {
         processes.stop().await;
         if let Some(parent) = parent {
@@ -76,6 +80,7 @@ pub async fn start_command(
     let program = LocalProgram::Command { admit: Box::new(move |hello| checking.admit(hello)) };
     let processes =
         open(worker, &found.launch, (program, false), &Configured::default(), scratch).await?;
+    systemd::starting(start_max(worker));
     let registered = async {
         processes.start_local().await.map_err(|why| {
             ended(
