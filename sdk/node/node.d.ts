@@ -112,7 +112,6 @@ declare module "node:net" {
     on(event: "error" | "end", listener: (error?: Error) => void): this;
     write(data: string | Uint8Array, done?: () => void): void;
     end(data?: string | Uint8Array): void;
-    end(data: string): void;
     ref(): void;
     unref(): void;
     destroy(error?: Error): void;
