@@ -132,7 +132,12 @@ def pool_token(directory: pathlib.Path, pool: str) -> bytes:
 
 
 def init(stack: Stack, options: argparse.Namespace) -> None:
-    command = ["bessemer", "cluster", "init", *stack.init_arguments, *options.arguments]
+    arguments = stack.init_arguments
+    if options.old:
+        # The old cluster's settings say how its tasks run.
+        arguments = [word for word in arguments if word not in ("--containers", "--no-tasks")]
+        arguments.append(f"--from={options.old}")
+    command = ["bessemer", "cluster", "init", *arguments, *options.arguments]
     run(*command, "--out", str(options.dir), "--json")
     print(f"Wrote {options.dir}. Keep it in a safe place: it has the CA and encryption keys.")
 
@@ -229,6 +234,9 @@ def main() -> None:
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
     initialize = commands.add_parser("init", help="run `bessemer cluster init` for this stack")
+    initialize.add_argument(
+        "--from", dest="old", metavar="DIR", help="keep the CA and keys in DIR, for a restore"
+    )
     initialize.add_argument("arguments", nargs="*", help="after --, more options of `cluster init`")
     initialize.set_defaults(command=init)
 
