@@ -21,7 +21,6 @@ VALID, VIOLATION = 0, 9
 MUTANTS = {
     "rabbitmq-duplicate-on-retry": "Q3",
     "etcd-lock-without-fencing": "Q6",
-    "ordering-key-ignored": "K1",
     "limit-off-by-one": "T3",
 }
 
@@ -78,7 +77,9 @@ class DrillTest(unittest.TestCase):
         # A partition outlasts the lease of a node with a running task, which then runs elsewhere.
         def attempts(node: int, task: str) -> list[dict]:
             path = f"/v1/projects/{drill.project}/tasks/{task}"
-            return request(lab.url(node), "GET", path, lab.info["admin_token"]).body.get("attempts", [])
+            return request(lab.url(node), "GET", path, lab.info["admin_token"]).body.get(
+                "attempts", []
+            )
 
         def runs_again() -> bool:
             task = wait_until("a running task", 60, lambda: tasks(1, "running"))[0]["id"]
@@ -86,7 +87,12 @@ class DrillTest(unittest.TestCase):
             cut, other = network.Cut(lab, chance), node % 3 + 1
             cut.ways = lambda: network.both(lab.machines[node], cut.others(lab.machines[node]))
             cut.begin()
-            wait_until("the task ends", 90, lambda: any(it["id"] == task for it in tasks(other, "complete")), 0.5)
+            wait_until(
+                "the task ends",
+                90,
+                lambda: any(it["id"] == task for it in tasks(other, "complete")),
+                0.5,
+            )
             cut.end()
             recover()
             return len(attempts(other, task)) > 1

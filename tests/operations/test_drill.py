@@ -1,12 +1,22 @@
-"""`bessemer cluster drill` on real clusters. Faults and mutants are in `jepsen/drill_nightly.py`."""
+"""`bessemer cluster drill` on real clusters. `jepsen/drill_nightly.py` adds faults and mutants."""
 
 import itertools
+import pathlib
 import signal
 
 import pytest
 
 from drill_support import Drill, checks, environment
-from testkit import ADMIN_TOKEN, ClusterTest, binary, engine, free_ports, until_applied, wait_until
+from testkit import (
+    ADMIN_TOKEN,
+    ClusterTest,
+    Node,
+    binary,
+    engine,
+    free_ports,
+    until_applied,
+    wait_until,
+)
 from testkit.balancer import Balancer
 from tls_support import GeneratedNode, GeneratingTest
 
@@ -14,15 +24,17 @@ VALID, UNKNOWN = 0, 4
 TASK_CHECKS = {"T1", "T2", "T3", "T4"}
 
 
-def projects(node):
-    return {it["id"] for it in until_applied(lambda: node.call("GET", "/v1/projects")).body["projects"]}
+def projects(node: Node) -> set[str]:
+    return {
+        it["id"] for it in until_applied(lambda: node.call("GET", "/v1/projects")).body["projects"]
+    }
 
 
-def wait_for_traffic(node, drill, tasks):
-    def get(path):
+def wait_for_traffic(node: Node, drill: Drill, tasks: int) -> None:
+    def get(path: str) -> dict:
         return node.call("GET", f"/v1/projects/{drill.project}/{path}").body
 
-    def is_enough():
+    def is_enough() -> bool:
         acked = get("queues/plain").get("activity", {}).get("acked", 0)
         return acked >= 70 and len(get("tasks?state=complete").get("tasks", [])) >= tasks
 
@@ -31,7 +43,7 @@ def wait_for_traffic(node, drill, tasks):
 
 @pytest.mark.root
 class GeneratedClusterTest(GeneratingTest):
-    def test_an_interrupted_drill_is_valid_on_a_cluster_with_default_settings(self):
+    def test_an_interrupted_drill_is_valid_on_a_cluster_with_default_settings(self) -> None:
         port = free_ports(3)
         ports = ("--http-port", port, "--peer-port", port + 1, "--ops-port", port + 2)
         files = self.generate("init", "127.0.0.1", "127.0.0.2", "127.0.0.3", *ports)
@@ -55,12 +67,14 @@ class GeneratedClusterTest(GeneratingTest):
 
 
 class DrillTest(ClusterTest):
-    def drill(self, *flags, urls=None, temporary=None):
+    def drill(
+        self, *flags: object, urls: list[str] | None = None, temporary: pathlib.Path | None = None
+    ) -> Drill:
         urls = urls or [node.url for node in self.nodes]
         env = environment(urls, ADMIN_TOKEN, temporary or self.directory)
         return Drill(self, binary(), env, *flags)
 
-    def test_it_refuses_wrong_options_and_removes_only_abandoned_projects(self):
+    def test_it_refuses_wrong_options_and_removes_only_abandoned_projects(self) -> None:
         (node,) = self.start_cluster(1, runner_slots=0)
         owner = self.create_project("bessemer-drill-0123456789abcdef")
         for flags, token, status, message in [
@@ -82,7 +96,9 @@ class DrillTest(ClusterTest):
         killed = self.drill()
         killed.kill()
         name = "Temporary project of a drill, until 2020-01-01T00:00:00Z"
-        self.ok(node.call("POST", "/v1/projects", {"id": "bessemer-drill-" + "a" * 16, "name": name}))
+        self.ok(
+            node.call("POST", "/v1/projects", {"id": "bessemer-drill-" + "a" * 16, "name": name})
+        )
         report = self.drill("--minutes", 0.005).report(UNKNOWN)
         self.assertIn("Run a longer drill", report["why_unknown"][0])
         self.assertEqual(projects(node), others | {running.project, remote.project})
@@ -95,19 +111,21 @@ class DrillTest(ClusterTest):
         self.assertEqual(projects(node), others)
 
     @pytest.mark.nightly
-    def test_without_runners_it_checks_messages_and_transfers_through_a_balancer(self):
+    def test_without_runners_it_checks_messages_and_transfers_through_a_balancer(self) -> None:
         nodes = self.start_cluster(runner_slots=0)
         turns = itertools.cycle([node.http for node in nodes])
         balancer = Balancer(lambda: next(turns))
         self.addCleanup(balancer.close)
-        report = self.drill("--minutes", 0.4, "--transfer-leader", urls=[balancer.url]).report(VALID)
+        report = self.drill("--minutes", 0.4, "--transfer-leader", urls=[balancer.url]).report(
+            VALID
+        )
         self.assertEqual(checks(report, "not_checked"), TASK_CHECKS)
         self.assertIn("no active runner", report["tasks_not_checked"])
         self.assertGreater(report["counts"]["leader_transfers"], 0)
         self.assertGreater(report["counts"]["leader_changes"], 0)
 
     @pytest.mark.nightly
-    def test_a_cluster_that_stays_down_is_unknown_and_the_next_drill_cleans_up(self):
+    def test_a_cluster_that_stays_down_is_unknown_and_the_next_drill_cleans_up(self) -> None:
         (node,) = self.start_cluster(1)
         drill = self.drill()
         wait_for_traffic(node, drill, tasks=1)
@@ -126,7 +144,7 @@ class DrillTest(ClusterTest):
 @pytest.mark.nightly
 @pytest.mark.docker
 class ContainerTest(ClusterTest):
-    def test_tasks_run_in_a_given_image_and_a_missing_image_is_unknown(self):
+    def test_tasks_run_in_a_given_image_and_a_missing_image_is_unknown(self) -> None:
         socket = str(self.enterContext(engine.engine_or_skip()).socket)
         (node,) = self.start_cluster(1, container_engine=socket, runner_slots=3)
         env = environment([node.url], ADMIN_TOKEN, self.directory)

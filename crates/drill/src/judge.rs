@@ -118,8 +118,7 @@ fn obstacles(record: &Record, options: &Options) -> Vec<String> {
         found.push(format!(
             "The queues were not emptied, so a lost message would not show. {remedy}"
         ));
-    }
-    if record.acked < MESSAGES_MIN {
+    } else if record.acked < MESSAGES_MIN {
         found.push(format!(
             "Only {} messages were acked, and a verdict needs {MESSAGES_MIN}. Run a longer drill.",
             record.acked

@@ -184,7 +184,7 @@ impl Report {
         let Counts { messages_posted, tasks_submitted, tasks_failed, task_reruns, .. } =
             self.counts;
         let outage = match self.timeline.longest_outage() {
-            None => ("none".to_owned(), format!("no pause of {} or more", seconds(OUTAGE_MS_MIN))),
+            None => ("none".to_owned(), format!("of {} or more", seconds(OUTAGE_MS_MIN))),
             Some(it) => (
                 format!("{}{}", if it.has_ended { "" } else { "over " }, seconds(it.duration_ms)),
                 format!("at {}; {} in total", clock(it.from_ms), self.timeline.outages.len()),

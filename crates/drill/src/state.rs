@@ -22,9 +22,11 @@ pub struct Drill<'a> {
     pub project: String,
     pub options: &'a Options,
     pub record: RefCell<Record>,
-    /// The wall clock at the start. It only labels the report.
+    /// The wall clock at the start.
     pub started_at_ms: u64,
     started: Instant,
+    /// The most by which the wall clock has been ahead of `started`'s clock.
+    suspended_ms: Cell<u64>,
     /// When the traffic ends, since `started`.
     stop_at: Cell<Duration>,
     say: &'a dyn Fn(&str),
@@ -92,6 +94,7 @@ impl<'a> Drill<'a> {
             record: RefCell::new(Record { addresses, ..Record::default() }),
             started_at_ms: wall_clock_ms(),
             started: Instant::now(),
+            suspended_ms: Cell::new(0),
             stop_at: Cell::new(options.duration),
             say,
         }
@@ -103,6 +106,14 @@ impl<'a> Drill<'a> {
 
     pub fn now_ns(&self) -> u64 {
         u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// As `now_ns`, but it also counts the time in which this machine was suspended. Tasks are
+    /// judged by it, because a clock that runs slow would make them seem to overlap.
+    pub fn real_ns(&self) -> u64 {
+        let ahead_ms = wall_clock_ms().saturating_sub(self.started_at_ms + millis(self.elapsed()));
+        self.suspended_ms.set(self.suspended_ms.get().max(ahead_ms));
+        self.now_ns().saturating_add(self.suspended_ms.get().saturating_mul(1_000_000))
     }
 
     /// How much longer new messages and tasks are sent.

@@ -23,7 +23,7 @@ pub const CODE: &str = "drill";
 const RUNNER_POLL: Duration = Duration::from_secs(1);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(15);
 /// Once so many tasks have failed and none has completed, more of them would show nothing.
-const FAILURES_MAX: usize = 6;
+const FAILURES_MAX: usize = 3;
 /// Longer than any drill waits, so that no fault makes a task time out.
 const TIMEOUT_MS: u64 = 3 * 3_600_000;
 
@@ -113,7 +113,7 @@ impl Tasks<'_> {
     /// The verdict could only be `unknown`, and the operator should not wait long for that.
     fn stop_if_all_fail(&self) {
         let record = self.drill.record.borrow();
-        let ended = record.tasks.len() - self.unfinished.len();
+        let ended = record.tasks.len().saturating_sub(self.unfinished.len());
         if ended >= FAILURES_MAX && record.tasks_complete() == 0 && self.drill.is_running() {
             self.drill.say("every task fails, so the drill ends early");
             self.drill.stop_traffic();
@@ -134,11 +134,14 @@ impl Tasks<'_> {
     async fn submit(&mut self) {
         let tasks = vec![NewTask { code: CODE.to_owned(), ..Default::default() }];
         let request = SubmitTasksRequest { project: self.project(), tasks, ..Default::default() };
-        let called_ns = self.drill.now_ns();
+        let called_ns = self.drill.real_ns();
         let ids = self.client.call(request).await.unwrap_or_default().ids;
         if let Some(id) = ids.first().and_then(|id| id.parse().ok()) {
-            self.drill.record.borrow_mut().tasks.insert(id, Sightings::new(called_ns));
-            self.unfinished.push(id);
+            // Only a cluster that has forgotten a task gives its id to another one.
+            if self.change(id, |earlier| earlier.has_vanished = true).is_none() {
+                self.drill.record.borrow_mut().tasks.insert(id, Sightings::new(called_ns));
+                self.unfinished.push(id);
+            }
         }
     }
 
@@ -147,17 +150,17 @@ impl Tasks<'_> {
         let (project, task) = (self.project(), id.to_string());
         let request = GetTaskRequest { project, task, ..Default::default() };
         self.client.ready().await;
-        let called_ns = self.drill.now_ns();
+        let called_ns = self.drill.real_ns();
         let Ok(task) = self.client.call(request).await else {
             self.change(id, |task| task.has_vanished = true);
             return;
         };
-        let read = read_of(&task, called_ns, self.drill.now_ns());
+        let read = read_of(&task, called_ns, self.drill.real_ns());
         if read.attempt > 0 {
             let (project, task) = (self.project(), id.to_string());
             let request = FollowLogRequest { project, task, ..Default::default() };
             let log = self.client.call_with(request, "", |reply| Ok(reply.body().clone())).await;
-            let (log, now_ns) = (log.unwrap_or_default(), self.drill.now_ns());
+            let (log, now_ns) = (log.unwrap_or_default(), self.drill.real_ns());
             self.change(id, |task| task.add_log(&String::from_utf8_lossy(&log), now_ns));
         }
         self.change(id, |task| task.add_read(read));
@@ -178,11 +181,11 @@ impl Tasks<'_> {
             let project = self.project();
             let request =
                 ListTasksRequest { project, previous, per_page: 100, ..Default::default() };
-            let called_ns = self.drill.now_ns();
+            let called_ns = self.drill.real_ns();
             let page = self.client.call(request).await.unwrap_or_default();
             for task in &page.tasks {
                 let Ok(id) = task.id.parse() else { continue };
-                let read = read_of(task, called_ns, self.drill.now_ns());
+                let read = read_of(task, called_ns, self.drill.real_ns());
                 self.change(id, |task| task.add_final_read(read));
                 unlisted.remove(&id);
             }
