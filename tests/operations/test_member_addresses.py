@@ -46,9 +46,14 @@ class Replacement(AddressTest):
     @pytest.mark.nightly
     def test_three_nodes_and_restarts_afterwards(self) -> None:
         self.set_up_cluster(3)
-        follow = self.start(self.first_urls, "queue", "follow", "idle")
+        file = self.work / "fallback"
+        in_task = {"BESSEMER_NODE_URLS": self.first_urls, "BESSEMER_FALLBACK_URL_FILE": str(file)}
+        follow = self.start(self.first_urls, "queue", "follow", "idle", **in_task)
         workers, runner = self.replace_all(["in_python", "in_node"])
         follow.prints("the cluster has been unavailable for")
+        file.write_text(f"{self.nodes[0].url}\n")
+        self.start(self.first_urls, "queue", "post", "idle", "through the fallback", **in_task)
+        follow.prints("through the fallback").prints("the cluster is available again")
 
         self.assertEqual([workers[0].stop(), runner.stop()], [0, 0])
         self.start_worker(self.first_urls, "in_python").ready()
