@@ -87,7 +87,9 @@ class UnreadOutput(WorkerTest):
         self.put_code("echo", "echo ran", pool="remote")
         (token := self.tmp / "token").write_text(self.cli("pool", "token", "remote").stdout)
         options = "--nodes", self.node.http, "--token-file", token, "--dir", self.tmp / "runner"
-        runner = self.run_unread("runner", *options, "--pools=remote", "--insecure-tasks=true", stderr=self.full_pipe())
+        runner = self.run_unread(
+            "runner", *options, "--pools=remote", "--insecure-tasks=true", stderr=self.full_pipe()
+        )
         self.assertEqual(self.log_of(self.submit("echo")), "ran\n")
         self.assert_stops(runner)
 
