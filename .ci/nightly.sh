@@ -38,6 +38,7 @@ recovery         3000 optimized run_bench 7200 recovery
 five-nodes        400 optimized five_long
 new-members       500 optimized members_long
 power-chaos      1100 optimized cuts_long
+drill            1200 optimized drill_long
 corrupt-one      2800 optimized damage_long
 corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
 containers        240 optimized container_suite
@@ -205,7 +206,10 @@ on_loop_devices() {
   if can_cut_power; then run_jepsen "$@"; else skipped "$2" "it needs root, mkfs.ext4 and loop devices"; fi
 }
 
-python_long() { run_pytest 3600 -n "$TEST_WORKERS" -m nightly; }
+python_long() {
+  add_haproxy
+  run_pytest 3600 -n "$TEST_WORKERS" -m nightly
+}
 backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
 beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
 outbox_long() { OUTBOX_FAULTS=long run_pytest 3600 "$ROOT/tests/sdk_python/test_outbox_faults.py" -rP; }
@@ -395,6 +399,17 @@ chaos_long() {
 chaos_part() {
   part "chaos-$1" chaos 10 --result "$FIGURES/chaos-$1.json" \
     --publish "$ROOT/docs/evidence/chaos-$1.jsonl.xz" "${@:2}"
+}
+
+# The drill of the Debian package, against its nodes under faults and against a server with mutants.
+drill_long() {
+  setup_package
+  PACKAGES=$WORK/packages
+  make_packages "$(uname -m)"
+  mkdir -p "$MUTANTS"
+  build_planted
+  BESSEMER_PACKAGES=$PACKAGES BESSEMER_MUTANTS_BINARY=$MUTANTS_TARGET/mutants/bessemer \
+    run_pytest 1800 "$ROOT/jepsen/drill_nightly.py"
 }
 
 five_long() { chaos 5 --nodes 5; }
