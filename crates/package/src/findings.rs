@@ -20,6 +20,7 @@ impl Reason {
         match self {
             Reason::Has(Secret::PrivateKey) => "has a private key",
             Reason::Has(Secret::Token) => "has a token",
+            Reason::Has(Secret::Backup) => "is a backup of a cluster",
             Reason::GitIgnored => "is git-ignored",
         }
     }

@@ -14,7 +14,8 @@ const INSTALLED: [&str; 5] =
 
 /// The tokens of Bessemer, GitHub, GitLab, Slack, Stripe, npm, PyPI, Anthropic, OpenAI, age and AWS:
 /// a prefix, the least length of the rest, and what that has besides letters and digits.
-const TOKENS: [(&str, usize, &str); 18] = [
+const TOKENS: [(&str, usize, &str); 19] = [
+    ("bsa_", 64, ""),
     ("bsm_", 81, "_"),
     ("ghp_", 36, ""),
     ("gho_", 36, ""),
@@ -40,18 +41,27 @@ const TOKENS: [(&str, usize, &str); 18] = [
 pub(crate) enum Secret {
     PrivateKey,
     Token,
+    Backup,
 }
 
-/// `contents` is empty for a file that is too large to scan.
+/// The beginning of every backup of a cluster.
+pub(crate) const BACKUP_MAGIC: &[u8] = b"BSMBAKUP";
+
+/// `contents` is only the beginning of a file that is too large to scan, or empty.
 pub(crate) fn secret_in(path: &Path, contents: &[u8]) -> Option<Secret> {
     let (extension, text) =
         (path.extension().unwrap_or_default(), String::from_utf8_lossy(contents));
-    if extension == "p12" || extension == "pfx" || has_private_key(&text) {
+    if contents.starts_with(BACKUP_MAGIC) {
+        return Some(Secret::Backup);
+    }
+    // An encryption key is plain hex or base64.
+    if ["key", "p12", "pfx"].iter().any(|it| extension == *it) || has_private_key(&text) {
         return Some(Secret::PrivateKey);
     }
     // The admin token can be any text.
     let is_token_file = extension == "token" || path.ends_with(".token");
-    (has_token(&text) || (is_token_file && !text.is_empty())).then_some(Secret::Token)
+    (has_token(&text) || has_pool_token(&text) || (is_token_file && !text.is_empty()))
+        .then_some(Secret::Token)
 }
 
 /// PEM, also inside a JSON string, or PuTTY's format. Code that only names the header has none.
@@ -73,6 +83,17 @@ fn has_token(text: &str) -> bool {
             // AWS's keys have no prefix, so they are known by the name that they are assigned to.
             let rest = rest.trim_start_matches([' ', '"', '\'', ':', '=']).as_bytes();
             rest.get(..length).is_some_and(|it| it.iter().all(is_part) && !is_placeholder(it))
+        })
+    })
+}
+
+/// `pool_NAME_HASH`, in which the name has any length.
+fn has_pool_token(text: &str) -> bool {
+    text.split("pool_").skip(1).any(|rest| {
+        let word = rest.split(char::is_whitespace).next().unwrap_or_default();
+        word.split('_').skip(1).any(|part| {
+            let length = part.bytes().take_while(u8::is_ascii_hexdigit).count();
+            length == 64 && !is_placeholder(&part.as_bytes()[..length])
         })
     })
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -12,7 +13,7 @@ use ignore::gitignore::Gitignore;
 
 use crate::findings::{Finding, Findings, Reason};
 use crate::pack::failed;
-use crate::private::{self, SCANNED_BYTES_MAX};
+use crate::private::{self, BACKUP_MAGIC, SCANNED_BYTES_MAX};
 use crate::rules::{self, Rules, Verdict};
 use crate::{Error, IGNORE_FILE};
 
@@ -201,8 +202,12 @@ impl Screen {
     /// Packing reports a file that cannot be read.
     fn secret_in(&self, path: &Path) -> Option<Reason> {
         let about = path.metadata().ok().filter(fs::Metadata::is_file)?;
-        let contents = (about.len() <= SCANNED_BYTES_MAX).then(|| fs::read(path).ok()).flatten();
-        private::secret_in(path, &contents.unwrap_or_default()).map(Reason::Has)
+        let is_scanned = about.len() <= SCANNED_BYTES_MAX;
+        let length = if is_scanned { SCANNED_BYTES_MAX } else { BACKUP_MAGIC.len() as u64 };
+        let mut contents = Vec::new();
+        // Packing reports a file that cannot be read.
+        let _ = fs::File::open(path).and_then(|file| file.take(length).read_to_end(&mut contents));
+        private::secret_in(path, &contents).map(Reason::Has)
     }
 
     fn note(&mut self, path: PathBuf, reason: Reason) {

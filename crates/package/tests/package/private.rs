@@ -180,3 +180,16 @@ fn a_ready_zip_is_refused_until_it_is_included() {
     set_rules(&from, "!/app.zip");
     open_zip(&path).unwrap();
 }
+
+#[test]
+fn every_credential_and_backup_of_a_cluster_stops_it() {
+    let hex = "0123456789abcdef".repeat(4);
+    let from = tree(&[
+        ("copy", &format!("BSMBAKUP{}", "x".repeat(2 << 20))),
+        ("encryption.key", &hex),
+        ("env.sh", &format!("export BESSEMER_TOKEN=bsa_{hex}")),
+        ("pool.py", &format!("pool_size = 4  # sha256_{hex}")),
+        ("pool.txt", &format!("pool_gpu_2_{hex}\n")),
+    ]);
+    assert_eq!(stops(&from, "."), ["copy", "encryption.key", "env.sh", "pool.txt"]);
+}
