@@ -231,6 +231,7 @@ class DoctorTest(GeneratingTest):
             path.write_text("the-token-of-a-runner")
         (node,) = self.start_cluster(1, runner_tokens_file=str(tokens))
         config = {"nodes": node.http, "token_file": str(token), "data_dir": str(self.work / "run")}
+        config["insecure_tasks"] = True
 
         def examine(**changes):
             lines = (f"{key} = {toml_value(it)}\n" for key, it in (config | changes).items())

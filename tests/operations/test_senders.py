@@ -169,8 +169,9 @@ class Senders(ProjectTest):
     def test_a_client_that_is_still_sending_gets_its_refusal(self) -> None:
         body, bearer = bytes(25 << 20), {"Authorization": f"Bearer {self.token}"}
         signed = self.route("/in", queue="q", auth="github")
+        narrow = self.new_token(allow=["post:q", "invoke:c"])
         for path, headers, status in [
-            *((url + self.token, {}, 413) for url in self.token_urls()),
+            *((url + narrow, {}, 413) for url in self.token_urls()),
             (signed, sign("github", b""), 413),
             (signed, {}, 401),
             (f"{self.v1}/queues/q/messages", bearer | {"Expect": "100-continue"}, 413),

@@ -122,7 +122,7 @@ async fn supervise(drill: &Drill<'_>, signals: &mut Signals) {
                 }
                 drill.stop_traffic();
                 give_up_at = give_up_at.min(drill.elapsed() + INTERRUPTED_WAIT);
-                drill.say("interrupted; a second Ctrl-C stops the drill without a verdict");
+                drill.say("interrupted; a second Ctrl-C ends the wait for the remaining work");
             }
         }
         drill.observe(|timeline, now_ms| timeline.tick(now_ms));

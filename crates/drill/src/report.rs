@@ -162,7 +162,9 @@ impl Report {
     /// The sentences that explain the verdict.
     pub(crate) fn explanation(&self) -> Vec<String> {
         let first = match (self.verdict, &self.tasks_not_checked) {
-            (Verdict::Valid, None) => "The cluster kept its guarantees for messages and tasks.",
+            (Verdict::Valid, None) => {
+                "The cluster kept the guarantees for messages and tasks that were checked."
+            }
             (Verdict::Valid, Some(_)) => "The cluster kept its guarantees for messages.",
             (Verdict::Violation, _) => "The cluster broke a guarantee.",
             (Verdict::Unknown, _) => {
