@@ -14,7 +14,7 @@ PASS_DAYS_MAX=7
 CLAIMS="\
 (ARCHITECTURE|CHANGELOG|CONTRIBUTING|RELEASING|SECURITY)[.]md$ -
 ([.]github/|ruff[.]toml$|mypy[.]ini$|tests/tooling/)           -
-docs/(manifest[.]md$|reference/)                               clippy rust python
+docs/reference/                                                clippy rust python
 (docs/|README[.]md$)                                           python
 crates/runner/tests/                                           clippy rust python
 crates/[^/]+/(tests|transcripts)/                              clippy rust

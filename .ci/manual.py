@@ -1,7 +1,8 @@
 """Builds the manual with mdBook, and checks the links and anchors of the result.
 
 The pages are written to be read in the repository, so mdBook gets an adapted copy of them and of
-every file that they link to, in the repository's layout.
+every file that they link to, in the repository's layout. For coding assistants, the site also has
+each page as Markdown beside its HTML, and an index of them in llms.txt.
 """
 
 import argparse
@@ -17,6 +18,7 @@ from urllib.parse import unquote, urlsplit
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARY = ROOT / "docs/SUMMARY.md"
+REDIRECTS = ROOT / ".ci/manual-redirects.txt"
 ASSETS = {".png", ".jpg", ".svg", ".xz", ".gz", ".bin"}
 # Code is matched too, so that nothing in it is taken for a link.
 MARKUP = re.compile(
@@ -46,8 +48,6 @@ search.use-boolean-and = true
 search.chapter."docs/decisions".enable = false
 
 [output.html.redirect]
-"/docs/workers.html" = "task-programs.html"
-"/docs/queue-workers.html" = "queue-triggers.html"
 """
 MERMAID = "mermaid.min.js"
 # Charts keep their width, because scaling them down clips long labels.
@@ -144,6 +144,46 @@ def stage(source: Path) -> None:
     (source / "SUMMARY.md").write_text(sidebar(pages), encoding="utf-8")
 
 
+def redirects() -> str:
+    """The entries of mdBook's table of redirects."""
+    moves = [line.split() for line in REDIRECTS.read_text().splitlines() if line[0] != "#"]
+    return "".join(
+        f'"/docs/{old}.html" = "{os.path.relpath(new, Path(old).parent)}.html"\n'
+        for old, new in moves
+    )
+
+
+def introduction(page: Path) -> str:
+    """The first sentence of the page, without its links."""
+    paragraphs = markdown(page).split("\n\n")
+    first = next(
+        (text for text in paragraphs if re.match(r"[\w*`\[]", text) and text[:3] != "```"), ""
+    )
+    plain = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", " ".join(first.split()))
+    return re.split(r"(?<=[.?]) (?=[A-Z`])", plain)[0]
+
+
+def write_markdown(site: Path) -> None:
+    """Writes the pages as Markdown, and llms.txt in the format of llmstxt.org."""
+    pending, pages = [SUMMARY], set()
+    while pending:
+        page = pending.pop()
+        if page not in pages and page.suffix not in ASSETS:
+            pages.add(page)
+            text, copy = markdown(page), site / staged(page)
+            pending += links(page, text)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_text(adapt(page, text, staged(page).parent), encoding="utf-8")
+    lines = ["# Bessemer", "", f"> {introduction(ROOT / 'README.md')}", ""]
+    for line in markdown(SUMMARY).splitlines()[1:]:
+        if line.startswith("# "):
+            lines += ["", f"#{line}", ""]
+        for page in links(SUMMARY, line):
+            link = adapt(SUMMARY, line, Path()).strip().removeprefix("- ")
+            lines.append(f"- {link}: {introduction(page)}")
+    (site / "llms.txt").write_text("\n".join([*lines, ""]), encoding="utf-8")
+
+
 def broken_links(site: Path) -> list[str]:
     pages = {page: page.read_text(encoding="utf-8") for page in site.resolve().rglob("*.html")}
     broken = []
@@ -170,8 +210,9 @@ def main() -> None:
         subprocess.run(["mdbook-mermaid", "install", book], env=quiet, check=True)
         shutil.move(book / MERMAID, book / "src")
         (book / "manual.css").write_text(STYLE)
-        (book / "book.toml").write_text(CONFIG)
+        (book / "book.toml").write_text(CONFIG + redirects())
         subprocess.run(["mdbook", "build", book, "--dest-dir", site], check=True)
+    write_markdown(site)
     if broken := broken_links(site):
         sys.exit("\n".join(broken))
 

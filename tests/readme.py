@@ -1,4 +1,4 @@
-"""Runs the examples of README.md and docs/*.md from their own text, against a fresh cluster.
+"""Runs the examples of README.md and the manual from their own text, against a fresh cluster.
 
 Every shell or Python block says after its language how it is tested:
 
@@ -31,9 +31,12 @@ from collections.abc import Iterator
 import testkit as clusters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-PAGES = ["README.md", "docs/*.md", "docs/jobs/*.md", "docs/evidence/*.md"]
+PAGES = ["README.md", "docs/**/*.md"]
+# Their blocks show formats and syntax, or are generated.
+UNTESTED = ("docs/decisions/", "docs/errors/", "docs/reference/")
+TESTED_REFERENCES = ("docs/reference/manifest.md",)
 # These have a second cluster: they use the most obvious names, and the last kills the leader.
-INTRODUCTION = ["README.md", "docs/migration-jobs.md", "docs/tutorial.md"]
+INTRODUCTION = ["README.md", "docs/migrate/celery.md", "docs/start/tutorial.md"]
 # Only their marks are checked here: tests/operations/test_examples.py runs them.
 EXAMPLE_PAGES = ["examples/README.md", "examples/*/README.md"]
 BLOCK_S = 60
@@ -84,7 +87,9 @@ def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
 def read(patterns: list[str]) -> tuple[list[list[Example]], list[str]]:
     """The examples of each page that has any, and the errors of all pages."""
     paths = [path for pattern in patterns for path in sorted(ROOT.glob(pattern))]
-    pages = [parse(str(path.relative_to(ROOT)), path.read_text()) for path in paths]
+    names = [str(path.relative_to(ROOT)) for path in paths]
+    names = [name for name in names if name in TESTED_REFERENCES or not name.startswith(UNTESTED)]
+    pages = [parse(name, (ROOT / name).read_text()) for name in names]
     return [found for found, _ in pages if found], [e for _, errors in pages for e in errors]
 
 
@@ -191,7 +196,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
-    parser.add_argument("--page", action="append", help="run only this page, such as docs/cli.md")
+    parser.add_argument("--page", action="append", help="run only this page, such as docs/operate/cli.md")
     options = parser.parse_args()
     pages, errors = read(PAGES)
     errors += read(EXAMPLE_PAGES)[1]

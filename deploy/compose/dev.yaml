@@ -1,5 +1,5 @@
 # A development cluster for applications that run outside Docker, such as on a Mac or on Windows.
-# See "Developing on a Mac or Windows" in docs/install.md.
+# See "Developing on a Mac or Windows" in docs/start/install.md.
 
 name: bessemer-dev
 

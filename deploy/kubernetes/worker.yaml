@@ -1,5 +1,5 @@
 # The workers of an application `shop`, for the Helm release `mq` in the namespace `queues`.
-# The section "Kubernetes" of docs/worker.md creates the Secret, and says what to replace.
+# The section "Kubernetes" of docs/workers/running.md creates the Secret, and says what to replace.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -30,11 +30,11 @@ SUMMARY = "The bessemer program without the server: worker and command line clie
 
 def stage(binary: pathlib.Path, prefix: pathlib.Path, notices: str) -> None:
     doc = prefix / "share/doc/bessemer"
-    for directory in [prefix / "bin", doc / "docs", doc / "deploy/compose"]:
+    for directory in [prefix / "bin", doc / "docs/start", doc / "deploy/compose"]:
         directory.mkdir(parents=True)
     shutil.copyfile(binary, prefix / "bin/bessemer")
     (prefix / "bin/bessemer").chmod(0o755)
-    for name in ["LICENSE", "NOTICE", "docs/install.md", "deploy/compose/dev.yaml"]:
+    for name in ["LICENSE", "NOTICE", "docs/start/install.md", "deploy/compose/dev.yaml"]:
         shutil.copyfile(ROOT / name, doc / name)
     (doc / "THIRD-PARTY-LICENSES").write_text(notices)
 

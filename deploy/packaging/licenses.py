@@ -16,7 +16,7 @@ GNU Lesser General Public License, version 2.1 or later. Its unmodified source i
 package glibc, whose versions are all kept at https://snapshot.debian.org/package/glibc/.
 
 You may modify the library and link Bessemer with your version. To do so, install your version on
-the build machine, and build Bessemer from its source as docs/install.md describes.
+the build machine, and build Bessemer from its source as docs/start/install.md describes.
 
 """
 CROSS_GLIBC = {"x86_64": "libc6-amd64-cross", "aarch64": "libc6-arm64-cross"}

@@ -7,7 +7,7 @@ case $system in
   "Linux x86_64") package=bessemer-worker-linux-x64 ;;
   "Linux aarch64") package=bessemer-worker-linux-arm64 ;;
   *)
-    echo "error: this package has no program for $system. See \"Developing on a Mac or Windows\" in docs/install.md" >&2
+    echo "error: this package has no program for $system. See \"Developing on a Mac or Windows\" in docs/start/install.md" >&2
     exit 2 ;;
 esac
 launcher=$(readlink -f -- "$0")

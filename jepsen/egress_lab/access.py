@@ -93,7 +93,7 @@ def destination_rules(site, load):
 
 
 def start_tunnel(site):
-    """Node 3 gets the tunnel of docs/egress-vpn.md, to a peer behind the router."""
+    """Node 3 gets the tunnel of docs/cluster/egress.md, to a peer behind the router."""
     network.add_namespace("customer")
     network.ip(
         "internet",

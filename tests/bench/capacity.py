@@ -1,7 +1,7 @@
 """Holds a project's full quota of tasks through a restart, a new node's catch-up and a restore.
 
 It also measures what that backlog costs another function, and the reads that report on it.
-docs/performance.md describes the method. A lost task or an exceeded quota fails the run.
+docs/project/performance.md describes the method. A lost task or an exceeded quota fails the run.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Prints a Mermaid bar chart for docs/performance.md from a benchmark's JSON result.
+"""Prints a Mermaid bar chart for docs/project/performance.md from a benchmark's JSON result.
 
 Example: python3 tests/bench/charts.py peers peers.json
 """

@@ -1,6 +1,6 @@
 """The cost of many keys, of one key's backlog for a new key, and of a large task group.
 
-docs/performance.md describes the method.
+docs/project/performance.md describes the method.
 """
 
 import argparse

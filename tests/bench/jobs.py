@@ -1,6 +1,6 @@
 """Python jobs on three nodes, and on Taskiq, PgQueuer, Dramatiq, BullMQ and Celery.
 
-docs/performance.md describes the method.
+docs/project/performance.md describes the method.
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """The job rate under a shared limit, relative to a function's own limit of the same value.
 
-docs/performance.md describes the method.
+docs/project/performance.md describes the method.
 """
 
 import argparse

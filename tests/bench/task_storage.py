@@ -1,6 +1,6 @@
 """The rows that a plain task writes and leaves, relative to a release, and the size of a backup.
 
-docs/performance.md describes the method.
+docs/project/performance.md describes the method.
 """
 
 import argparse

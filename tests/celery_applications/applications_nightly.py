@@ -1,4 +1,4 @@
-"""Public Celery applications run their own jobs after the change in docs/celery-applications.md.
+"""Public Celery applications run their own jobs after the change in docs/migrate/celery-applications.md.
 
 `./dev nightly celery-applications` installs each application in a virtual environment under
 $CELERY_APPLICATIONS, and runs this file. The broker URLs name a Redis server that does not exist.
@@ -22,7 +22,7 @@ from worker_command_support import Worker, WorkerTest
 
 pytestmark = pytest.mark.root
 
-PAGE = ROOT / "docs/celery-applications.md"
+PAGE = ROOT / "docs/migrate/celery-applications.md"
 JOBS = pathlib.Path(__file__).parent / "jobs"
 BROKER, BACKEND = "redis://127.0.0.1:6379/0", "redis://127.0.0.1:6379/1"
 # These settings replace the mail server and the Redis cache of a real installation.

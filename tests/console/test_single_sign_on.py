@@ -18,7 +18,7 @@ class SingleSignOn(ConsoleTest):
         cls.provider = cls.enterClassContext(Provider().serving(tls=certificate(directory)))
         cluster = ConfiguredCluster(binary(), directory, 1, oidc_ca_file=str(directory / "ca.pem"))
         node = {"10.0.0.1:8080": cluster.nodes[0].http}
-        proxy = cls.enterClassContext(nginx.from_manual("console.md", directory, node))
+        proxy = cls.enterClassContext(nginx.from_manual("operate/console.md", directory, node))
         cls.base = f"http://{proxy}/mq"
         cls.other_origins = (f"{cls.provider.url}/", f"{cls.base}/")
         cluster.nodes[0].config.update(cls.provider.settings(directory, cls.base))

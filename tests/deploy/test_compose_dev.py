@@ -9,7 +9,7 @@ from test_compose import compose_prelude
 from testkit import execute, spawn, temporary_directory
 from worker_command_support import Worker
 
-PAGE, HEADING = "docs/install.md", "## Developing on a Mac or Windows"
+PAGE, HEADING = "docs/start/install.md", "## Developing on a Mac or Windows"
 MAIN = """
 import os, bessemer
 

@@ -1,4 +1,4 @@
-"""The Compose file and the systemd unit of docs/worker.md, with the wheels in one image."""
+"""The Compose file and the systemd unit of docs/workers/running.md, with the wheels in one image."""
 
 import json
 
@@ -8,7 +8,7 @@ from test_compose import compose_prelude
 from testkit import temporary_directory
 from testkit.wait import wait_within
 
-PAGE = "docs/worker.md"
+PAGE = "docs/workers/running.md"
 PROGRAMS = "/srv/shop/.venv/bin"
 INSTALL = f"""
 useradd --system shop; mkdir -p /srv/shop/shop /etc/shop; python3 -m venv /srv/shop/.venv

@@ -70,7 +70,7 @@ class Installed(support.DockerTest):
 
     def install(self, heading):
         machine = self.start("--network=none", "--init", self.debian, "sleep", "1800")
-        machine.run("cd /packages\n" + blocks("docs/install.md", heading)[0])
+        machine.run("cd /packages\n" + blocks("docs/start/install.md", heading)[0])
         self.assert_ran_queue_and_task(machine.sh(QUEUE_AND_TASK, user="nobody"))
         return machine
 

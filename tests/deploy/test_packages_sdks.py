@@ -16,7 +16,7 @@ import readme
 from package_support import ROOT, blocks, package, run, wait_until
 from testkit import Cluster
 
-INSTALL, TUTORIAL = "docs/install.md", "docs/tutorial.md"
+INSTALL, TUTORIAL = "docs/start/install.md", "docs/start/tutorial.md"
 CXX_PROGRAM = """
 #include <condition_variable>
 #include <cstdio>

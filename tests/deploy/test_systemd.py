@@ -71,7 +71,7 @@ class Booted(support.DockerTest):
         )
         for node in cls.nodes:
             node.write("/home/operator/.ssh/authorized_keys", key + "\n")
-        steps = blocks("docs/deployment.md", "## Three machines in ten minutes")
+        steps = blocks("docs/cluster/setup.md", "## Three machines in ten minutes")
         save = "export -p | grep BESSEMER_ > connection"
         cls.quick_start = cls.operator("\n".join(["cd; USER=operator", *steps, save]))
 
@@ -118,7 +118,7 @@ class Booted(support.DockerTest):
         self.operator(CONNECT + 'test "$BESSEMER_TOKEN" = "$(cat operator.token)"')
 
     def test_the_installation_step_can_be_repeated(self):
-        generate, install, *_ = blocks("docs/deployment.md", "## Three machines in ten minutes")
+        generate, install, *_ = blocks("docs/cluster/setup.md", "## Three machines in ten minutes")
         # As in a terminal, a failed command does not end the loop.
         output = self.operator("\n".join(["cd; set +e", generate.splitlines()[0], install]))
         self.assertEqual(len(re.findall("mkdir: .*File exists", output)), 3, output)
@@ -135,7 +135,7 @@ class Booted(support.DockerTest):
         status = client + "bessemer cluster status"
         wait_until("the node", 120, lambda: machine.run(status, check=False).returncode == 0, 0.5)
         machine.run(client + "bessemer project create kept-project")
-        (steps,) = blocks("docs/install.md", "## From a hand-installed binary")
+        (steps,) = blocks("docs/start/install.md", "## From a hand-installed binary")
         output = machine.sh("cd /packages\n" + steps)
         for old in ("/etc/systemd/system/bessemer.service", "/usr/local/bin/bessemer"):
             self.assertIn(f"{old} overrides", output)
@@ -224,7 +224,7 @@ class Booted(support.DockerTest):
 
     def test_the_units_of_the_tarball(self):
         machine = self.boot("tarball")
-        machine.run("cd /packages\n" + blocks("docs/install.md", "## Tarball")[0])
+        machine.run("cd /packages\n" + blocks("docs/start/install.md", "## Tarball")[0])
         machine.run(blocks(README, "## Without the Debian package")[0])
         self.run_single_node(machine)
         machine.run("echo 'task_user = \"nobody\"' >> /etc/bessemer/bessemer.toml")

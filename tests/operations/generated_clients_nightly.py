@@ -1,4 +1,4 @@
-"""The commands of docs/generated-clients.md make Go clients that submit and read a task.
+"""The commands of docs/queues/grpc.md make Go clients that submit and read a task.
 
 `./dev nightly generated-clients` installs the generators, and runs this file.
 """
@@ -8,7 +8,7 @@ import shutil
 import readme
 from testkit import ROOT, ProjectTest
 
-PAGE = ROOT / "docs/generated-clients.md"
+PAGE = ROOT / "docs/queues/grpc.md"
 # Debian installs Go libraries here. Building from them needs no access to the Go module proxy.
 DEBIAN_GOPATH = "/usr/share/gocode"
 

@@ -26,7 +26,7 @@ class CeleryTest(ClusterTest):
 
     def start_balancer(self) -> str:
         addresses = {f"10.0.0.{node.id}:8080": node.http for node in self.nodes}
-        proxy = nginx.from_manual("load-balancers.md", self.directory, addresses, number=2)
+        proxy = nginx.from_manual("cluster/load-balancers.md", self.directory, addresses, number=2)
         return self.enterContext(proxy)
 
     def failed_polls(self) -> int:

@@ -21,7 +21,7 @@ class Example(ClusterTest):
         self.node.start()
         self.wait_ready()
         token, port = self.create_project(), free_ports(1)
-        page = (ROOT / "docs/load-balancers.md").read_text()
+        page = (ROOT / "docs/cluster/load-balancers.md").read_text()
         text = re.search(r"## Example: HAProxy.*?```text\n(.*?)    server ", page, re.DOTALL)[1]
         text = re.sub(r"check-ssl ca-file \S+", "", text).replace(":8080", f"127.0.0.1:{port}")
         config = self.directory / "haproxy.cfg"

@@ -208,7 +208,7 @@ class Loaders(LoaderTest):
         server = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), Sentry))
         threading.Thread(target=server.serve_forever).start()
         self.addCleanup(server.shutdown)
-        manual = (ROOT / "docs/handlers.md").read_text()
+        manual = (ROOT / "docs/code/handlers.md").read_text()
         source = re.search(r"(?s)```python[^\n]*\n(import sentry_sdk.*?)```", manual)[1]
         source += "import bessemer\n@bessemer.task\n@serverless_function\ndef task():\n    1 / 0\n"
         # Sentry would import every framework that it finds among the tests' packages.

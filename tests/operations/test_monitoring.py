@@ -38,7 +38,7 @@ from testkit import (
     wait_until,
 )
 
-RUNBOOKS = (ROOT / "docs/runbooks.md").read_text()
+RUNBOOKS = (ROOT / "docs/operate/runbooks.md").read_text()
 QUERIES = [
     (panel, target)
     for panel in PANELS
@@ -123,7 +123,7 @@ class Files(unittest.TestCase):
                 parts = rf"(?s)^\*\*{severity}\.\*\* .*\*\*Diagnose:\*\* .*\*\*Fix:\*\* "
                 self.assertRegex(entries[name], parts)
                 link = alert["annotations"]["runbook"]
-                self.assertEqual(link, f"docs/runbooks.md#{name.lower()}")
+                self.assertEqual(link, f"docs/operate/runbooks.md#{name.lower()}")
 
     def test_each_alert_about_a_project_looks_up_its_name(self):
         for name, alert in ALERTS.items():

@@ -112,7 +112,7 @@ def test_jobs_run_while_nginx_avoids_a_frozen_node(cluster, start_worker, tmp_pa
     os.kill(nodes[0]["pid"], signal.SIGSTOP)
     request.addfinalizer(lambda: os.kill(nodes[0]["pid"], signal.SIGCONT))
 
-    with nginx.from_manual("load-balancers.md", tmp_path, replaced) as address:
+    with nginx.from_manual("cluster/load-balancers.md", tmp_path, replaced) as address:
         worker = start_worker(f"https://{address}").ready()
         env = environment(cluster, f"https://{address}")
         assert execute(sys.executable, tmp_path / "tasks.py", env=env).stdout == "[0, 2, 4]\n"

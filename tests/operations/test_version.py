@@ -26,6 +26,6 @@ class Version(unittest.TestCase):
             self.assertEqual(found[1], "unknown")
 
     def test_deployments_and_the_manual_name_this_version(self):
-        pages = [*ROOT.glob("deploy/compose/*"), *ROOT.glob("docs/*.md")]
+        pages = [*ROOT.glob("deploy/compose/*"), *ROOT.glob("docs/**/*.md")]
         text = "".join(page.read_text(errors="replace") for page in pages if page.is_file())
         self.assertEqual(set(re.findall(r"bessemer[-_:](\d+\.\d+\.\d+)", text)), {VERSION})

@@ -159,7 +159,7 @@ class Install(unittest.TestCase):
 
     def test_the_removed_defaults_name_the_upgrade_step(self) -> None:
         self.assertEqual(sent(application({"defaults": "0.5"}))[0]["pool"], "default")
-        step = 'Remove the argument.*"Celery queues" in docs/upgrades.md'
+        step = 'Remove the argument.*"Celery queues" in docs/operate/upgrades.md'
         self.assertRaisesRegex(ValueError, step, application, {"defaults": "0.4"})
         self.assertRaisesRegex(ValueError, step, install_all, defaults="0.4")
         self.assertRaisesRegex(ValueError, '"0.5" or omitted', application, {"defaults": "0.6"})

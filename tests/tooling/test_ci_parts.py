@@ -180,7 +180,7 @@ def test_paths_select_the_parts_that_read_them():
         ".ci/setup.sh": ALL,
         "crates/engine/tests/engine/main.rs": ALWAYS | {"clippy", "rust"},
         "sdk/python/src/bessemer/__init__.py": ALWAYS | {"python", "faults"},
-        "docs/retries.md": ALWAYS | {"python"},
+        "docs/jobs/retries.md": ALWAYS | {"python"},
         "CONTRIBUTING.md": ALWAYS,
     }
     for part in ALL:
@@ -200,5 +200,5 @@ def test_every_file_that_rust_code_names_selects_the_rust_parts():
                 path = pathlib.Path(os.path.normpath(base / text.lstrip("/")))
                 if path.is_relative_to(ROOT) and path.exists():
                     named.add(str(path.relative_to(ROOT)) + "/" * path.is_dir())
-    assert {"docs/manifest.md", "tests/fuzz/corpus/"} <= named
+    assert {"docs/reference/manifest.md", "tests/fuzz/corpus/"} <= named
     assert read_by("rust", named) == read_by("clippy", named) == named

@@ -1,9 +1,11 @@
 """The manual's table of contents, and the parts of `./dev docs` that need no mdBook."""
 
+import re
 import runpy
 import shutil
 import subprocess
 import tempfile
+import tomllib
 import types
 import unittest
 from pathlib import Path
@@ -36,6 +38,21 @@ class ManualTest(unittest.TestCase):
         for page in ("index.md", "docs/errors/DiskFull.md", "deploy/helm/index.md", "LICENSE.md"):
             self.assertEqual(sidebar.count(f"]({page})"), 1, page)
             self.assertTrue((self.directory / page).exists(), page)
+
+    def test_assistants_get_every_page_as_markdown_and_an_index(self):
+        manual.write_markdown(self.directory)
+        index = (self.directory / "llms.txt").read_text()
+        entries = re.findall(r"^- \[.*?\]\((\S+)\): \S", index, re.MULTILINE)
+        self.assertEqual(entries, [str(manual.staged(page)) for page in linked(manual.SUMMARY)])
+        for page in entries:
+            text = (self.directory / page).read_text()
+            self.assertNotRegex(text, r"<script src|```sh run", page)
+
+    def test_each_redirect_leads_from_a_missing_page_to_an_existing_one(self):
+        for old, new in tomllib.loads(manual.redirects()).items():
+            page = ROOT / old[1:]
+            self.assertFalse(page.with_suffix(".md").exists(), old)
+            self.assertTrue((page.parent / new).with_suffix(".md").exists(), new)
 
     def test_links_are_adapted_and_code_is_kept(self):
         for text, expected in [

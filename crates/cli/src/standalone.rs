@@ -87,7 +87,7 @@ pub fn run(
         let message = format!(
             "`bessemer {name}` needs the server, and this build has only the client. On Linux, \
              install the bessemer_server wheel, the Debian package or the full tarball. On macOS, \
-             run it in the container image. See docs/install.md"
+             run it in the container image. See docs/start/install.md"
         );
         ended(Exit::Usage, message)
     })?;

@@ -186,7 +186,7 @@ fn the_clients_are_generated_from_the_current_settings() {
 
 #[test]
 fn the_manual_names_every_key() {
-    let manual = include_str!("../../../docs/manifest.md");
+    let manual = include_str!("../../../docs/reference/manifest.md");
     let schema = keys::json_schema();
     let mut open = vec![&schema];
     while let Some(value) = open.pop() {

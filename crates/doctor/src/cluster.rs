@@ -12,8 +12,8 @@ use crate::{Check, Finding, Status, counted, node_names, or_else};
 
 const REJECTED: &str = "its disk lost data, or the cluster was recovered without it";
 const DIVERGED: &str = "diverged, and may hold the only copy of acknowledged writes";
-const KEEP_DATA: &str = "Keep its data directory: see docs/recovery.md#a-diverged-node";
-const REPLACE: &str = "Replace it under a new node id: see docs/operations.md#replacing-a-node";
+const KEEP_DATA: &str = "Keep its data directory: see docs/operate/recovery.md#a-diverged-node";
+const REPLACE: &str = "Replace it under a new node id: see docs/operate/nodes.md#replacing-a-node";
 
 /// What the nodes of a cluster responded. At least one did.
 #[derive(Clone, Debug, Default)]
@@ -141,7 +141,7 @@ pub fn quorum(survey: &Survey) -> Vec<Finding> {
              their logs for rejected peers"
         } else {
             "Start or reconnect the other nodes; no acknowledged data is lost. If they are gone for \
-             good, see docs/recovery.md"
+             good, see docs/operate/recovery.md"
         };
         let message = format!(
             "no quorum{groups}: {responding} of {of_all} responded, and it takes {majority}"
@@ -160,12 +160,12 @@ pub fn quorum(survey: &Survey) -> Vec<Finding> {
     if voters.len() == 1 {
         found.push(check.warning(
             "there is only 1 voter: its failure stops the cluster, and its disk has the only copy",
-            "Add two nodes: see docs/operations.md#membership",
+            "Add two nodes: see docs/operate/nodes.md#membership",
         ));
     }
     if voters.len().is_multiple_of(2) {
         let message = format!("{of_all} survive no more failures than {}", voters.len() - 1);
-        found.push(check.warning(message, "Add a node: see docs/operations.md#membership"));
+        found.push(check.warning(message, "Add a node: see docs/operate/nodes.md#membership"));
     }
     found.extend(divergence(survey));
     let spare = counted(healthy.saturating_sub(majority), "failure");
@@ -244,7 +244,7 @@ pub fn member(survey: &Survey, member: &Member) -> Finding {
         (Health::Unreachable | Health::Unspecified, Some(why)) => bad(
             format!("down or unreachable: {why}"),
             "Start it; `bessemer doctor --config FILE` on its machine shows what is in the way. If \
-             its disk is lost, see docs/operations.md#replacing-a-node",
+             its disk is lost, see docs/operate/nodes.md#replacing-a-node",
         ),
         (Health::Unreachable | Health::Unspecified, None) => bad(
             format!("it runs, but the other nodes cannot reach it at {peer}"),
@@ -276,7 +276,7 @@ pub fn missing_upgrade(survey: &Survey) -> Option<Finding> {
          upgraded",
         survey.cluster_version()
     );
-    let fix = "Run `bessemer cluster upgrade`: see docs/upgrades.md";
+    let fix = "Run `bessemer cluster upgrade`: see docs/operate/upgrades.md";
     survey.needs_upgrade().then(|| Check::VERSIONS.failure(message, fix))
 }
 
@@ -307,7 +307,7 @@ pub fn versions(survey: &Survey) -> Vec<Finding> {
     let runs = runs.collect::<Vec<_>>().join("; ");
     let mut found = Vec::from_iter(missing_upgrade(survey));
     if releases.len() > 1 {
-        let fix = "Finish the rolling upgrade, or roll it back: see docs/upgrades.md";
+        let fix = "Finish the rolling upgrade, or roll it back: see docs/operate/upgrades.md";
         found.push(check.warning(format!("the nodes run different releases: {runs}"), fix));
     }
     if !unknown.is_empty() || releases.is_empty() {

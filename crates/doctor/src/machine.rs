@@ -20,7 +20,7 @@ const EXPIRY_FAILURE_S: i64 = 7 * 86_400;
 /// Between a node and the machine that runs the command, which may be a laptop.
 const WORKSTATION_OFFSET_MS_MAX: u64 = 5_000;
 
-const SYNC_CLOCK: &str = "Run a time service such as chrony on the machine: see docs/time.md";
+const SYNC_CLOCK: &str = "Run a time service such as chrony on the machine: see docs/operate/nodes.md";
 
 fn size(bytes: u64) -> String {
     match bytes {
@@ -54,13 +54,13 @@ pub fn config(loaded: Result<&[String], &str>, pending: &[String]) -> Vec<Findin
 pub fn certificates(files: &[Result<(String, i64), String>]) -> Vec<Finding> {
     let check = Check::CERTIFICATES;
     let fix = "Renew it, with `bessemer cluster renew` if `cluster init` issued it, and copy the \
-               files to the node: see docs/deployment.md#renew-certificates";
+               files to the node: see docs/cluster/setup.md#renew-certificates";
     let found = files.iter().filter_map(|file| match file {
         Err(why) if why.ends_with(". Renew it") => {
             Some(check.failure(why.trim_end_matches(". Renew it"), fix))
         }
         Err(why) => {
-            Some(check.quoting(Status::Failure, why, "Install valid files: see docs/tls.md"))
+            Some(check.quoting(Status::Failure, why, "Install valid files: see docs/security/tls.md"))
         }
         Ok((name, left_s)) => {
             let span = span(left_s.unsigned_abs());
@@ -89,7 +89,7 @@ pub fn wrong_host(file: &str, host: &str) -> Finding {
     Check::CERTIFICATES.warning(
         format!("{file} is not valid for {host}, so clients cannot connect to the node there"),
         "Issue a certificate for that host, or correct http_advertise: see \
-         docs/recovery.md#changing-addresses",
+         docs/operate/recovery.md#changing-addresses",
     )
 }
 
@@ -201,7 +201,7 @@ pub struct Disk {
 }
 
 pub(crate) const FULL_DISK_FIX: &str = "Add space, or delete messages or part of the task history \
-    (`bessemer task history`, `bessemer task delete`): see docs/operations.md#full-disk";
+    (`bessemer task history`, `bessemer task delete`): see docs/operate/nodes.md#full-disk";
 
 pub fn disk(facts: &Disk) -> Finding {
     const RUNNER_FREE_BYTES_MIN: u64 = 64 * MIB;
@@ -296,7 +296,7 @@ pub fn clock_against_own(node_ms: u64, sent_ms: u64, received_ms: u64) -> Option
         let span = span(offset_ms / 1000);
         Check::CLOCK.warning(
             format!("the clock is {span} {direction} that of the machine that runs this command"),
-            "Run a time service such as chrony on whichever is wrong: see docs/time.md",
+            "Run a time service such as chrony on whichever is wrong: see docs/operate/nodes.md",
         )
     })
 }
@@ -324,7 +324,7 @@ pub fn images(images: &[Image]) -> Finding {
                 "tasks that need {missing} cannot start: not on this machine, and never pulled"
             ),
             "Name a registry's images in container_images, such as sh=debian:stable-slim: see \
-             docs/containers.md",
+             docs/code/containers.md",
         )
     } else if images.first().is_some_and(|shell| !shell.is_local) {
         check.unknown(

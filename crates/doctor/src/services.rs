@@ -25,7 +25,7 @@ pub fn backup(nodes: &[BackupStatus], now_ms: u64) -> Vec<Finding> {
         return vec![check.warning(
             "no backups are scheduled",
             "Set backup_target on every node, unless you run `bessemer backup create` yourself: \
-             see docs/backup.md",
+             see docs/operate/backup.md",
         )];
     };
     let mut found = Vec::new();
@@ -40,7 +40,7 @@ pub fn backup(nodes: &[BackupStatus], now_ms: u64) -> Vec<Finding> {
         // With a current backup, it is the retention or one node's access that fails.
         let status = if late_ms == Some(0) { Status::Warning } else { Status::Failure };
         let fix =
-            "Check backup_target, its free space and the node's credentials: see docs/backup.md";
+            "Check backup_target, its free space and the node's credentials: see docs/operate/backup.md";
         let mut finding = check.quoting(status, &error.message, fix);
         let verb = if late_ms == Some(0) { "report an error" } else { "fail" };
         finding.message = format!("scheduled backups {verb} on node {node}: {}", finding.message);
@@ -103,13 +103,13 @@ pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
                 Some(check.failure(
                     fact,
                     "Correct the holder's routing or provider settings, and run `bessemer egress \
-                     verify`: see docs/egress.md",
+                     verify`: see docs/cluster/egress.md",
                 ))
             }
         });
     }
     for problem in &list.problems {
-        let mut finding = check.quoting(Status::Failure, &problem.detail, "See docs/egress.md");
+        let mut finding = check.quoting(Status::Failure, &problem.detail, "See docs/cluster/egress.md");
         let what = problem.address.as_deref().unwrap_or("its firewall");
         finding.message =
             format!("runner {} cannot use {what}: {}", problem.runner, finding.message);
@@ -151,7 +151,7 @@ pub fn blocked_pushes(project: &str, queues: &[list_queues_response::Entry]) -> 
         counted(count, "push queue"),
     );
     let fix = "Dedicated runners send no pushes. Assign the project an address that only nodes \
-               list in egress_addresses: see docs/egress.md";
+               list in egress_addresses: see docs/cluster/egress.md";
     let check = Check::EGRESS;
     Some(if waiting > 0 { check.failure(message, fix) } else { check.warning(message, fix) })
 }
@@ -163,7 +163,7 @@ pub fn runners(pools: &[Pool], runners: &[RunnerInfo]) -> Vec<Finding> {
         let tasks = counted(pool.waiting as usize, "waiting task");
         check.warning(
             format!("pool {} has {tasks} and no runner", pool.name),
-            "Start a runner for the pool, or cancel the tasks: see docs/runners.md",
+            "Start a runner for the pool, or cancel the tasks: see docs/cluster/runners.md",
         )
     });
     let mut found: Vec<Finding> = starved.collect();

@@ -4,7 +4,7 @@ use crate::cluster::Survey;
 use crate::{Check, Finding, node_names, or_else};
 
 const FIX: &str = "Set it under [settings] in inventory.toml, run `bessemer cluster configure`, \
-                   and install the files: see docs/deployment.md#change-settings";
+                   and install the files: see docs/cluster/setup.md#change-settings";
 
 /// Uses the comparison of the node that knows the settings of the most members.
 pub fn agreement(survey: &Survey) -> Vec<Finding> {

@@ -94,7 +94,7 @@ impl Default for HttpOptions {
         HttpOptions {
             request_bytes_max: REQUEST_BYTES_DEFAULT,
             task_request_bytes_max: TASK_REQUEST_BYTES_DEFAULT,
-            // Small beside the 4 GiB of operations.md, and yet 512 of the largest requests.
+            // Small beside the 4 GiB of docs/operate/nodes.md, and yet 512 of the largest requests.
             bodies_bytes_max: 128 << 20,
             connections_max: 20_000,
             head_timeout: Duration::from_secs(10),

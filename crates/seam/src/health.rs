@@ -15,7 +15,7 @@ pub const REJECTED_BY_PEER: &str = "a peer rejected this node: its disk lost dat
 /// before the colon.
 pub const DIVERGED: &str = "this node diverged from the cluster: it has stopped serving, and may \
     hold the only copy of acknowledged writes. Keep its data directory, and see \
-    docs/recovery.md#a-diverged-node";
+    docs/operate/recovery.md#a-diverged-node";
 
 /// Follows `node N` in the warning about a peer with another hash chain.
 pub const STATES_DIFFER: &str = "and this node have different states";

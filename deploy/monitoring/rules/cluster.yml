@@ -8,7 +8,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Prometheus reaches no node of cluster {{ $labels.cluster }}.
-          runbook: docs/runbooks.md#bessemerclusterunreachable
+          runbook: docs/operate/runbooks.md#bessemerclusterunreachable
 
       - alert: BessemerNoTargets
         expr: absent(up{job="bessemer"})
@@ -16,7 +16,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Prometheus has no target in the job bessemer, so most alerts cannot fire.
-          runbook: docs/runbooks.md#bessemernotargets
+          runbook: docs/operate/runbooks.md#bessemernotargets
 
       - alert: BessemerNoQuorum
         expr: max by (cluster, group) (bessemer_raft_has_leader) == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Cluster {{ $labels.cluster }} has no quorum and refuses requests.
-          runbook: docs/runbooks.md#bessemernoquorum
+          runbook: docs/operate/runbooks.md#bessemernoquorum
 
       # A new member replays the log from an old version, so the cluster's highest one counts.
       - alert: BessemerUpgradeRequired
@@ -37,7 +37,7 @@ groups:
           summary: >-
             Nodes of cluster {{ $labels.cluster }} refuse requests, because its cluster version
             {{ $value }} is too old for them.
-          runbook: docs/runbooks.md#bessemerupgraderequired
+          runbook: docs/operate/runbooks.md#bessemerupgraderequired
 
       # Waits long enough for a reboot.
       - alert: BessemerQuorumAtRisk
@@ -49,14 +49,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: One more node failure stops cluster {{ $labels.cluster }}.
-          runbook: docs/runbooks.md#bessemerquorumatrisk
+          runbook: docs/operate/runbooks.md#bessemerquorumatrisk
 
       - alert: BessemerReplicaDiverged
         expr: bessemer_replica_diverged == 1
         labels: {severity: page}
         annotations:
           summary: Node {{ $labels.instance }} of cluster {{ $labels.cluster }} diverged, and may hold the only copy of some writes.
-          runbook: docs/runbooks.md#bessemerreplicadiverged
+          runbook: docs/operate/runbooks.md#bessemerreplicadiverged
 
       - alert: BessemerNodeDown
         expr: up{job="bessemer"} == 0 and on (cluster) up{job="bessemer"} == 1
@@ -64,7 +64,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Node {{ $labels.instance }} of cluster {{ $labels.cluster }} is down.
-          runbook: docs/runbooks.md#bessemernodedown
+          runbook: docs/operate/runbooks.md#bessemernodedown
 
       - alert: BessemerNodeUnhealthy
         expr: bessemer_raft_has_leader == 0 and on (cluster, group) bessemer_raft_has_leader == 1
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} runs but refuses requests.
-          runbook: docs/runbooks.md#bessemernodeunhealthy
+          runbook: docs/operate/runbooks.md#bessemernodeunhealthy
 
       - alert: BessemerPeerUnreachable
         expr: peer:bessemer_peer_up:max == 0
@@ -81,7 +81,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The leader of cluster {{ $labels.cluster }} cannot reach node {{ $labels.peer }}.
-          runbook: docs/runbooks.md#bessemerpeerunreachable
+          runbook: docs/operate/runbooks.md#bessemerpeerunreachable
 
       - alert: BessemerReplicationLag
         expr: peer:bessemer_peer_lag_entries:max > 10000 and peer:bessemer_peer_up:max == 1
@@ -91,14 +91,14 @@ groups:
           summary: >-
             Node {{ $labels.peer }} of cluster {{ $labels.cluster }} is {{ $value | humanize }} log
             entries behind.
-          runbook: docs/runbooks.md#bessemerreplicationlag
+          runbook: docs/operate/runbooks.md#bessemerreplicationlag
 
       - alert: BessemerFrequentElections
         expr: max by (cluster) (changes(bessemer_raft_term[30m])) > 6
         labels: {severity: ticket}
         annotations:
           summary: Cluster {{ $labels.cluster }} held at least {{ $value }} elections in 30 minutes.
-          runbook: docs/runbooks.md#bessemerfrequentelections
+          runbook: docs/operate/runbooks.md#bessemerfrequentelections
 
       # Each node counts its own requests, so these add up. 502 is a failed worker.
       - alert: BessemerServerErrors
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: >-
             Cluster {{ $labels.cluster }} fails {{ $value | humanizePercentage }} of its requests.
-          runbook: docs/runbooks.md#bessemerservererrors
+          runbook: docs/operate/runbooks.md#bessemerservererrors
 
       - alert: BessemerConnectionsNearLimit
         expr: bessemer_http_connections / (bessemer_http_connections_max > 0) > 0.9
@@ -122,7 +122,7 @@ groups:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} uses
             {{ $value | humanizePercentage }} of its client connections.
-          runbook: docs/runbooks.md#bessemerconnectionsnearlimit
+          runbook: docs/operate/runbooks.md#bessemerconnectionsnearlimit
 
       - alert: BessemerDiskLow
         expr: bessemer_disk_low == 1
@@ -132,7 +132,7 @@ groups:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} refuses posts for lack of
             disk space.
-          runbook: docs/runbooks.md#bessemerdisklow
+          runbook: docs/operate/runbooks.md#bessemerdisklow
 
       # 2^30 is the default of disk_low_water_bytes.
       - alert: BessemerDiskFilling
@@ -146,7 +146,7 @@ groups:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} is running out of disk
             space, with {{ $value | humanize1024 }}B left.
-          runbook: docs/runbooks.md#bessemerdiskfilling
+          runbook: docs/operate/runbooks.md#bessemerdiskfilling
 
       - alert: BessemerClockSkew
         expr: bessemer_clock_off_milliseconds > 500
@@ -156,7 +156,7 @@ groups:
           summary: >-
             The clock of node {{ $labels.instance }} of cluster {{ $labels.cluster }} is off by
             {{ $value }} ms.
-          runbook: docs/runbooks.md#bessemerclockskew
+          runbook: docs/operate/runbooks.md#bessemerclockskew
 
       # `min`, because one node with a wrong clock is BessemerClockSkew.
       - alert: BessemerLogTimeOffset
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: >-
             Log time of cluster {{ $labels.cluster }} is off by {{ $value | humanizeDuration }}.
-          runbook: docs/runbooks.md#bessemerlogtimeoffset
+          runbook: docs/operate/runbooks.md#bessemerlogtimeoffset
 
       - alert: BessemerCertificateExpiring
         expr: bessemer_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
@@ -176,7 +176,7 @@ groups:
           summary: >-
             The {{ $labels.certificate }} certificate of node {{ $labels.instance }} of cluster
             {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-          runbook: docs/runbooks.md#bessemercertificateexpiring
+          runbook: docs/operate/runbooks.md#bessemercertificateexpiring
 
       - alert: BessemerCertificateExpiryImminent
         expr: bessemer_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
@@ -186,7 +186,7 @@ groups:
           summary: >-
             The {{ $labels.certificate }} certificate of node {{ $labels.instance }} of cluster
             {{ $labels.cluster }} expires within 3 days, or has expired.
-          runbook: docs/runbooks.md#bessemercertificateexpiryimminent
+          runbook: docs/operate/runbooks.md#bessemercertificateexpiryimminent
 
       - alert: BessemerReloadFailed
         expr: |
@@ -198,7 +198,7 @@ groups:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} has an invalid
             configuration or certificate, and would not start again.
-          runbook: docs/runbooks.md#bessemerreloadfailed
+          runbook: docs/operate/runbooks.md#bessemerreloadfailed
 
       - alert: BessemerEncryptionKeyMissing
         expr: bessemer_encryption_key_missing == 1
@@ -208,7 +208,7 @@ groups:
           summary: >-
             Node {{ $labels.instance }} of cluster {{ $labels.cluster }} lacks the cluster's
             encryption key.
-          runbook: docs/runbooks.md#bessemerencryptionkeymissing
+          runbook: docs/operate/runbooks.md#bessemerencryptionkeymissing
 
       - alert: BessemerBackupOverdue
         expr: |
@@ -218,7 +218,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Cluster {{ $labels.cluster }} has no backup from the last two intervals.
-          runbook: docs/runbooks.md#bessemerbackupoverdue
+          runbook: docs/operate/runbooks.md#bessemerbackupoverdue
 
       - alert: BessemerBackupNotScheduled
         expr: |
@@ -228,7 +228,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Cluster {{ $labels.cluster }} takes no scheduled backups.
-          runbook: docs/runbooks.md#bessemerbackupnotscheduled
+          runbook: docs/operate/runbooks.md#bessemerbackupnotscheduled
 
       - alert: BessemerUpgradePending
         expr: |
@@ -240,7 +240,7 @@ groups:
           summary: >-
             All nodes of cluster {{ $labels.cluster }} support a newer cluster version than
             {{ $value }}.
-          runbook: docs/runbooks.md#bessemerupgradepending
+          runbook: docs/operate/runbooks.md#bessemerupgradepending
 
       - alert: BessemerRunnerDown
         expr: |
@@ -252,7 +252,7 @@ groups:
           summary: >-
             Runner {{ $labels.instance }} of cluster {{ $labels.cluster }} is down or cannot renew
             its lease.
-          runbook: docs/runbooks.md#bessemerrunnerdown
+          runbook: docs/operate/runbooks.md#bessemerrunnerdown
 
       - alert: BessemerContainersStuck
         expr: bessemer_containers_stuck > 0
@@ -262,7 +262,7 @@ groups:
           summary: >-
             {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot remove {{ $value }}
             containers.
-          runbook: docs/runbooks.md#bessemercontainersstuck
+          runbook: docs/operate/runbooks.md#bessemercontainersstuck
 
       - alert: BessemerEgressMismatch
         expr: bessemer_egress_mismatch == 1
@@ -272,7 +272,7 @@ groups:
           summary: >-
             Connections from {{ $labels.instance }} of cluster {{ $labels.cluster }} do not leave
             from egress address {{ $labels.address }}.
-          runbook: docs/runbooks.md#bessemeregressmismatch
+          runbook: docs/operate/runbooks.md#bessemeregressmismatch
 
       # These two alerts test for "not ready", because an address that keeps failing alternates
       # between states, and each change would restart `for`. A mismatch has its own page.
@@ -291,7 +291,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}{{ end }}
             in cluster {{ $labels.cluster }} is usable, so its tasks and pushes wait.
-          runbook: docs/runbooks.md#bessemeregressunavailable
+          runbook: docs/operate/runbooks.md#bessemeregressunavailable
 
       - alert: BessemerEgressAddressDown
         expr: |
@@ -308,7 +308,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}{{ end }}
             in cluster {{ $labels.cluster }} has no working holder.
-          runbook: docs/runbooks.md#bessemeregressaddressdown
+          runbook: docs/operate/runbooks.md#bessemeregressaddressdown
 
       # Only a machine that should be verifying the address exports the interval. The timestamp is 0
       # until the first match, so an address that was never verified counts too.
@@ -323,7 +323,7 @@ groups:
           summary: >-
             {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot verify egress address
             {{ $labels.address }}.
-          runbook: docs/runbooks.md#bessemeregressunverified
+          runbook: docs/operate/runbooks.md#bessemeregressunverified
 
       - alert: BessemerEgressNotEnforced
         expr: bessemer_egress_enforcing == 0
@@ -333,7 +333,7 @@ groups:
           summary: >-
             {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot install its egress
             firewall rules.
-          runbook: docs/runbooks.md#bessemeregressnotenforced
+          runbook: docs/operate/runbooks.md#bessemeregressnotenforced
 
       - alert: BessemerPaused
         expr: cluster:bessemer_paused:max == 1
@@ -342,7 +342,7 @@ groups:
         annotations:
           summary: >-
             Cluster {{ $labels.cluster }} has had its {{ $labels.what }} paused for over an hour.
-          runbook: docs/runbooks.md#bessemerpaused
+          runbook: docs/operate/runbooks.md#bessemerpaused
 
       - alert: BessemerMetricsOmitted
         expr: max by (cluster, kind) (bessemer_metrics_omitted) > 0
@@ -352,4 +352,4 @@ groups:
           summary: >-
             Cluster {{ $labels.cluster }} omits the metrics of {{ $value }} {{ $labels.kind }}s, so
             no alert covers them.
-          runbook: docs/runbooks.md#bessemermetricsomitted
+          runbook: docs/operate/runbooks.md#bessemermetricsomitted

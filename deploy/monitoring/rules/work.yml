@@ -30,7 +30,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} have stopped.
-          runbook: docs/runbooks.md#bessemerqueuestalled
+          runbook: docs/operate/runbooks.md#bessemerqueuestalled
 
       - alert: BessemerOldMessages
         expr: |
@@ -45,7 +45,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} has waited {{ $value | humanizeDuration }}.
-          runbook: docs/runbooks.md#bessemeroldmessages
+          runbook: docs/operate/runbooks.md#bessemeroldmessages
 
       - alert: BessemerQueuePaused
         expr: |
@@ -61,7 +61,7 @@ groups:
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} is paused, and a message has waited
             {{ $value | humanizeDuration }}.
-          runbook: docs/runbooks.md#bessemerqueuepaused
+          runbook: docs/operate/runbooks.md#bessemerqueuepaused
 
       - alert: BessemerDeadLetters
         expr: max_over_time(queue:bessemer_queue_dead_letters:rate5m[1h]) > 0
@@ -73,7 +73,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} were dead-lettered in the last hour.
-          runbook: docs/runbooks.md#bessemerdeadletters
+          runbook: docs/operate/runbooks.md#bessemerdeadletters
 
       # Buried messages never expire, and do not count towards the age of the oldest message.
       - alert: BessemerMessagesBuried
@@ -87,7 +87,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} has buried messages: {{ $value | humanize }}.
-          runbook: docs/runbooks.md#bessemermessagesburied
+          runbook: docs/operate/runbooks.md#bessemermessagesburied
 
       - alert: BessemerMessagesExpired
         expr: max_over_time(queue:bessemer_queue_expiries:rate5m[1h]) > 0
@@ -99,7 +99,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} expired unconsumed in the last hour.
-          runbook: docs/runbooks.md#bessemermessagesexpired
+          runbook: docs/operate/runbooks.md#bessemermessagesexpired
 
       - alert: BessemerPushFailing
         expr: |
@@ -115,7 +115,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} fail.
-          runbook: docs/runbooks.md#bessemerpushfailing
+          runbook: docs/operate/runbooks.md#bessemerpushfailing
 
       # Over an hour, so that one failure of a nightly task counts.
       - alert: BessemerTasksFailing
@@ -134,7 +134,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} failed in the last hour.
-          runbook: docs/runbooks.md#bessemertasksfailing
+          runbook: docs/operate/runbooks.md#bessemertasksfailing
 
       # Unlike BessemerTasksFailing, this does not count a failure that an automatic retry follows.
       - alert: BessemerFinalFailures
@@ -147,7 +147,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} failed in the last hour, and have no retries left.
-          runbook: docs/runbooks.md#bessemerfinalfailures
+          runbook: docs/operate/runbooks.md#bessemerfinalfailures
 
       - alert: BessemerTaskWaitHigh
         expr: histogram_quantile(0.95, code:bessemer_task_wait_seconds_bucket:rate5m) > 300
@@ -160,7 +160,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} wait {{ $value | humanizeDuration }} to start (p95).
-          runbook: docs/runbooks.md#bessemertaskwaithigh
+          runbook: docs/operate/runbooks.md#bessemertaskwaithigh
 
       # A task that never starts is in no histogram.
       - alert: BessemerTasksNotStarting
@@ -177,7 +177,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} has waited {{ $value | humanizeDuration }} to start.
-          runbook: docs/runbooks.md#bessemertasksnotstarting
+          runbook: docs/operate/runbooks.md#bessemertasksnotstarting
 
       - alert: BessemerCodePaused
         expr: |
@@ -192,7 +192,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} is paused, and its tasks have waited over 4 hours.
-          runbook: docs/runbooks.md#bessemercodepaused
+          runbook: docs/operate/runbooks.md#bessemercodepaused
 
       - alert: BessemerPoolWithoutRunners
         expr: >-
@@ -204,7 +204,7 @@ groups:
           summary: >-
             Tasks wait for pool {{ $labels.pool }} of cluster {{ $labels.cluster }}, which has no
             runner.
-          runbook: docs/runbooks.md#bessemerpoolwithoutrunners
+          runbook: docs/operate/runbooks.md#bessemerpoolwithoutrunners
 
       # An idle pool that has scaled to zero has no demand, and `for` is the time that an autoscaler
       # gets to start the first worker. Paused work and work under a limit are not demand either.
@@ -225,7 +225,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }}.
-          runbook: docs/runbooks.md#bessemernoworkers
+          runbook: docs/operate/runbooks.md#bessemernoworkers
 
       - alert: BessemerPoolLate
         expr: max by (cluster, pool) (rate(bessemer_pool_late_tasks_total[10m])) > 0
@@ -235,7 +235,7 @@ groups:
           summary: >-
             Tasks of pool {{ $labels.pool }} of cluster {{ $labels.cluster }} keep missing its start
             objective.
-          runbook: docs/runbooks.md#bessemerpoollate
+          runbook: docs/operate/runbooks.md#bessemerpoollate
 
       - alert: BessemerScheduleMissed
         expr: max_over_time(project:bessemer_schedule_missed_runs:rate5m[1h]) > 0
@@ -247,7 +247,7 @@ groups:
             $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} missed a run in the last hour.
-          runbook: docs/runbooks.md#bessemerschedulemissed
+          runbook: docs/operate/runbooks.md#bessemerschedulemissed
 
       - alert: BessemerQuotaNearlyFull
         expr: project:bessemer_quota_used:ratio > 0.8
@@ -261,7 +261,7 @@ groups:
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota
             {{ $labels.quota }}.
-          runbook: docs/runbooks.md#bessemerquotanearlyfull
+          runbook: docs/operate/runbooks.md#bessemerquotanearlyfull
 
       - alert: BessemerQuotaExhausted
         expr: project:bessemer_quota_used:ratio{quota=~"messages|bytes|retry_keys|tasks"} > 0.99
@@ -275,4 +275,4 @@ groups:
             {{- else }}{{ $labels.project }}{{ end }}
             in cluster {{ $labels.cluster }} has reached its quota {{ $labels.quota }}, so new work
             is refused.
-          runbook: docs/runbooks.md#bessemerquotaexhausted
+          runbook: docs/operate/runbooks.md#bessemerquotaexhausted

@@ -24,7 +24,7 @@ tests:
           - exp_labels: {severity: page, cluster: a}
             exp_annotations:
               summary: Prometheus reaches no node of cluster a.
-              runbook: docs/runbooks.md#bessemerclusterunreachable
+              runbook: docs/operate/runbooks.md#bessemerclusterunreachable
 
   - name: the targets disappear
     interval: 1m
@@ -38,7 +38,7 @@ tests:
           - exp_labels: {severity: ticket, job: bessemer}
             exp_annotations:
               summary: Prometheus has no target in the job bessemer, so most alerts cannot fire.
-              runbook: docs/runbooks.md#bessemernotargets
+              runbook: docs/operate/runbooks.md#bessemernotargets
 
   - name: an election passes, and then one Raft group loses its quorum
     interval: 1m
@@ -56,7 +56,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, group: "1"}
             exp_annotations:
               summary: Cluster a has no quorum and refuses requests.
-              runbook: docs/runbooks.md#bessemernoquorum
+              runbook: docs/operate/runbooks.md#bessemernoquorum
 
   - name: one node is down of three, and one of five
     interval: 1m
@@ -73,7 +73,7 @@ tests:
           - exp_labels: {severity: page, cluster: a}
             exp_annotations:
               summary: One more node failure stops cluster a.
-              runbook: docs/runbooks.md#bessemerquorumatrisk
+              runbook: docs/operate/runbooks.md#bessemerquorumatrisk
 
   - name: a node restarts, then stays down, and then the whole cluster is down
     interval: 1m
@@ -88,7 +88,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, job: bessemer, instance: n2}
             exp_annotations:
               summary: Node n2 of cluster a is down.
-              runbook: docs/runbooks.md#bessemernodedown
+              runbook: docs/operate/runbooks.md#bessemernodedown
       - {alertname: BessemerNodeDown, eval_time: 24m, exp_alerts: []}
 
   - name: a node is partitioned, and then quorum is lost
@@ -104,7 +104,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n2}
             exp_annotations:
               summary: Node n2 of cluster a runs but refuses requests.
-              runbook: docs/runbooks.md#bessemernodeunhealthy
+              runbook: docs/operate/runbooks.md#bessemernodeunhealthy
       - {alertname: BessemerNodeUnhealthy, eval_time: 20m, exp_alerts: []}
 
   - name: a partitioned node reports a healthy one as down
@@ -121,7 +121,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, peer: "3"}
             exp_annotations:
               summary: The leader of cluster a cannot reach node 3.
-              runbook: docs/runbooks.md#bessemerpeerunreachable
+              runbook: docs/operate/runbooks.md#bessemerpeerunreachable
 
   - name: a peer lags, and one that is down is left to its own alert
     interval: 1m
@@ -140,7 +140,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, peer: "2"}
             exp_annotations:
               summary: Node 2 of cluster a is 50k log entries behind.
-              runbook: docs/runbooks.md#bessemerreplicationlag
+              runbook: docs/operate/runbooks.md#bessemerreplicationlag
 
   - name: a rolling restart is not frequent
     interval: 1m
@@ -155,7 +155,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
               summary: Cluster a held at least 8 elections in 30 minutes.
-              runbook: docs/runbooks.md#bessemerfrequentelections
+              runbook: docs/operate/runbooks.md#bessemerfrequentelections
 
   - name: a busy cluster fails requests, and a nearly idle one has a few errors
     interval: 1m
@@ -174,7 +174,7 @@ tests:
           - exp_labels: {severity: page, cluster: a}
             exp_annotations:
               summary: Cluster a fails 20% of its requests.
-              runbook: docs/runbooks.md#bessemerservererrors
+              runbook: docs/operate/runbooks.md#bessemerservererrors
 
   - name: connections approach the limit
     interval: 1m
@@ -189,7 +189,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: Node n1 of cluster a uses 95% of its client connections.
-              runbook: docs/runbooks.md#bessemerconnectionsnearlimit
+              runbook: docs/operate/runbooks.md#bessemerconnectionsnearlimit
 
   - name: a disk is below the low-water mark
     interval: 1m
@@ -203,7 +203,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, instance: n1}
             exp_annotations:
               summary: Node n1 of cluster a refuses posts for lack of disk space.
-              runbook: docs/runbooks.md#bessemerdisklow
+              runbook: docs/operate/runbooks.md#bessemerdisklow
 
   - name: one disk loses 1 GiB in 5 minutes, two are nearly full, and one is half empty
     interval: 5m
@@ -223,15 +223,15 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: Node n1 of cluster a is running out of disk space, with 85GiB left.
-              runbook: docs/runbooks.md#bessemerdiskfilling
+              runbook: docs/operate/runbooks.md#bessemerdiskfilling
           - exp_labels: {severity: ticket, cluster: a, instance: n2}
             exp_annotations:
               summary: Node n2 of cluster a is running out of disk space, with 1.5GiB left.
-              runbook: docs/runbooks.md#bessemerdiskfilling
+              runbook: docs/operate/runbooks.md#bessemerdiskfilling
           - exp_labels: {severity: ticket, cluster: a, instance: n4}
             exp_annotations:
               summary: Node n4 of cluster a is running out of disk space, with 10GiB left.
-              runbook: docs/runbooks.md#bessemerdiskfilling
+              runbook: docs/operate/runbooks.md#bessemerdiskfilling
 
   - name: a replica diverges
     interval: 1m
@@ -245,7 +245,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, instance: n1}
             exp_annotations:
               summary: Node n1 of cluster a diverged, and may hold the only copy of some writes.
-              runbook: docs/runbooks.md#bessemerreplicadiverged
+              runbook: docs/operate/runbooks.md#bessemerreplicadiverged
 
   - name: a clock drifts
     interval: 1m
@@ -260,7 +260,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: The clock of node n1 of cluster a is off by 900 ms.
-              runbook: docs/runbooks.md#bessemerclockskew
+              runbook: docs/operate/runbooks.md#bessemerclockskew
 
   - name: log time is ahead of one node's clock, and then of all
     interval: 1m
@@ -276,7 +276,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
               summary: Log time of cluster a is off by 5m 0s.
-              runbook: docs/runbooks.md#bessemerlogtimeoffset
+              runbook: docs/operate/runbooks.md#bessemerlogtimeoffset
 
   - name: a certificate with 20 days left is renewed
     interval: 1m
@@ -290,7 +290,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1, certificate: peer}
             exp_annotations:
               summary: The peer certificate of node n1 of cluster a expires in 20d 0h 0m 0s.
-              runbook: docs/runbooks.md#bessemercertificateexpiring
+              runbook: docs/operate/runbooks.md#bessemercertificateexpiring
       - {alertname: BessemerCertificateExpiring, eval_time: 22m, exp_alerts: []}
 
   - name: a certificate has 20 days left, and then 2
@@ -307,7 +307,7 @@ tests:
             exp_annotations:
               summary: >-
                 The peer certificate of node n1 of cluster a expires within 3 days, or has expired.
-              runbook: docs/runbooks.md#bessemercertificateexpiryimminent
+              runbook: docs/operate/runbooks.md#bessemercertificateexpiryimminent
 
   - name: a configuration and a certificate become invalid
     interval: 1m
@@ -326,13 +326,13 @@ tests:
               summary: >-
                 Node n1 of cluster a has an invalid configuration or certificate, and would not
                 start again.
-              runbook: docs/runbooks.md#bessemerreloadfailed
+              runbook: docs/operate/runbooks.md#bessemerreloadfailed
           - exp_labels: {severity: ticket, cluster: a, instance: n2}
             exp_annotations:
               summary: >-
                 Node n2 of cluster a has an invalid configuration or certificate, and would not
                 start again.
-              runbook: docs/runbooks.md#bessemerreloadfailed
+              runbook: docs/operate/runbooks.md#bessemerreloadfailed
 
   - name: a node lacks the key
     interval: 1m
@@ -346,7 +346,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: Node n1 of cluster a lacks the cluster's encryption key.
-              runbook: docs/runbooks.md#bessemerencryptionkeymissing
+              runbook: docs/operate/runbooks.md#bessemerencryptionkeymissing
 
   - name: backups stop in one cluster, and one node of the other has none on its disk
     interval: 1m
@@ -367,7 +367,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
               summary: Cluster a has no backup from the last two intervals.
-              runbook: docs/runbooks.md#bessemerbackupoverdue
+              runbook: docs/operate/runbooks.md#bessemerbackupoverdue
 
   - name: one of two clusters has no backup target
     interval: 1m
@@ -383,7 +383,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
               summary: Cluster a takes no scheduled backups.
-              runbook: docs/runbooks.md#bessemerbackupnotscheduled
+              runbook: docs/operate/runbooks.md#bessemerbackupnotscheduled
 
   - name: one cluster is too old for one of its nodes, and a new member of the other replays its log
     interval: 1m
@@ -401,7 +401,7 @@ tests:
           - exp_labels: {severity: page, cluster: a}
             exp_annotations:
               summary: Nodes of cluster a refuse requests, because its cluster version 4 is too old for them.
-              runbook: docs/runbooks.md#bessemerupgraderequired
+              runbook: docs/operate/runbooks.md#bessemerupgraderequired
       - {alertname: BessemerUpgradeRequired, eval_time: 3m, exp_alerts: []}
 
   - name: all nodes of one cluster are upgraded, and one of the other is not
@@ -420,7 +420,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a}
             exp_annotations:
               summary: All nodes of cluster a support a newer cluster version than 5.
-              runbook: docs/runbooks.md#bessemerupgradepending
+              runbook: docs/operate/runbooks.md#bessemerupgradepending
 
   - name: one runner stops, one loses the cluster, and one works
     interval: 1m
@@ -438,11 +438,11 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, job: bessemer-runner, instance: r1}
             exp_annotations:
               summary: Runner r1 of cluster a is down or cannot renew its lease.
-              runbook: docs/runbooks.md#bessemerrunnerdown
+              runbook: docs/operate/runbooks.md#bessemerrunnerdown
           - exp_labels: {severity: ticket, cluster: a, job: bessemer-runner, instance: r2}
             exp_annotations:
               summary: Runner r2 of cluster a is down or cannot renew its lease.
-              runbook: docs/runbooks.md#bessemerrunnerdown
+              runbook: docs/operate/runbooks.md#bessemerrunnerdown
 
   - name: containers cannot be removed
     interval: 1m
@@ -456,7 +456,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: n1 of cluster a cannot remove 2 containers.
-              runbook: docs/runbooks.md#bessemercontainersstuck
+              runbook: docs/operate/runbooks.md#bessemercontainersstuck
 
   - name: the echo server sees another address
     interval: 1m
@@ -472,7 +472,7 @@ tests:
             exp_annotations:
               summary: >-
                 Connections from n1 of cluster a do not leave from egress address 203.0.113.8.
-              runbook: docs/runbooks.md#bessemeregressmismatch
+              runbook: docs/operate/runbooks.md#bessemeregressmismatch
 
   - name: the firewall is repaired once, and then stays broken
     interval: 1m
@@ -486,7 +486,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, instance: n1}
             exp_annotations:
               summary: n1 of cluster a cannot install its egress firewall rules.
-              runbook: docs/runbooks.md#bessemeregressnotenforced
+              runbook: docs/operate/runbooks.md#bessemeregressnotenforced
 
   - name: tasks are paused briefly, and pushes are forgotten
     interval: 1m
@@ -502,7 +502,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, what: pushes}
             exp_annotations:
               summary: Cluster a has had its pushes paused for over an hour.
-              runbook: docs/runbooks.md#bessemerpaused
+              runbook: docs/operate/runbooks.md#bessemerpaused
 
   - name: there are more queues than series
     interval: 1m
@@ -520,7 +520,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, kind: queue}
             exp_annotations:
               summary: Cluster a omits the metrics of 250 queues, so no alert covers them.
-              runbook: docs/runbooks.md#bessemermetricsomitted
+              runbook: docs/operate/runbooks.md#bessemermetricsomitted
 
   - name: addresses are lost, beside one that fails over and one with a mismatch
     interval: 1m
@@ -549,7 +549,7 @@ tests:
             exp_annotations:
               summary: >-
                 Egress address 203.0.113.1 of project shop in cluster a has no working holder.
-              runbook: docs/runbooks.md#bessemeregressaddressdown
+              runbook: docs/operate/runbooks.md#bessemeregressaddressdown
       - alertname: BessemerEgressUnavailable
         eval_time: 22m
         exp_alerts:
@@ -558,12 +558,12 @@ tests:
               summary: >-
                 No egress address of project shop in cluster a is usable, so its tasks and pushes
                 wait.
-              runbook: docs/runbooks.md#bessemeregressunavailable
+              runbook: docs/operate/runbooks.md#bessemeregressunavailable
           - exp_labels: {severity: page, cluster: a, set: s}
             exp_annotations:
               summary: >-
                 No egress address of set s in cluster a is usable, so its tasks and pushes wait.
-              runbook: docs/runbooks.md#bessemeregressunavailable
+              runbook: docs/operate/runbooks.md#bessemeregressunavailable
       - {alertname: BessemerEgressAddressDown, eval_time: 22m, exp_alerts: []}
 
   - name: verifications stop or never succeed, beside a standby and a long interval
@@ -596,9 +596,9 @@ tests:
             exp_annotations:
               summary: >-
                 n1 of cluster a cannot verify egress address 203.0.113.1.
-              runbook: docs/runbooks.md#bessemeregressunverified
+              runbook: docs/operate/runbooks.md#bessemeregressunverified
           - exp_labels: {severity: ticket, cluster: a, instance: n1, address: 203.0.113.2}
             exp_annotations:
               summary: >-
                 n1 of cluster a cannot verify egress address 203.0.113.2.
-              runbook: docs/runbooks.md#bessemeregressunverified
+              runbook: docs/operate/runbooks.md#bessemeregressunverified

@@ -50,11 +50,11 @@ tests:
           - exp_labels: {severity: page, cluster: a, project: p, queue: stopped}
             exp_annotations:
               summary: The consumers of queue stopped of project p in cluster a have stopped.
-              runbook: docs/runbooks.md#bessemerqueuestalled
+              runbook: docs/operate/runbooks.md#bessemerqueuestalled
           - exp_labels: {severity: page, cluster: a, project: p, queue: failing}
             exp_annotations:
               summary: The consumers of queue failing of project p in cluster a have stopped.
-              runbook: docs/runbooks.md#bessemerqueuestalled
+              runbook: docs/operate/runbooks.md#bessemerqueuestalled
       - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
 
   - name: a stall lasts until the next ack, and its summary names the project
@@ -77,7 +77,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, project: p, queue: q}
             exp_annotations:
               summary: The consumers of queue q of project shop in cluster a have stopped.
-              runbook: docs/runbooks.md#bessemerqueuestalled
+              runbook: docs/operate/runbooks.md#bessemerqueuestalled
       - {alertname: BessemerQueueStalled, eval_time: 45m, exp_alerts: []}
 
   - name: a stall is a day old, with no ack in the history, and a dead letter is deleted by hand
@@ -104,7 +104,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, project: p, queue: moved}
             exp_annotations:
               summary: The consumers of queue moved of project p in cluster a have stopped.
-              runbook: docs/runbooks.md#bessemerqueuestalled
+              runbook: docs/operate/runbooks.md#bessemerqueuestalled
 
   - name: messages stay buried until they are kicked
     interval: 1m
@@ -123,7 +123,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
             exp_annotations:
               summary: "Queue q of project shop in cluster a has buried messages: 3."
-              runbook: docs/runbooks.md#bessemermessagesburied
+              runbook: docs/operate/runbooks.md#bessemermessagesburied
       - {alertname: BessemerMessagesBuried, eval_time: 33m, exp_alerts: []}
 
   - name: two nodes report an old message, and one alert fires
@@ -141,7 +141,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
             exp_annotations:
               summary: A message in queue q of project p in cluster a has waited 2h 0m 0s.
-              runbook: docs/runbooks.md#bessemeroldmessages
+              runbook: docs/operate/runbooks.md#bessemeroldmessages
 
   - name: a paused queue is reported as paused, and not as stalled or slow
     interval: 1m
@@ -162,7 +162,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, queue: q}
             exp_annotations:
               summary: Queue q of project p in cluster a is paused, and a message has waited 2h 0m 0s.
-              runbook: docs/runbooks.md#bessemerqueuepaused
+              runbook: docs/operate/runbooks.md#bessemerqueuepaused
 
   - name: one more message is dead-lettered
     interval: 1m
@@ -178,7 +178,7 @@ tests:
             exp_annotations:
               summary: >-
                 Messages of queue q of project p in cluster a were dead-lettered in the last hour.
-              runbook: docs/runbooks.md#bessemerdeadletters
+              runbook: docs/operate/runbooks.md#bessemerdeadletters
       - {alertname: BessemerDeadLetters, eval_time: 78m, exp_alerts: []}
 
   - name: messages expire
@@ -195,7 +195,7 @@ tests:
             exp_annotations:
               summary: >-
                 Messages of queue q of project p in cluster a expired unconsumed in the last hour.
-              runbook: docs/runbooks.md#bessemermessagesexpired
+              runbook: docs/operate/runbooks.md#bessemermessagesexpired
 
   - name: half of one queue's pushes fail, and few of another's
     interval: 1m
@@ -216,7 +216,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, queue: bad}
             exp_annotations:
               summary: 50% of the pushes of queue bad of project p in cluster a fail.
-              runbook: docs/runbooks.md#bessemerpushfailing
+              runbook: docs/operate/runbooks.md#bessemerpushfailing
 
   - name: a nightly task fails, and a busy package has a few failures and many cancellations
     interval: 1m
@@ -240,7 +240,7 @@ tests:
             exp_annotations:
               summary: >-
                 100% of the tasks of nightly of project p in cluster a failed in the last hour.
-              runbook: docs/runbooks.md#bessemertasksfailing
+              runbook: docs/operate/runbooks.md#bessemertasksfailing
 
   - name: tasks of one package wait long
     interval: 1m
@@ -265,7 +265,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, code: slow}
             exp_annotations:
               summary: Tasks of slow of project p in cluster a wait 14m 30s to start (p95).
-              runbook: docs/runbooks.md#bessemertaskwaithigh
+              runbook: docs/operate/runbooks.md#bessemertaskwaithigh
 
   - name: tasks of two packages wait, one of which is paused; then the cluster is paused
     interval: 1m
@@ -287,7 +287,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, code: stuck}
             exp_annotations:
               summary: A task of stuck of project p in cluster a has waited 40m 0s to start.
-              runbook: docs/runbooks.md#bessemertasksnotstarting
+              runbook: docs/operate/runbooks.md#bessemertasksnotstarting
       - {alertname: BessemerTasksNotStarting, eval_time: 48m, exp_alerts: []}
 
   - name: a paused package has old tasks, and another has none
@@ -311,7 +311,7 @@ tests:
               summary: >-
                 Code package old of project p in cluster a is paused, and its tasks have waited over
                 4 hours.
-              runbook: docs/runbooks.md#bessemercodepaused
+              runbook: docs/operate/runbooks.md#bessemercodepaused
 
   - name: a pool with waiting tasks loses its runners
     interval: 1m
@@ -342,7 +342,7 @@ tests:
           - exp_labels: {severity: page, cluster: a, pool: gpu}
             exp_annotations:
               summary: Tasks wait for pool gpu of cluster a, which has no runner.
-              runbook: docs/runbooks.md#bessemerpoolwithoutrunners
+              runbook: docs/operate/runbooks.md#bessemerpoolwithoutrunners
 
   - name: one task is late, and then many
     interval: 1m
@@ -357,7 +357,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, pool: gpu}
             exp_annotations:
               summary: Tasks of pool gpu of cluster a keep missing its start objective.
-              runbook: docs/runbooks.md#bessemerpoollate
+              runbook: docs/operate/runbooks.md#bessemerpoollate
 
   - name: a run is missed
     interval: 1m
@@ -372,7 +372,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p}
             exp_annotations:
               summary: A schedule of project p in cluster a missed a run in the last hour.
-              runbook: docs/runbooks.md#bessemerschedulemissed
+              runbook: docs/operate/runbooks.md#bessemerschedulemissed
 
   - name: a quota fills up
     interval: 1m
@@ -389,7 +389,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: a, project: p, quota: queues}
             exp_annotations:
               summary: Project p in cluster a uses 90% of its quota queues.
-              runbook: docs/runbooks.md#bessemerquotanearlyfull
+              runbook: docs/operate/runbooks.md#bessemerquotanearlyfull
 
   - name: only a quota that stops new work pages
     interval: 1m
@@ -411,7 +411,7 @@ tests:
             exp_annotations:
               summary: >-
                 Project p in cluster a has reached its quota messages, so new work is refused.
-              runbook: docs/runbooks.md#bessemerquotaexhausted
+              runbook: docs/operate/runbooks.md#bessemerquotaexhausted
 
   - name: all workers die, beside pools that are idle, busy or scaling from zero
     interval: 1m
@@ -441,7 +441,7 @@ tests:
             exp_annotations:
               summary: >-
                 No worker takes the tasks of pool dead of project p in cluster a.
-              runbook: docs/runbooks.md#bessemernoworkers
+              runbook: docs/operate/runbooks.md#bessemernoworkers
       - {alertname: BessemerNoWorkers, eval_time: 15m, exp_alerts: []}
 
   - name: the workers of one application die, and another application serves the same pool
@@ -461,7 +461,7 @@ tests:
             exp_annotations:
               summary: >-
                 No worker takes the tasks of pool shared of project p in cluster a.
-              runbook: docs/runbooks.md#bessemernoworkers
+              runbook: docs/operate/runbooks.md#bessemernoworkers
 
   - name: one task fails for good, and those of another function succeed after retries
     interval: 1m
@@ -482,5 +482,5 @@ tests:
               summary: >-
                 Tasks of bad of project p in cluster a failed in the last hour, and have no retries
                 left.
-              runbook: docs/runbooks.md#bessemerfinalfailures
+              runbook: docs/operate/runbooks.md#bessemerfinalfailures
       - {alertname: BessemerFinalFailures, eval_time: 78m, exp_alerts: []}

@@ -15,7 +15,7 @@ variable "package_file" {
 
   validation {
     condition     = endswith(var.package_file, ".deb") && fileexists(var.package_file)
-    error_message = "package_file is not an existing .deb file. See docs/install.md for how to get one."
+    error_message = "package_file is not an existing .deb file. See docs/start/install.md for how to get one."
   }
 }
 

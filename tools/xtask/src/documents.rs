@@ -45,13 +45,11 @@ pub fn codes(workspace: &Workspace, shown: &str) -> Result<Vec<String>> {
     Ok(body.split('"').skip(1).step_by(2).map(str::to_owned).collect())
 }
 
-/// Markdown at the root, in `docs` and in the folders of tests.
+/// Markdown at the root, in `jepsen`, and anywhere below `docs`.
 fn markdown(root: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for folder in
-        ["", "docs", "docs/decisions", "docs/errors", "docs/jobs", "docs/reference", "jepsen"]
-    {
-        let folder = root.join(folder);
+    let (mut found, docs) = (Vec::new(), root.join("docs"));
+    let mut folders = vec![root.to_owned(), root.join("jepsen"), docs.clone()];
+    while let Some(folder) = folders.pop() {
         if !folder.is_dir() {
             continue;
         }
@@ -59,6 +57,8 @@ fn markdown(root: &Path) -> Result<Vec<PathBuf>> {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "md") {
                 found.push(path);
+            } else if folder.starts_with(&docs) {
+                folders.push(path);
             }
         }
     }

@@ -118,7 +118,7 @@ fn metrics(workspace: &Workspace) -> Result<String> {
     }
     let mut body = "# Metrics\n\nNodes and runners serve Prometheus metrics at `/metrics` on \
                     `ops_listen`, in the Prometheus text format\nor, if the `Accept` header asks \
-                    for it, as OpenMetrics. [Monitoring](../monitoring.md) explains how to\n\
+                    for it, as OpenMetrics. [Monitoring](../operate/monitoring.md) explains how to\n\
                     aggregate them over nodes, and what limits the number of series.\n\n\
                     ## Queues, tasks, projects and peers\n\nEvery node that is caught up \
                     exports the same values for queues, tasks and projects. In label values,\n\

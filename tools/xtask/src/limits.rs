@@ -22,8 +22,8 @@ pub fn page(workspace: &Workspace) -> Result<String> {
     let source = source.replace("mod work;\n", &work);
     Ok(format!(
         "# Limits\n\nFixed limits and defaults, from `{SOURCE}`. See also the per-project\n\
-         [quotas](../quotas.md) and the [configuration](configuration.md) of nodes.\n\
-         [Steps](../steps.md#limits) and [application history](../applications.md#history) \
+         [quotas](../cluster/quotas.md) and the [configuration](configuration.md) of nodes.\n\
+         [Steps](../jobs/steps.md#limits) and [application history](../code/deploy.md#history) \
          have further limits.\n{}",
         tables(&source).context(SOURCE)?
     ))

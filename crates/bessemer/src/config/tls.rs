@@ -221,7 +221,7 @@ pub fn check_node(config: &NodeConfig) -> Result<Vec<String>, String> {
         (
             config.insecure_peers && !has_peer_tls,
             "insecure_peers allows clear text between nodes. Set peer_tls_cert_file, \
-             peer_tls_key_file and peer_tls_ca_file; docs/tls.md describes the move",
+             peer_tls_key_file and peer_tls_ca_file; docs/security/tls.md describes the move",
         ),
         (
             config.insecure_peers && config.requires_peer_tls(),

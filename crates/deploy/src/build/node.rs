@@ -117,7 +117,7 @@ pub fn find_sdk(source: &Source) -> anyhow::Result<PathBuf> {
     places.map(|place| place.join(SDK)).find(|sdk| sdk.join("lib/describe.js").is_file()).ok_or_else(|| {
         invalid(
             "the Bessemer SDK for Node is not installed. Run `npm install` with its tarball; see \
-             docs/install.md#sdks",
+             docs/start/install.md#sdks",
         )
     })
 }

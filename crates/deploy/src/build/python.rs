@@ -168,6 +168,6 @@ impl Python {
 fn missing_sdk() -> anyhow::Error {
     invalid(
         "the Bessemer SDK for Python is not installed. Activate the virtual environment that has \
-         it, or install its wheel; see docs/install.md#sdks",
+         it, or install its wheel; see docs/start/install.md#sdks",
     )
 }

@@ -138,7 +138,7 @@ fn hints(errors: &str, target: Option<Target>) -> String {
     if has(&["no matching", "wheels", "--no-build"]) {
         hints.push_str(
             " Every dependency needs a wheel for it. If one is pure Python and has none, add its \
-             name to package.build_from_source; see docs/dependencies.md.",
+             name to package.build_from_source; see docs/code/dependencies.md.",
         );
     }
     if let Some(target) = target.filter(|it| it.full_version() != it.version)

@@ -46,7 +46,7 @@ impl Comparisons {
 
 fn warning(peer: NodeId, index: LogIndex) -> String {
     format!(
-        "node {peer} {STATES_DIFFER} at log index {index}; see docs/recovery.md#a-diverged-node"
+        "node {peer} {STATES_DIFFER} at log index {index}; see docs/operate/recovery.md#a-diverged-node"
     )
 }
 

@@ -1,4 +1,4 @@
-//! What needs attention in a project. `docs/attention.md` lists the thresholds.
+//! What needs attention in a project. `docs/operate/notifications.md` lists the thresholds.
 //!
 //! Invariants: one request reads at most 1,000 queues, code packages and schedules each, and what
 //! `read_dependents` reads; an item names nothing that its caller may not read.

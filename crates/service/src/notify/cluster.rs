@@ -54,7 +54,7 @@ pub(super) async fn problems(service: &Arc<Service>) -> Problems {
         let differs = format!("node {node} {STATES_DIFFER}");
         if warnings.iter().any(|warning| warning.starts_with(&differs)) {
             let detail = "Its state differs from the leader's. Keep its data directory, and see \
-                          docs/recovery.md#a-diverged-node.";
+                          docs/operate/recovery.md#a-diverged-node.";
             add(NODE_DIVERGED, detail.to_owned());
         }
         if let Some(detail) = member.disk.and_then(low_disk) {

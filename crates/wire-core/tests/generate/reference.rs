@@ -12,7 +12,7 @@ const HEAD: &str = "# HTTP API reference
 
 Every node serves these routes on its client port, and the same as an OpenAPI document at
 `GET /v1/openapi.json`, which needs no token. Each heading is also the name of the
-[gRPC](../grpc.md) method.
+[gRPC](../queues/grpc.md) method.
 
 - Send a token as `Authorization: Bearer TOKEN`. The admin token may call every route. The owner role
   includes the member role, and that includes the reader role.
@@ -23,8 +23,8 @@ Every node serves these routes on its client port, and the same as an OpenAPI do
 - A retry with the same `Idempotency-Key` header returns the first result.
 - With `stale=true`, a read returns the node's own state without asking the leader.
 - An error is a problem document (RFC 9457), whose `code` has [a page](../errors/README.md).
-- [Webhooks](../webhooks.md) use `POST /v1/projects/{project}/codes/{code}/webhook`.
-- A project's own [routes](../routes.md) are served below `/r/{project}`.
+- [Webhooks](../code/routes.md#webhooks) use `POST /v1/projects/{project}/codes/{code}/webhook`.
+- A project's own [routes](../code/routes.md) are served below `/r/{project}`.
 ";
 
 struct Page<'a> {

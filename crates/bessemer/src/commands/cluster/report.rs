@@ -127,7 +127,7 @@ impl Report {
             |node: &&Node| inventory.config(node, &[]).is_ok_and(|it| !it.task_user.is_empty());
         let user = if nodes.iter().any(has_user) { " as root" } else { "" };
         let service = match inventory.install_dir {
-            Some(_) => ", with `systemctl enable --now bessemer` (see docs/deployment.md) or",
+            Some(_) => ", with `systemctl enable --now bessemer` (see docs/cluster/setup.md) or",
             None => "",
         };
         self.step(format!("Start each node{user}{service}:"), commands);

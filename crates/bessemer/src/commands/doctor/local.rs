@@ -64,7 +64,7 @@ pub async fn examine(file: &Path) -> anyhow::Result<Report> {
         shared.push(Check::ENGINE.quoting(
             Status::Failure,
             &error.to_string(),
-            "See docs/containers.md",
+            "See docs/code/containers.md",
         ));
     }
     report.add(Scope::Machine, [shared, data, isolation].concat());
@@ -208,7 +208,7 @@ fn isolation(subject: &Subject) -> io::Result<Vec<Finding>> {
         }
         Ok(isolation) => match crate::shim::check_isolation(isolation.as_ref(), cgroup) {
             Ok(()) => check.ok("tasks can run as task_user"),
-            Err(error) => check.quoting(Status::Failure, &error.to_string(), "See docs/runners.md"),
+            Err(error) => check.quoting(Status::Failure, &error.to_string(), "See docs/cluster/runners.md"),
         },
     }])
 }

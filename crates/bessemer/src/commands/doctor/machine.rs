@@ -304,7 +304,7 @@ impl Subject {
         }
         let cgroup = of_either!(&self.role, config => &config.task_cgroup);
         let fix =
-            "Run it under systemd with Delegate=yes, or set container_engine: see docs/runners.md";
+            "Run it under systemd with Delegate=yes, or set container_engine: see docs/cluster/runners.md";
         let weak = "so limits apply per process instead of per task, and CPU is not limited";
         Ok(vec![match CgroupSupport::of(&self.role.runner_dir(), cgroup)? {
             CgroupSupport::Active { has_cpu: true } => {
@@ -335,7 +335,7 @@ impl Subject {
             return check.unused("no task runs in a container");
         }
         let fix = "Start Docker Engine, let the service's user open its socket, or correct \
-                   container_engine: see docs/containers.md";
+                   container_engine: see docs/code/containers.md";
         let checked = async {
             let mut settings = ContainerSettings::parse(socket, [], Path::new(""))?;
             settings.allows_insecure =
@@ -405,7 +405,7 @@ impl Subject {
             }
             Ok(problems) => {
                 let failure =
-                    |why: &String| check.quoting(Status::Failure, why, "See docs/egress.md");
+                    |why: &String| check.quoting(Status::Failure, why, "See docs/cluster/egress.md");
                 problems.iter().map(failure).collect()
             }
             Err(_) => vec![hung(check)],

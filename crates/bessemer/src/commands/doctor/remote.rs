@@ -181,7 +181,7 @@ fn unreachable(mut errors: Vec<anyhow::Error>) -> anyhow::Result<Report> {
         "Check --ca-file and the URLs. `bessemer doctor --config FILE` on a node's machine checks \
          its certificates"
     } else if errors.iter().any(|error| cluster::reports_rejection(&reason(error))) {
-        "Give the URL of another node, and see docs/operations.md#replacing-a-node"
+        "Give the URL of another node, and see docs/operate/nodes.md#replacing-a-node"
     } else if errors.iter().any(|error| has_code(error, "NoLeader")) {
         "These nodes reach no leader, and cannot verify this token. Use the admin token"
     } else {

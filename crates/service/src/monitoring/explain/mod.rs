@@ -1,4 +1,4 @@
-//! Why the messages of a queue wait. `docs/explain.md` lists the causes and their thresholds.
+//! Why the messages of a queue wait. `docs/queues/troubleshooting.md` lists the causes and their thresholds.
 //!
 //! Invariants: a queue with messages has at least one cause; a cause reveals nothing that its caller
 //! may not read; a command in advice holds no user's text.

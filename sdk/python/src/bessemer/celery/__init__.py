@@ -102,7 +102,7 @@ def _checked_options(
         raise ValueError(
             'defaults="0.4" is no longer supported. Remove the argument. If task_default_queue is '
             'not "celery", its tasks move to another pool, so first follow "Celery queues" in '
-            "docs/upgrades.md."
+            "docs/operate/upgrades.md."
         )
     if defaults != "0.5":
         raise ValueError(f'defaults must be "0.5" or omitted, not {defaults!r}')

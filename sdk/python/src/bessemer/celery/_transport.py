@@ -30,7 +30,7 @@ ONLY_TASKS = (
 )
 NO_EVENTS = (
     "Bessemer sends no Celery events, so Flower, `celery events` and exporters of events would "
-    "show nothing. Use the console and the Prometheus metrics, which docs/migration-jobs.md "
+    "show nothing. Use the console and the Prometheus metrics, which docs/migrate/celery.md "
     "compares with them."
 )
 CHECK_SECONDS_DEFAULT = 4.0
