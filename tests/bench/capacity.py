@@ -1,7 +1,14 @@
 """Holds a project's full quota of tasks through a restart, a new node's catch-up and a restore.
 
 It also measures what that backlog costs another function, and the reads that report on it.
-docs/project/performance.md describes the method. A lost task or an exceeded quota fails the run.
+A lost task or an exceeded quota fails the run.
+
+After each stage, the run fails unless all of the following hold on the node concerned:
+
+- The node counts every task, by function and state, and refuses one more submit.
+- A sample of about 900 tasks has the right payloads.
+- A backup, which reads every row, has as many rows as after the fill. It may differ by 100 rows,
+  because other rows, such as audit entries, come and go.
 """
 
 import argparse

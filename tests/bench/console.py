@@ -2,6 +2,25 @@
 
 Chromium loads each page once. The requests that it makes are recorded and then replayed without it,
 because a browser would compete with the nodes for the CPU. The two sides of each ratio take turns.
+
+The script fills two clusters of three nodes. One has a project with 1,000 queues and 1,000 tasks,
+and the other has 100,000 of each. Every queue holds a message. The oldest tenth of the tasks is
+cancelled, a tenth of the newest 2,000 has failed, and the others wait.
+
+- The first load is everything that Chromium receives with an empty cache, including headers and API
+  responses, from a sign-in link to the Overview with its charts.
+- A page's time is the time of the API requests that Chromium made for that page, replayed one after
+  another. It does not include drawing. Each time is the median of 21 measurements, for which the
+  two clusters take turns.
+- A request for a filtered task list, or for failures by cause, examines at most 2,000 tasks. In the
+  large project, the console therefore continues with further requests. Only the first request is
+  timed.
+- `/metrics` has series for 1,000 queues in both clusters. The scan that selects those queues counts
+  towards the cost in throughput.
+- The throughput is that of 64 HTTP clients with 1 KiB messages in the large project, as the mean of
+  6 alternating rounds of 4 s. No browser runs meanwhile, because it would compete with the nodes
+  for the two cores. Instead, the requests of an open Overview are replayed at the intervals that
+  Chromium used, and each node is scraped every 15 s.
 """
 
 import argparse

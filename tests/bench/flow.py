@@ -1,6 +1,25 @@
 """The cost of many keys, of one key's backlog for a new key, and of a large task group.
 
-docs/project/performance.md describes the method.
+Each result is a ratio within one run. Every part starts three new nodes with 16 slots each, and
+runs a Python handler that returns the time. The task history quota is raised, so that no round has
+to delete old tasks.
+
+- `keys`: It measures the jobs per second for 20,000 tasks with 10,000 keys and `--key-concurrency
+  1`. All tasks are submitted before any starts, and the time includes submitting them. It is
+  compared with the same tasks without keys or a limit.
+- `latency`: It measures the median time from the request to the handler's start, for 150 tasks with
+  new keys. They are submitted one at a time, through each node in turn. Meanwhile another key has
+  100,000 waiting tasks of 100 ms each, and runs 2 at a time. It is compared with an idle cluster.
+- `groups`: It measures the elapsed time and the nodes' CPU time per member, from creating a group
+  of 100,000 until its callback is posted. It is compared with three groups of 1,000 before the
+  large group, and three after it.
+
+`keys` and `latency` have three alternating rounds. In `latency`, the limit of the busy key leaves
+some slots free. Without that limit, a task with a new key would also have to wait for a running
+task to end.
+
+A task with a key costs more than one without, because every node also updates that key's row, its
+queue of waiting tasks, and its turn and rank among the keys.
 """
 
 import argparse

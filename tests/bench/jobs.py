@@ -1,6 +1,39 @@
 """Python jobs on three nodes, and on Taskiq, PgQueuer, Dramatiq, BullMQ and Celery.
 
-docs/project/performance.md describes the method.
+docs/project/performance.md describes the systems, and the parts for which it gives figures.
+`--baseline BINARY` adds a second Bessemer cluster and worker to the parts `empty`, `wide`,
+`waiting`, `backlog`, `unchanged` and `latencies`, so that one run shows the effect of a change.
+Both sides use the checkout's Python SDK.
+
+The part `steady` measures the worker's memory while it runs 200,000 jobs of the `waiting` kind. The
+part `latencies` measures these:
+
+- `delay()`: It measures the time until the call returns, which it does when the task is stored.
+- `delay().get()`: It measures the time until the caller has the task's result.
+- link of a chain: It measures the time from submitting a chain of 50 tasks until the caller has the
+  last result, divided by 50.
+- `update_state`: It measures the time of that call inside a running task.
+
+In the remaining parts, the job imports boto3 and hashes 200 bytes. It runs as a handler on the
+three nodes, which have 2, 1 and 1 task slots. Each caller is a Python process that submits a job
+and waits for its result, with `invoke` over HTTP or with Celery's `delay().get()`.
+
+- `callers`: It measures the jobs per second with 16 callers, each of which waits for its result.
+- `sdk`: It is like `callers`, but both the callers and the job use the Python SDK. It is compared
+  with `callers`.
+- `worker`: It is like `callers`, but an SDK function runs on a worker. It is compared with the same
+  function deployed to the nodes.
+- `lone`: It measures the median latency of one job at a time. The jobs are 10 ms apart, and are
+  submitted through each node in turn.
+- `batches`: It measures the jobs per second while a queue trigger drains a queue with `--batch
+  100`.
+- `fresh`: It measures the jobs per second when each job gets a new process.
+- `package`: It measures the median time from the request until a new task program starts. The code
+  package is already cached, and has 50 MB in 2,500 files.
+- `containers`: It is like `callers`, but runs on a second cluster, in a container image that is
+  made from the host's Python. It needs root and Docker.
+- `memory`: It submits 500,000 tasks, and compares the peak resident memory in the last fifth of the
+  run with the peak in the second fifth, when the task history is already full.
 """
 
 import argparse

@@ -1,6 +1,11 @@
 """Push deliveries and invocations as ratios, in one run on three nodes.
 
 The two sides of each ratio take turns, because the speed of a machine varies from minute to minute.
+
+It pushes to a fast receiver on loopback while 64 clients post, and compares the deliveries with
+messages that are pulled over HTTP. It repeats this next to a subscriber that refuses connections
+and has 100,000 messages waiting. It also compares the time of an `invoke` with the time until its
+task starts.
 """
 
 import argparse

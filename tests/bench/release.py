@@ -1,6 +1,9 @@
 """Throughput, CPU per entry and tenant isolation of this checkout relative to a release.
 
 Each binary runs three nodes and its own load generator, in alternating rounds.
+
+The nodes of each release are driven by that release's `bessemer bench queue`, so the comparison
+includes changes to the client.
 """
 
 import argparse

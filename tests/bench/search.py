@@ -2,6 +2,9 @@
 
 The leader searches for the last message, again and again. Rounds of the same load run with and
 without that search in turns.
+
+It makes the leader search a million messages of 256 bytes over and over, and measures the effect on
+another project that posts, receives and acknowledges single messages over HTTP.
 """
 
 import argparse

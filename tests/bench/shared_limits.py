@@ -1,6 +1,8 @@
 """The job rate under a shared limit, relative to a function's own limit of the same value.
 
-docs/project/performance.md describes the method.
+docs/project/performance.md describes the method. Under a shared limit per key, every start and end
+also updates the key's shared row and its row in each function, and a start makes the node read the
+other functions' next tasks again.
 """
 
 import argparse

@@ -3,6 +3,11 @@
 Three real nodes; the load is `bessemer bench queue`. What is compared runs in turns, `--rounds` times, and
 the median of the ratios counts: the machine is shared. Exit status: 0 valid, 1 a node ended by itself,
 2 the harness itself failed. What is measured is reported, never judged.
+
+It measures an idle cluster, the latency at half of the maximum load, the throughput with a paused
+or slow follower, the cost of 100,000 queues and 1,000,000 ordering keys, and the restart of a
+leader whose Raft log is full. A slow follower leaves its CPU to the other nodes on the same
+machine, which can hide a loss of throughput that three machines would show.
 """
 
 import asyncio

@@ -1,6 +1,8 @@
 """The rows that a plain task writes and leaves, relative to a release, and the size of a backup.
 
-docs/project/performance.md describes the method.
+docs/project/performance.md describes the method. Written rows are taken from RocksDB's sequence
+number, and the target is at most 100% of those of the build that `--released` names. The size of a
+backup without compression is the sum of the sizes that its zstd frames state.
 """
 
 import argparse
