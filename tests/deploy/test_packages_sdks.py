@@ -52,7 +52,7 @@ class User(unittest.TestCase):
         return run(*shell, script, env=self.env, cwd=self.home / directory).stdout
 
     def install_wheels(self):
-        self.sh(blocks(TUTORIAL, "## Install")[0])
+        self.sh(blocks(INSTALL, "## Wheel")[0])
 
     def install_sdk(self):
         self.sh("python3 -m venv venv; pip install packages/*-any.whl")
