@@ -2,6 +2,7 @@
 # Linters for Python, shell and JavaScript. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
 
 LINT_VENV=$CACHE/venv-lint
+CONSOLE_PREFIX=$CACHE/console-tools
 CONSOLE_TOOLS=(biome=2.4.10 typescript=5.9.3)
 
 # Every file of the checkout that is not exempt, relative to its root. Needs no git history.
@@ -45,21 +46,32 @@ lint_mypy() {
 
 lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
 
-# Format, lint and types of the console, Node's loader and SDK, with tools from conda-forge.
-lint_javascript() {
-  local prefix=$CACHE/console-tools
-  if [ "$(cat "$prefix/packages.txt" 2>/dev/null)" != "${CONSOLE_TOOLS[*]}" ]; then
-    if ! have micromamba; then
-      skipped "biome and tsc" "micromamba is missing; it installs ${CONSOLE_TOOLS[*]} from conda-forge"
-      return "$STATUS_SKIPPED"
-    fi
-    rm -rf -- "$prefix"
-    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "${CONSOLE_TOOLS[@]}"
-    echo "${CONSOLE_TOOLS[*]}" >"$prefix/packages.txt"
+# Installs the tools from conda-forge. Without micromamba, it reports the check $1 as skipped.
+add_console_tools() {
+  if [ "$(cat "$CONSOLE_PREFIX/packages.txt" 2>/dev/null)" = "${CONSOLE_TOOLS[*]}" ]; then return; fi
+  if ! have micromamba; then
+    skipped "$1" "micromamba is missing; it installs ${CONSOLE_TOOLS[*]} from conda-forge"
+    return "$STATUS_SKIPPED"
   fi
+  rm -rf -- "$CONSOLE_PREFIX"
+  micromamba create --yes --quiet --prefix "$CONSOLE_PREFIX" --channel conda-forge "${CONSOLE_TOOLS[@]}" || return
+  echo "${CONSOLE_TOOLS[*]}" >"$CONSOLE_PREFIX/packages.txt"
+}
+
+# Writes the manual's references of the Python and Node SDKs, or checks them with --check.
+sdk_references() {
+  local generate=("$LINT_VENV/bin/python3" -B "$ROOT/sdk/reference" "$@")
+  "${generate[@]}" python || return
+  add_console_tools "Node's reference" || return
+  env PATH="$CONSOLE_PREFIX/bin:$PATH" "${generate[@]}" node
+}
+
+# Format, lint and types of the console, Node's loader and SDK.
+lint_javascript() {
+  add_console_tools "biome and tsc" || return
   (
     cd "$ROOT/crates/console" || exit
-    export CONDA_PREFIX=$prefix PATH=$prefix/bin:$PATH
+    export CONDA_PREFIX=$CONSOLE_PREFIX PATH=$CONSOLE_PREFIX/bin:$PATH
     biome ci --error-on-warnings && tsc --project . || exit
     cd "$ROOT/sdk/node" || exit
     biome ci --error-on-warnings && tsc --project . || exit
@@ -76,6 +88,7 @@ lint() {
   step "ruff" 2 lint_ruff
   step "mypy" 15 lint_mypy
   step "generated SDK files" 1 python3 -B "$ROOT/sdk/generate" --check
+  step "SDK references" 5 sdk_references --check
   step "shellcheck" 5 lint_shell
   step "biome and tsc" 20 lint_javascript
 }

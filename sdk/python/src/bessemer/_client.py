@@ -180,12 +180,28 @@ class Tries:
 
 
 class Client:
-    """Access to one project. It is safe in threads, in event loops and after `fork`.
+    """The connection settings for one project.
 
-    An omitted argument comes from its `BESSEMER_*` variable. `timeout` bounds the retries of one
-    request, and is at most 240 seconds. With `accept_unknown`, a task that is submitted by name
-    waits for a function that is not registered yet. Clients share their connections, and need no
-    closing.
+    A client is safe to use from several threads, in event loops, under gevent and eventlet, and
+    after `fork`. Clients share their connections, and you do not have to close them. Their requests
+    have the `User-Agent` header `bessemer-python/VERSION`.
+
+    Args:
+        url: The URLs of the nodes, as a list or separated by commas, or the URL of a load balancer.
+            The default is `BESSEMER_URL`, or else the cluster of `bessemer dev`.
+        project: The id of the project. The default is `BESSEMER_PROJECT`.
+        token: The default is `BESSEMER_TOKEN`. `submit` and `invoke` need the `invoke` permission,
+            `result` needs `read`, and `cancel` needs `manage`.
+        ca_file: The file of the CA that signed the nodes' certificates. The default is
+            `BESSEMER_CA_FILE`, or else the SDK trusts the system's CAs.
+        timeout: How long the SDK keeps retrying one request. The maximum is 240 seconds.
+        traceparent: The W3C trace context of the requests that have none of their own.
+        accept_unknown: With `True`, a task of `bessemer.function(name)` waits for a function that
+            is not registered yet, as that of an imported function does. The default is `True` if
+            `BESSEMER_ACCEPT_UNKNOWN` is 1.
+
+    Raises:
+        ConfigurationError: The URL, project, token or CA is missing or invalid.
     """
 
     _substitute: ClassVar[Client | None] = None

@@ -92,9 +92,19 @@ def overridable_conversions() -> dict[type, Conversion]:
 def register_type(
     cls: type[T], name: str, *, encode: Callable[[T], Any], decode: Callable[[Any], T]
 ) -> None:
-    """Lets `codec="typed"` carry a class. Both sides must register it, with the same name.
+    """Lets `codec="typed"` carry a class.
 
-    `encode` may return anything that the codec carries. A subclass is encoded as `cls`.
+    Call it in a module that both the caller and the function import. If you register `time`,
+    `timedelta` or a time zone's class, your conversion replaces the SDK's own.
+
+    Args:
+        cls: The class. An instance of a subclass is encoded as `cls`.
+        name: Identifies the class in payloads, so both sides must use the same name.
+        encode: Converts an instance to anything that the codec carries.
+        decode: Converts that value back to an instance.
+
+    Raises:
+        ValueError: The class is built in, or another class has the name.
     """
     if not (
         isinstance(cls, type) and isinstance(name, str) and all(map(callable, (encode, decode)))

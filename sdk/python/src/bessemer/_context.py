@@ -32,7 +32,10 @@ BACKOFF_MS_DEFAULT, BACKOFF_MS_MAX = 5000, 3_600_000
 
 
 class Attempt:
-    """One run of a task. Outside a task, as in a unit test, its ids are empty."""
+    """Describes the running attempt of a task. `bessemer.current()` returns it.
+
+    Outside a task, as in a unit test, its ids are empty.
+    """
 
     def __init__(self, variables: Mapping[str, str], context: object = None) -> None:
         self._variables = variables
@@ -47,29 +50,40 @@ class Attempt:
         self._has_ended = False
         self._group_claims: dict[str, Claim] = {}
         self.is_suspended = False
-        """Whether it has reached an open wait, so that the task continues in a later attempt."""
+        """Whether the function has reached an open wait, so that the task continues in a later
+        attempt."""
         # The cluster's own id, which requests with the task's token need.
         self._id = variables.get("TASK_ID", "")
         self.task_id = self._id
+        """The id of the running task. Each retry is a new task with a new id."""
         self.original_id = variables.get("TASK_ORIGINAL_ID", self.task_id)
-        """The same in every retry of a task, and in every delivery of a message."""
+        """The `id` of the handle whose submit created the job. It is the same in every retry of a
+        job, and in every delivery of a message."""
         self.is_retry = self.original_id != self.task_id
+        """Whether the task is a retry of an earlier task."""
         # A job that was submitted in a transaction is known by the id of the submit's handle.
         if early_id := variables.get("TASK_EARLY_ID"):
             self.original_id = early_id
             self.task_id = self.task_id if self.is_retry else early_id
         self.attempt = int(variables.get("TASK_ATTEMPT", 1))
-        """1, or higher after a lost runner, a wait or `back_off`. A retry starts at 1 again."""
+        """The number of the attempt. It is 1, or higher after a lost runner, a wait or `back_off`.
+        A retry starts at 1 again."""
         self.retry = int(variables.get("TASK_RETRY", 0))
-        """The number of earlier tries, or of earlier deliveries of a message."""
+        """It is 0 in the job's first task, 1 in its first retry, and so on. If the function is
+        processing a queue's message, this is the number of earlier deliveries of the message."""
         self.retries_left: int | None = int(variables.get("TASK_RETRIES_LEFT", 0))
-        """0 in the last try. None for a message."""
+        """The number of the function's `retries` that remain. It is 0 if the function sets none,
+        although `Retry` still runs it again. It is `None` if the function is processing a message.
+        """
         self.is_eager = "BESSEMER_EAGER" in variables
-        """Whether `testing.eager` is running it in its submitter."""
+        """Whether `testing.eager` is running the task inside its submit."""
         self.key = variables.get("TASK_KEY")
-        """The key that the task was given, or has inherited from the task that started it."""
+        """The key that the task was given, or has inherited from the task that started it, or
+        `None`."""
         self.group = variables.get("TASK_GROUP")
+        """The name of the task's group, or `None`."""
         self.reference = variables.get("TASK_REFERENCE")
+        """The `reference` that the task was submitted with, or `None`."""
 
     def __getstate__(self) -> dict[str, Any]:
         local = dict.fromkeys(("_shared", "_journal", "_wait"))
@@ -91,34 +105,60 @@ class Attempt:
         return task_client(token, real_parent(traceparent))
 
     def progress(self, percent: int | float, message: str = "") -> None:
-        """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
+        """Reports the task's progress. Outside a cluster, it does nothing.
 
-        A worker masks secrets in the text. Outside a cluster it does nothing.
+        The SDK tries for up to 10 seconds. If the report fails, the SDK logs the failure and raises
+        nothing.
+
+        Args:
+            percent: It is clamped to the range 0 to 100.
+            message: It is cut at 1 KiB. A worker masks secrets in it.
         """
         run(self._progress(BLOCKING, percent, message))
 
     async def aprogress(self, percent: int | float, message: str = "") -> None:
-        """Reports progress, clamped to 0 to 100 and 1 KiB of text. A failure is only logged.
+        """Reports the task's progress. Outside a cluster, it does nothing.
 
-        A worker masks secrets in the text. Outside a cluster it does nothing.
+        The SDK tries for up to 10 seconds. If the report fails, the SDK logs the failure and raises
+        nothing.
+
+        Args:
+            percent: It is clamped to the range 0 to 100.
+            message: It is cut at 1 KiB. A worker masks secrets in it.
         """
         await self._progress(ASYNCIO, percent, message)
 
     def back_off(self, retry_after: Delay | None, *, only_key: bool = False) -> Retry:
-        """Pauses the starts under the task's shared limit, or else those of its function.
+        """Pauses the task's shared limit, or the function itself if it has no shared limit.
 
-        `retry_after` may be a `Retry-After` header, and None means 5 seconds. The pause lasts an
-        hour at most, and a failure is only logged. Raise the result to run the task again after
-        the same time, which uses no retry and does not count as a failure.
+        It returns a `Retry` with the same delay. Raising that runs the task again, which uses no
+        retry and does not count as a failure. If you do not raise it, the task continues.
+
+        The call needs no permission, and never shortens an earlier pause. If the request fails for
+        10 seconds, or if you set `only_key` in a task without a key, the SDK logs a warning and
+        still returns the `Retry`.
+
+        Args:
+            retry_after: How long no task starts, up to one hour. It may be the text of a
+                `Retry-After` header. `None` means 5 seconds.
+            only_key: Pauses only the tasks with this task's key.
         """
         return run(self._back_off(BLOCKING, retry_after, only_key))
 
     async def aback_off(self, retry_after: Delay | None, *, only_key: bool = False) -> Retry:
-        """Pauses the starts under the task's shared limit, or else those of its function.
+        """Pauses the task's shared limit, or the function itself if it has no shared limit.
 
-        `retry_after` may be a `Retry-After` header, and None means 5 seconds. The pause lasts an
-        hour at most, and a failure is only logged. Raise the result to run the task again after
-        the same time, which uses no retry and does not count as a failure.
+        It returns a `Retry` with the same delay. Raising that runs the task again, which uses no
+        retry and does not count as a failure. If you do not raise it, the task continues.
+
+        The call needs no permission, and never shortens an earlier pause. If the request fails for
+        10 seconds, or if you set `only_key` in a task without a key, the SDK logs a warning and
+        still returns the `Retry`.
+
+        Args:
+            retry_after: How long no task starts, up to one hour. It may be the text of a
+                `Retry-After` header. `None` means 5 seconds.
+            only_key: Pauses only the tasks with this task's key.
         """
         return await self._back_off(ASYNCIO, retry_after, only_key)
 
@@ -174,7 +214,10 @@ def running_attempt() -> Attempt | None:
 
 
 def current() -> Attempt:
-    """The attempt that is running this code."""
+    """Returns the attempt that is running this code.
+
+    In a thread that outlives its attempt, it no longer returns that attempt.
+    """
     if attempt := running_attempt():
         return attempt
     # A worker that is not a handler has a process of its own, with the attempt in its environment.
@@ -183,7 +226,10 @@ def current() -> Attempt:
 
 
 def configure(client: Client | None) -> None:
-    """Sets the default client outside tasks. With None, it comes from the environment again."""
+    """Replaces the default client. With `None`, the default comes from the environment again.
+
+    Inside a task, the default client always uses the task's own token.
+    """
     global configured
     configured = client
 

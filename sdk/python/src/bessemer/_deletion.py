@@ -33,21 +33,33 @@ class Deletion:
     deleted: int = 0
     """The number of deleted jobs. A task and its retries count as one."""
     kept: dict[str, str] = field(default_factory=dict)
-    """The reason for each matching task that cannot be deleted yet, by its id."""
+    """The matching tasks that could not be deleted, because they, a retry or their group have not
+    ended. It maps each id to the reason. Cancel them or wait for them, and then call `delete_tasks`
+    again."""
 
 
 def delete_tasks(*, client: Client | None = None, **filters: Unpack[Filters]) -> Deletion:
-    """Deletes the finished tasks that match all filters, as `TaskHandle.delete` does.
+    """Deletes the finished jobs that match all of the filters, as `TaskHandle.delete` does.
 
-    It needs at least one filter. It is not atomic, and is safe to repeat after an error.
+    The token needs the permissions `erase` and `read`. The call is not atomic, and is safe to
+    repeat after an error.
+
+    Raises:
+        TypeError: No filter is given.
+        ValueError: A filter is empty or `None`. Ignoring it would widen the deletion.
     """
     return run(delete_matches(BLOCKING, query_of(filters), client or default_client()))
 
 
 async def adelete_tasks(*, client: Client | None = None, **filters: Unpack[Filters]) -> Deletion:
-    """Deletes the finished tasks that match all filters, as `TaskHandle.delete` does.
+    """Deletes the finished jobs that match all of the filters, as `TaskHandle.delete` does.
 
-    It needs at least one filter. It is not atomic, and is safe to repeat after an error.
+    The token needs the permissions `erase` and `read`. The call is not atomic, and is safe to
+    repeat after an error.
+
+    Raises:
+        TypeError: No filter is given.
+        ValueError: A filter is empty or `None`. Ignoring it would widen the deletion.
     """
     return await delete_matches(ASYNCIO, query_of(filters), client or default_client())
 

@@ -43,7 +43,9 @@ class Submitted(SubmitInfo):
     """A task, or a group's callback, with its arguments after serialization."""
 
     id: str = ""
+    """The task's id."""
     group: str | None = None
+    """The name of the task's group, or `None`."""
 
 
 def now_ms() -> int:

@@ -16,7 +16,12 @@ class ConfigurationError(Error):
 
 
 class Rejected(Error):
-    """The cluster refused the request. `code`, such as `CodeMissing`, has a page in the manual."""
+    """The cluster refused the request.
+
+    Attributes:
+        code: The error's code, such as `CodeMissing`. Look it up in docs/errors/README.md.
+        status: The HTTP status of the response.
+    """
 
     def __init__(self, message: str, code: str = "", status: int = 0) -> None:
         super().__init__(message)
@@ -26,7 +31,8 @@ class Rejected(Error):
 class Unavailable(Error):
     """No node served the request in time, or `serve` lost its worker.
 
-    A write raises one of the two subclasses.
+    A read is safe to repeat. A write raises one of the subclasses `NotApplied` and
+    `OutcomeUnknown`.
     """
 
 
@@ -35,29 +41,41 @@ class NotApplied(Unavailable):
 
 
 class OutcomeUnknown(Unavailable):
-    """The write may have been applied. Repeat it only with `idempotency_key`."""
+    """The write may have been applied. Repeat it only with the error's `idempotency_key`."""
 
     def __init__(self, message: str, idempotency_key: str = "") -> None:
         super().__init__(message)
         self.idempotency_key = idempotency_key
+        """Pass it to `Function.options`, `submit_all`, `Queue.post` or `Group.submit`. If the SDK
+        generated the key, the cluster remembers it for 5 minutes from the first request."""
 
 
 class PartlyApplied(Error):
-    """A batch needed several requests. The first ones created `ids`; `__cause__` ended the next."""
+    """A batch of more than 1,000 items or 252 KiB needed several requests, and a later one failed.
+
+    Read the reason from `__cause__`. If you gave the batch an `idempotency_key`, you can repeat the
+    whole batch.
+    """
 
     def __init__(self, message: str, ids: Sequence[str] = ()) -> None:
         super().__init__(message)
         self.ids = list(ids)
+        """The ids of what the earlier requests created."""
 
 
 class TaskFailed(Error):
-    """A task's last try, `task_id`, failed, timed out or was cancelled."""
+    """The job's last task failed, timed out or was cancelled.
+
+    The details need the `read` permission. In a group, only the first 100 failures have a type and
+    a traceback.
+    """
 
     bessemer_cause = "child_failed"
 
     def __init__(self, message: str, task_id: str = "") -> None:
         super().__init__(message)
         self.task_id = task_id
+        """The id of that task, with which you can read its log."""
         self.error_type = ""
         """The class name of the function's exception. Empty if it is unknown."""
         self.traceback = ""
@@ -71,17 +89,30 @@ class GroupFailed(Error):
 
 
 class ResultTimeout(Error, TimeoutError):
-    """The wait for a result is over. The task or group continues."""
+    """Your wait for the result has timed out, but the task or group continues.
+
+    Wait again, or cancel it.
+    """
 
 
 class SoftTimeout(Exception):
-    """Raised inside a function that has run for its `soft_timeout`."""
+    """Raised once inside a function that has run for its `soft_timeout`.
+
+    The function can then clean up before its `timeout` stops it. If the task has its process to
+    itself, the SDK uses `SIGALRM` for this. In an `async def` function, the exception is raised at
+    an `await`.
+    """
 
 
 class Retry(Exception):
-    """Raise it to run the task again, optionally `after` a delay.
+    """Raise it to fail this try, and to ask for a retry.
 
     That uses one of the function's `retries`. A function that sets none can raise it 100 times.
+
+    Args:
+        message: The message of the failed try.
+        after: The delay before the retry, which may be the value of a `Retry-After` header. By
+            default, the function's retry delay applies.
     """
 
     bessemer_cause = "retry_requested"
@@ -92,7 +123,7 @@ class Retry(Exception):
 
 
 class PermanentError(Exception):
-    """Raise it, or a subclass, to fail without a retry."""
+    """Raise it, or a subclass, to fail the task without a retry."""
 
     bessemer_retry = False
 

@@ -52,7 +52,10 @@ DEFINED: dict[str, Function[..., Any, Any]] = {}
 
 
 class Function(KeyControls, Generic[P, R, V]):
-    """A function that can run as a task. Calling it directly runs it here, without a cluster."""
+    """A function that can run as a task. `task` and `function` return it.
+
+    Calling it directly runs it in the current process, without a cluster.
+    """
 
     __wrapped__: Callable[P, R]
 
@@ -71,7 +74,7 @@ class Function(KeyControls, Generic[P, R, V]):
                 del vars(self)[name]
         self.__wrapped__ = function
         self.name = settings.get("name") or named.__name__
-        """The name of its code package."""
+        """The name under which the cluster knows the function."""
         self._settings = code_settings(settings)
         self._handler = Handler(self.name, function, settings)
         self._options: dict[str, Any] = {}
@@ -105,29 +108,62 @@ class Function(KeyControls, Generic[P, R, V]):
         return self.__wrapped__(*args, **kwargs)
 
     def options(self, **options: Unpack[CallOptions]) -> Function[P, R, V]:
-        """A copy whose tasks have these options."""
+        """Returns a copy of the function. The tasks that you submit through it have these options.
+
+        In a batch or a group, give `immediate` to all calls or to none.
+        """
         other = object.__new__(type(self))
         vars(other).update(vars(self), _options=self._options | api_fields(options, CallOptions))
         return other
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[V]:
-        """Checks and copies the arguments, for a group, a batch or a later submit."""
+        """Checks and copies the arguments, and returns a `Call`. It sends nothing.
+
+        Put the call in a group, a batch or a schedule, or run it later.
+
+        Raises:
+            TypeError: An argument contains a type that the codec lacks, a NaN, or a dictionary key
+                that is not a string. The error names the value.
+            ValueError: The arguments have more than 1 MiB of JSON.
+        """
         return self._encode(args, kwargs)
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
-        """Creates a task, and returns when it is committed."""
+        """Creates a task, and returns its handle when the cluster has committed the task.
+
+        It checks the arguments as `Function.call` does. Inside a Django transaction, the task is
+        created only if that transaction commits.
+        """
         return self.call(*args, **kwargs).submit()
 
     async def asubmit(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[V]:
-        """Creates a task, and returns when it is committed."""
+        """Creates a task, and returns its handle when the cluster has committed the task.
+
+        It checks the arguments as `Function.call` does. Inside a Django transaction, the task is
+        created only if that transaction commits.
+        """
         return await self.call(*args, **kwargs).asubmit()
 
     def invoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
-        """Runs a task and waits for its result. `call(...).invoke(timeout)` bounds the wait."""
+        """Creates a task, and waits for its result.
+
+        This takes one request, where a submit followed by `TaskHandle.result` takes three. To bound
+        the wait, use `Call.invoke`.
+
+        Raises:
+            TaskFailed: The job's last task failed, timed out or was cancelled.
+        """
         return self.call(*args, **kwargs).invoke()
 
     async def ainvoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
-        """Runs a task and waits for its result. `call(...).ainvoke(timeout)` bounds the wait."""
+        """Creates a task, and waits for its result.
+
+        This takes one request, where a submit followed by `TaskHandle.result` takes three. To bound
+        the wait, use `Call.invoke`.
+
+        Raises:
+            TaskFailed: The job's last task failed, timed out or was cancelled.
+        """
         return await self.call(*args, **kwargs).ainvoke()
 
     def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
@@ -182,9 +218,11 @@ def task(function: Callable[P, V], /, **settings: Unpack[Settings]) -> Function[
 @overload
 def task(**settings: Unpack[Settings]) -> Decorator: ...
 def task(function: Any = None, /, **settings: Unpack[Settings]) -> Any:
-    """Declares a function as a task. A worker or `bessemer deploy` applies the settings.
+    """Lets a function run as a task. Use it as a decorator, with or without settings.
 
-    The function must be at the top level of a module, unless it is passed to `serve`.
+    The function may be an `async def`, or any other callable except a generator. It must be at the
+    top level of a module, unless it is passed to `serve`. If it has other decorators, put this one
+    above them. A worker or `bessemer deploy` applies the settings.
     """
     if function is None:
         code_settings(settings)  # Fails on the decorator's line.
@@ -197,5 +235,10 @@ def deployed_elsewhere(*args: Any, **kwargs: Any) -> Any:
 
 
 def function(name: str, *, codec: Literal["json", "typed"] = "json") -> Function[..., Any, Any]:
-    """A deployed function whose code this program does not import."""
+    """Returns a registered function, so that you can submit it without importing its code.
+
+    Args:
+        name: The name under which the cluster knows the function.
+        codec: Give `"typed"` to call a function that has this codec.
+    """
     return Function(deployed_elsewhere, {"name": name, "codec": codec})

@@ -108,43 +108,68 @@ async def read_results(wait: Wait, name: str) -> list[Any]:
 
 
 class GroupHandle(Generic[M, V]):
-    """A submitted group. `GroupHandle(name)` finds it again, also in another process."""
+    """Refers to a submitted group. Any process can build a handle from the group's name."""
 
     def __init__(self, name: str, *, client: Client | None = None) -> None:
         self.name = name
+        """The name of the group."""
         self._client = client or default_client()
 
     def __repr__(self) -> str:
         return f"GroupHandle({self.name!r})"
 
     def result(self, timeout: Duration | None = None) -> V:
-        """Waits for the callback's return value.
+        """Waits for the callback, and returns its result.
 
-        Without a callback, it returns the members' results, or raises the first one's TaskFailed.
+        If the group has no callback, it returns the members' results. Without a timeout, it waits
+        indefinitely.
+
+        Raises:
+            TaskFailed: The callback failed, or a member of a group without a callback failed.
+            GroupFailed: The group was cancelled, or ended without running its callback.
+            ResultTimeout: The timeout has passed. The group continues.
         """
         return run(self._result(Wait(BLOCKING, self._client, timeout)))
 
     async def aresult(self, timeout: Duration | None = None) -> V:
-        """Waits for the callback's return value.
+        """Waits for the callback, and returns its result.
 
-        Without a callback, it returns the members' results, or raises the first one's TaskFailed.
+        If the group has no callback, it returns the members' results. Without a timeout, it waits
+        indefinitely.
+
+        Raises:
+            TaskFailed: The callback failed, or a member of a group without a callback failed.
+            GroupFailed: The group was cancelled, or ended without running its callback.
+            ResultTimeout: The timeout has passed. The group continues.
         """
         return await self._result(Wait(ASYNCIO, self._client, timeout))
 
     def results(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
-        """Waits for the members, and returns each one's result or failure, in order."""
+        """Waits for the members, and returns the results and failures that a callback would get.
+
+        If a group with `Group.on_success` has failed, this shows which members failed.
+        """
         return run(self._results(Wait(BLOCKING, self._client, timeout)))
 
     async def aresults(self, timeout: Duration | None = None) -> list[M | TaskFailed]:
-        """Waits for the members, and returns each one's result or failure, in order."""
+        """Waits for the members, and returns the results and failures that a callback would get.
+
+        If a group with `Group.on_success` has failed, this shows which members failed.
+        """
         return await self._results(Wait(ASYNCIO, self._client, timeout))
 
     def status(self) -> schemas.TaskGroup:
-        """Its `state`, and the counts `total`, `pending`, `complete`, `failed` and `cancelled`."""
+        """Returns the group's `state`, and the number of its members in each state.
+
+        The counts are `total`, `pending`, `complete`, `failed` and `cancelled`.
+        """
         return run(self._client._call(BLOCKING, operations.get_task_group(self.name)))
 
     async def astatus(self) -> schemas.TaskGroup:
-        """Its `state`, and the counts `total`, `pending`, `complete`, `failed` and `cancelled`."""
+        """Returns the group's `state`, and the number of its members in each state.
+
+        The counts are `total`, `pending`, `complete`, `failed` and `cancelled`.
+        """
         return await self._client._call(ASYNCIO, operations.get_task_group(self.name))
 
     def cancel(self) -> None:
@@ -156,23 +181,27 @@ class GroupHandle(Generic[M, V]):
         await self._client._call(ASYNCIO, operations.cancel_task_group(self.name))
 
     def retry(self) -> GroupHandle[M, V]:
-        """Returns a new group that reuses the successful results, and runs the other members and
-        the callback again. This group must have ended. A second call returns the same group.
+        """Retries the group, which must have ended, and returns a handle for the retry.
+
+        The retry is a new group that reuses the successful results, and runs the other members and
+        the callback again. A second call returns the same group.
         """
         return run(self._retry(BLOCKING))
 
     async def aretry(self) -> GroupHandle[M, V]:
-        """Returns a new group that reuses the successful results, and runs the other members and
-        the callback again. This group must have ended. A second call returns the same group.
+        """Retries the group, which must have ended, and returns a handle for the retry.
+
+        The retry is a new group that reuses the successful results, and runs the other members and
+        the callback again. A second call returns the same group.
         """
         return await self._retry(ASYNCIO)
 
     def latest(self) -> GroupHandle[M, V]:
-        """A handle for the group's newest retry, or for the group itself if it has none."""
+        """Returns a handle for the group's newest retry, or for the group itself if it has none."""
         return run(self._newest(BLOCKING))
 
     async def alatest(self) -> GroupHandle[M, V]:
-        """A handle for the group's newest retry, or for the group itself if it has none."""
+        """Returns a handle for the group's newest retry, or for the group itself if it has none."""
         return await self._newest(ASYNCIO)
 
     async def _retry(self, io: Io) -> GroupHandle[M, V]:
@@ -220,16 +249,19 @@ class GroupHandle(Generic[M, V]):
 
 
 class Group(Generic[M, V]):
-    """Calls that run in parallel, from `bessemer.group`. Nothing has been sent yet."""
+    """Calls that run in parallel. `group` returns it, and nothing is sent before the submit."""
 
     def __init__(self, calls: list[Call[M]], name: str | None, callback: Call[V] | None) -> None:
         self._calls, self._name, self._callback = calls, name, callback
         self._needs_success = False
 
     def then(self, callback: Function[..., Any, C], /, *args: Any, **kwargs: Any) -> Group[M, C]:
-        """Runs `callback(results, *args, **kwargs)` when every member has ended.
+        """Adds a callback, which runs when all members have ended. It returns the new group.
 
-        `results` is in the order of the calls, with a TaskFailed for each that did not complete.
+        The cluster runs `callback(results, *args, **kwargs)`, where `results` is a list in the
+        order of the calls. The callback also runs if members failed, and `results` then has a
+        `TaskFailed` in the place of each member that did not complete. The callback can have only
+        the options `pool` and `client`.
         """
         if self._callback:
             raise ValueError("A group has one callback. Start the next step from that function.")
@@ -240,20 +272,32 @@ class Group(Generic[M, V]):
     def on_success(
         self, callback: Function[..., Any, C], /, *args: Any, **kwargs: Any
     ) -> Group[M, C]:
-        """As `then`, but only if every member completes. Otherwise the group fails."""
+        """As `Group.then`, but runs the callback only if every member completes.
+
+        Otherwise the group fails, and `GroupHandle.result` raises `GroupFailed`.
+        """
         group = self.then(callback, *args, **kwargs)
         group._needs_success = True
         return group
 
     def submit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
-        """Creates and seals the group. One that needs several requests may raise PartlyApplied.
+        """Creates and seals the group, and returns its handle.
 
-        Inside a Django transaction, the group is created only if that commits.
+        Inside a Django transaction, the group is created only if that transaction commits.
+
+        Raises:
+            PartlyApplied: The group needed several requests, and a later one failed.
         """
         return run(self._submit(BLOCKING, idempotency_key))
 
     async def asubmit(self, *, idempotency_key: str | None = None) -> GroupHandle[M, V]:
-        """Creates and seals the group. One that needs several requests may raise PartlyApplied."""
+        """Creates and seals the group, and returns its handle.
+
+        Inside a Django transaction, the group is created only if that transaction commits.
+
+        Raises:
+            PartlyApplied: The group needed several requests, and a later one failed.
+        """
         return await self._submit(ASYNCIO, idempotency_key)
 
     async def _claim(self, io: Io, client: Client, key: str | None) -> Claim:
@@ -319,5 +363,18 @@ class Group(Generic[M, V]):
 
 
 def group(calls: Iterable[Call[M]], *, name: str | None = None) -> Group[M, list[M]]:
-    """Groups calls. A group with a `name` is created once, as is one that a second run repeats."""
+    """Returns a `Group` whose members are the calls. It sends nothing.
+
+    When a task submits a group without a name, the SDK derives a name from the calls and their
+    options `pool`, `label`, `key` and `member`, so that a second run of the task does not create
+    the group again. If one attempt submits several groups that are equal in these, the later ones
+    get a suffix such as `-2`, so each of them runs. A submit that raises an error or is rolled back
+    does not count. A replay skips saved steps, so submit equal groups either all inside steps or
+    all outside them, or give each a `name`.
+
+    Args:
+        calls: The members, from `Function.call`. The option `member` names a member.
+        name: A group with a name is created once. If its submit is interrupted, submitting it again
+            adds only the missing members.
+    """
     return Group(collect(calls), name, None)

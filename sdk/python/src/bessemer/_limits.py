@@ -50,7 +50,13 @@ class KeyControls:
         rate: str | None = None,
         burst: int | None = None,
     ) -> None:
-        """Replaces `key_concurrency` or `key_rate` for one key. An omitted one is unchanged."""
+        """Gives a key its own values in place of `key_concurrency`, `key_rate` and `key_burst`.
+
+        If you omit `concurrency` or `rate`, that value is unchanged. `burst` needs `rate`.
+
+        This method, and those that pause, resume and reset a key, need the permission `limit:NAME`,
+        where `NAME` is the name of the limit or the function. Tasks lack it by default.
+        """
         run(self._change_key(BLOCKING, key, key_values(concurrency, rate, burst)))
 
     async def aset_key(
@@ -61,23 +67,29 @@ class KeyControls:
         rate: str | None = None,
         burst: int | None = None,
     ) -> None:
-        """Replaces `key_concurrency` or `key_rate` for one key. An omitted one is unchanged."""
+        """Gives a key its own values in place of `key_concurrency`, `key_rate` and `key_burst`.
+
+        If you omit `concurrency` or `rate`, that value is unchanged. `burst` needs `rate`.
+
+        This method, and those that pause, resume and reset a key, need the permission `limit:NAME`,
+        where `NAME` is the name of the limit or the function. Tasks lack it by default.
+        """
         await self._change_key(ASYNCIO, key, key_values(concurrency, rate, burst))
 
     def pause_key(self, key: str | int) -> None:
-        """Starts no task with this key until it is resumed. Running tasks continue."""
+        """Starts no more tasks with this key until it is resumed. Running tasks continue."""
         run(self._change_key(BLOCKING, key, {"paused": True}))
 
     async def apause_key(self, key: str | int) -> None:
-        """Starts no task with this key until it is resumed. Running tasks continue."""
+        """Starts no more tasks with this key until it is resumed. Running tasks continue."""
         await self._change_key(ASYNCIO, key, {"paused": True})
 
     def resume_key(self, key: str | int) -> None:
-        """Ends the key's pause, also one from `back_off`."""
+        """Ends the key's pause, including one from `Attempt.back_off`."""
         run(self._change_key(BLOCKING, key, {"paused": False}))
 
     async def aresume_key(self, key: str | int) -> None:
-        """Ends the key's pause, also one from `back_off`."""
+        """Ends the key's pause, including one from `Attempt.back_off`."""
         await self._change_key(ASYNCIO, key, {"paused": False})
 
     def reset_key(self, key: str | int) -> None:
@@ -99,10 +111,21 @@ class KeyControls:
 
 
 class Limit(KeyControls):
-    """Limits the task starts of all functions that have it as their `limit`.
+    """One limit for all functions that have it as their `limit`, beside their own limits.
 
-    The settings mean the same as those of `task`. A worker or `bessemer deploy` applies them with
-    those functions. Without any, the limit is created if it is missing, and keeps its settings.
+    The settings mean the same as those of `task`. Creating the object sends nothing. A worker or
+    `bessemer deploy` applies the limit together with the functions that use it, and the manifest's
+    `[limits.NAME]` table overrides its settings.
+
+    With settings, the limit is created or updated, and has no other settings. All declarations of a
+    name in one application must agree. Without any, the limit is created if it is missing, and
+    otherwise keeps its settings. If a function's `limit` is only a name, that limit must exist
+    already, or be declared by another function or in the manifest.
+
+    Args:
+        name: It has 1 to 64 ASCII letters, digits, dots, dashes or underscores, starts with a
+            letter or a digit, and is not `none`.
+        client: The client that changes the settings of keys.
     """
 
     def __init__(

@@ -13,20 +13,24 @@ from ._values import Duration, bytes_field, decode, delay_milliseconds, millisec
 
 
 class Message:
-    """A reserved message. Its methods raise Rejected once the reservation is lost."""
+    """A reserved message. Its methods raise `Rejected` once the reservation is lost."""
 
     def __init__(self, client: Client, queue: str, source: schemas.Message) -> None:
         self.id = source["id"]
+        """The id of the message."""
         self.raw = bytes_field(source, "body")
+        """The body as bytes."""
         self.body: Any = decode(self.raw)
-        """The JSON value, or else the text, or else the bytes."""
+        """The JSON value. A body that is not JSON arrives as text or bytes."""
         self.deliveries = source["reserved_count"]
-        """How often it has been reserved, including this time."""
+        """How often the message has been reserved, including this time."""
         self.attributes: dict[str, str | bytes] = {
             name: one["value"] if "value" in one else bytes_field(one, "value")
             for name, one in source.get("attributes", {}).items()
         }
+        """The attributes that the message was posted with."""
         self.traceparent = source.get("traceparent")
+        """The message's W3C trace context, or `None`."""
         self._client, self._queue, self._reservation = client, queue, source["reservation_id"]
         self._is_settled = False
 
@@ -42,11 +46,11 @@ class Message:
         await self._ack(ASYNCIO)
 
     def release(self, delay: Duration = 0) -> None:
-        """Returns the message to its queue."""
+        """Returns the message to its queue, where it can be reserved again after `delay`."""
         run(self._release(BLOCKING, delay))
 
     async def arelease(self, delay: Duration = 0) -> None:
-        """Returns the message to its queue."""
+        """Returns the message to its queue, where it can be reserved again after `delay`."""
         await self._release(ASYNCIO, delay)
 
     def bury(self) -> None:

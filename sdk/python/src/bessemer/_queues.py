@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Queue:
-    """A queue by its name. The constructor sends nothing, so it can run at import."""
+    """A queue of JSON messages. The constructor sends nothing, so it can run at import."""
 
     def __init__(self, name: str, *, client: Client | None = None) -> None:
         self.name, self._own_client = name, client
@@ -42,33 +42,53 @@ class Queue:
         return (await self.apost_all([body], **options))[0]
 
     def post_all(self, bodies: Iterable[object], **options: Unpack[MessageOptions]) -> list[str]:
-        """Posts in order, in atomic requests of up to 1,000 messages. May raise PartlyApplied."""
+        """Posts the values in order, in atomic requests of up to 1,000, and returns their ids.
+
+        Raises:
+            PartlyApplied: The batch needed several requests, and a later one failed.
+        """
         return run(self._post(BLOCKING, bodies, options))
 
     async def apost_all(
         self, bodies: Iterable[object], **options: Unpack[MessageOptions]
     ) -> list[str]:
-        """Posts in order, in atomic requests of up to 1,000 messages. May raise PartlyApplied."""
+        """Posts the values in order, in atomic requests of up to 1,000, and returns their ids.
+
+        Raises:
+            PartlyApplied: The batch needed several requests, and a later one failed.
+        """
         return await self._post(ASYNCIO, bodies, options)
 
     def reserve(
         self, count: int = 1, *, wait: Duration = 0, reservation: Duration | None = None
     ) -> list[Message]:
-        """Reserves up to `count` (at most 100) messages. `wait` is at most 30 seconds."""
+        """Reserves messages for a loop of your own, and returns them. The list may be empty.
+
+        Args:
+            count: The most messages to reserve, up to 100.
+            wait: How long to wait for a message, up to 30 seconds.
+            reservation: How long the messages stay reserved. The default is the queue's.
+        """
         return run(reserve(BLOCKING, self._client, self.name, count, wait, reservation))
 
     async def areserve(
         self, count: int = 1, *, wait: Duration = 0, reservation: Duration | None = None
     ) -> list[Message]:
-        """Reserves up to `count` (at most 100) messages. `wait` is at most 30 seconds."""
+        """Reserves messages for a loop of your own, and returns them. The list may be empty.
+
+        Args:
+            count: The most messages to reserve, up to 100.
+            wait: How long to wait for a message, up to 30 seconds.
+            reservation: How long the messages stay reserved. The default is the queue's.
+        """
         return await reserve(ASYNCIO, self._client, self.name, count, wait, reservation)
 
     def status(self) -> schemas.Queue:
-        """Its settings, and counts such as `size`, `ready` and `reserved`."""
+        """Returns the queue's settings, and counts such as `size`, `ready` and `reserved`."""
         return run(self._client._call(BLOCKING, operations.get_queue(self.name)))
 
     async def astatus(self) -> schemas.Queue:
-        """Its settings, and counts such as `size`, `ready` and `reserved`."""
+        """Returns the queue's settings, and counts such as `size`, `ready` and `reserved`."""
         return await self._client._call(ASYNCIO, operations.get_queue(self.name))
 
     def redrive(self, *, to: str | None = None) -> int:
@@ -81,7 +101,12 @@ class Queue:
         return run(self._redrive(BLOCKING, to))
 
     async def aredrive(self, *, to: str | None = None) -> int:
-        """As `redrive`."""
+        """Gives failed messages another try, and returns how many were moved.
+
+        A push queue sends its failed messages again. A dead-letter queue or an error queue returns
+        its messages to their sources. With `to`, they go to that queue instead. A message that
+        cannot be moved stays where it is.
+        """
         return await self._redrive(ASYNCIO, to)
 
     def consume(
@@ -92,10 +117,30 @@ class Queue:
         reservation: Duration = 60,
         stop: Flag | None = None,
     ) -> None:
-        """Calls `handler` for each message, and acks it unless the handler raises.
+        """Calls `handler` for each message, until the loop is stopped.
 
-        It runs until `stop` is set, or without one until SIGINT or SIGTERM, and then finishes the
-        messages that it has. Their reservations are extended as long as it runs.
+        What the handler does decides what happens to the message:
+
+        - While it runs, the message stays reserved.
+        - If it returns, the SDK acks the message, unless the handler has released or buried it.
+        - If it raises `Retry` with a delay, the message returns to the queue after that delay.
+        - If it raises `PermanentError`, the message is buried, which sets it aside in the queue.
+        - After any other exception, the message returns in 1 to 2 seconds. The delay doubles with
+          each failure, up to 10 minutes, until the message reaches the queue's dead-letter limit.
+
+        If the cluster is unavailable or the queue does not exist, the loop waits. It reports these
+        problems, and the exceptions of handlers, to the logger `bessemer`.
+
+        Before it returns, the loop finishes its open polls, which takes up to 2 seconds, and
+        processes the messages that it has already reserved. A second signal interrupts that work.
+
+        Args:
+            handler: A function that takes a `Message`.
+            concurrency: The number of threads.
+            reservation: If the process dies, its messages return to the queue within this time,
+                which is at least 1 second.
+            stop: The loop stops when this `threading.Event` or `asyncio.Event` is set. Without it,
+                a loop in the main thread stops on SIGINT or SIGTERM.
         """
         Consumer(self._client, self.name, handler, concurrency, reservation, stop).run_threads()
 
@@ -107,7 +152,11 @@ class Queue:
         reservation: Duration = 60,
         stop: Flag | None = None,
     ) -> None:
-        """As `consume`, with cancellation in place of signals."""
+        """As `Queue.consume`, with an `async def` handler that runs in `concurrency` asyncio tasks.
+
+        The loop stops when `stop` is set, or when it is cancelled. A second cancellation interrupts
+        the handlers that are still running.
+        """
         await Consumer(self._client, self.name, handler, concurrency, reservation, stop).run_tasks()
 
     async def _redrive(self, io: Io, to: str | None) -> int:

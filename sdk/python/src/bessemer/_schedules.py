@@ -109,7 +109,11 @@ def deletion_mark(found: schemas.Schedule | None) -> str:
 
 
 class Schedule:
-    """The schedule with this name, which need not exist yet."""
+    """The schedule with this name, which need not exist yet.
+
+    To manage schedules, the token needs the `read` and `manage` permissions on the project. A token
+    from `bessemer token create --client` can also call `Schedule.set`.
+    """
 
     def __init__(self, name: str, *, client: Client | None = None) -> None:
         if not (isinstance(name, str) and name):
@@ -120,33 +124,51 @@ class Schedule:
         return f"Schedule({self.name!r})"
 
     def set(self, call: Call[object], **timing: Unpack[Timing]) -> None:
-        """Creates it, or replaces its definition. It keeps its phase, and stays paused if it is.
+        """Creates the schedule, or replaces its definition. It is safe to call at every start.
 
-        An unchanged definition changes nothing, even after the schedule's last run.
+        An existing schedule keeps its phase, and stays paused if it is. An unchanged definition
+        changes nothing, even after the schedule's last run. Give at least one of `every`, `cron`
+        and `start_at`.
+
+        Args:
+            call: What each run submits, from `Function.call`. Its arguments can have at most 64
+                KiB, and it cannot have the options `idempotency_key`, `member` or `client`.
         """
         run(self._set(BLOCKING, call, timing))
 
     async def aset(self, call: Call[object], **timing: Unpack[Timing]) -> None:
-        """Creates it, or replaces its definition. It keeps its phase, and stays paused if it is.
+        """Creates the schedule, or replaces its definition. It is safe to call at every start.
 
-        An unchanged definition changes nothing, even after the schedule's last run.
+        An existing schedule keeps its phase, and stays paused if it is. An unchanged definition
+        changes nothing, even after the schedule's last run. Give at least one of `every`, `cron`
+        and `start_at`.
+
+        Args:
+            call: What each run submits, from `Function.call`. Its arguments can have at most 64
+                KiB, and it cannot have the options `idempotency_key`, `member` or `client`.
         """
         await self._set(ASYNCIO, call, timing)
 
     def status(self) -> schemas.Schedule | None:
-        """Its definition, `state`, `runs` and `next_at_ms`. None if it is missing or deleted."""
+        """Returns the schedule's definition, `state`, `runs` and `next_at_ms`.
+
+        It returns `None` if the schedule is missing or deleted.
+        """
         return run(self._status(BLOCKING))
 
     async def astatus(self) -> schemas.Schedule | None:
-        """Its definition, `state`, `runs` and `next_at_ms`. None if it is missing or deleted."""
+        """Returns the schedule's definition, `state`, `runs` and `next_at_ms`.
+
+        It returns `None` if the schedule is missing or deleted.
+        """
         return await self._status(ASYNCIO)
 
     def pause(self) -> None:
-        """Skips its runs until it is resumed. Its tasks continue."""
+        """Skips the schedule's runs until it is resumed. Its tasks continue."""
         run(self._change(BLOCKING, self._pause))
 
     async def apause(self) -> None:
-        """Skips its runs until it is resumed. Its tasks continue."""
+        """Skips the schedule's runs until it is resumed. Its tasks continue."""
         await self._change(ASYNCIO, self._pause)
 
     def resume(self) -> None:
@@ -158,11 +180,11 @@ class Schedule:
         await self._change(ASYNCIO, self._resume)
 
     def delete(self) -> None:
-        """Cancels its future runs, if it exists. Its tasks continue."""
+        """Cancels the schedule's future runs, if it exists. Its tasks continue."""
         run(self._replace(BLOCKING, "deleted", self._delete))
 
     async def adelete(self) -> None:
-        """Cancels its future runs, if it exists. Its tasks continue."""
+        """Cancels the schedule's future runs, if it exists. Its tasks continue."""
         await self._replace(ASYNCIO, "deleted", self._delete)
 
     async def _send(self, io: Io, request: Request[Any], expected: str | None = None) -> Any:

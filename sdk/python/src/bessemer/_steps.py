@@ -183,9 +183,11 @@ async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, k
 def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Calls the function and saves its result, or returns what an earlier attempt saved.
 
-    The result is always decoded from its JSON, of at most 64 KiB. An exception is not saved.
-    A step that writes in a Django transaction is saved when that commits. Outside a task, it only
-    calls the function. Raises StepError for a name that is used twice.
+    The result is always decoded from its JSON. An exception is not saved. A step that writes in a
+    Django transaction is saved when that commits. Outside a task, it only calls the function.
+
+    Raises:
+        StepError: The name is used twice, or the result has more than 64 KiB of JSON.
     """
     return cast("T", run(run_step(BLOCKING, name, function, args, kwargs)))
 
@@ -197,7 +199,7 @@ async def astep(
 @overload
 async def astep(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
 async def astep(name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """As `step`. Steps with different names may run concurrently."""
+    """As `step`, for asyncio. Steps with different names may run concurrently."""
     return await run_step(ASYNCIO, name, function, args, kwargs)
 
 
@@ -212,7 +214,7 @@ async def read_key(io: Io, name: str | None) -> str:
 
 
 def step_key(name: str | None = None) -> str:
-    """An idempotency key of 32 hex digits for the running step, or for the named one.
+    """Returns an idempotency key of 32 hex digits for the running step, or for the named one.
 
     It is the same in every attempt and retry, until a fresh retry. Outside a task, it is random.
     """
@@ -220,7 +222,7 @@ def step_key(name: str | None = None) -> str:
 
 
 async def astep_key(name: str | None = None) -> str:
-    """An idempotency key of 32 hex digits for the running step, or for the named one.
+    """Returns an idempotency key of 32 hex digits for the running step, or for the named one.
 
     It is the same in every attempt and retry, until a fresh retry. Outside a task, it is random.
     """
@@ -284,17 +286,17 @@ async def wait(
 
 
 def sleep(name: str, duration: Delay) -> None:
-    """Suspends the task for up to 366 days, or until a datetime that has a time zone.
+    """Suspends the task for up to 366 days, or until a `datetime` that has a time zone.
 
-    A duration is counted from when an attempt first got here.
+    A duration is counted from when an attempt first reached this call.
     """
     run(wait(BLOCKING, name, "sleep", duration))
 
 
 async def asleep(name: str, duration: Delay) -> None:
-    """Suspends the task for up to 366 days, or until a datetime that has a time zone.
+    """Suspends the task for up to 366 days, or until a `datetime` that has a time zone.
 
-    A duration is counted from when an attempt first got here.
+    A duration is counted from when an attempt first reached this call.
     """
     await wait(ASYNCIO, name, "sleep", duration)
 
@@ -309,7 +311,8 @@ async def signal_value(io: Io, name: str, timeout: Delay | None) -> Any:
 def wait_signal(name: str, timeout: Delay | None = None) -> Any:
     """Suspends the task until it has this signal, and returns the signal's value.
 
-    Raises WaitTimeout after `timeout`, which is 366 days by default and at most.
+    Raises:
+        WaitTimeout: The timeout has passed. It is 366 days by default and at most.
     """
     return run(signal_value(BLOCKING, name, timeout))
 
@@ -317,7 +320,8 @@ def wait_signal(name: str, timeout: Delay | None = None) -> Any:
 async def await_signal(name: str, timeout: Delay | None = None) -> Any:
     """Suspends the task until it has this signal, and returns the signal's value.
 
-    Raises WaitTimeout after `timeout`, which is 366 days by default and at most.
+    Raises:
+        WaitTimeout: The timeout has passed. It is 366 days by default and at most.
     """
     return await signal_value(ASYNCIO, name, timeout)
 
@@ -366,9 +370,13 @@ def wait_tasks(
 ) -> list[Any]:
     """Submits the calls once, suspends the task until all have ended, and returns their results.
 
-    Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
-    After `timeout` it raises WaitTimeout, and the children continue. It raises StepError if the
-    calls differ from those of an earlier attempt.
+    This frees the task's slot. A task that waits with `TaskHandle.result` or `Function.invoke`
+    occupies its slot for the whole wait.
+
+    Raises:
+        TaskFailed: A child failed. With `return_exceptions`, the failures are in the list instead.
+        WaitTimeout: The timeout has passed. The children continue.
+        StepError: The calls differ from those of an earlier attempt.
     """
     return run(child_results(BLOCKING, name, calls, timeout, return_exceptions))
 
@@ -398,8 +406,12 @@ async def await_tasks(
 ) -> list[Any]:
     """Submits the calls once, suspends the task until all have ended, and returns their results.
 
-    Raises the first child's TaskFailed, unless `return_exceptions` puts those into the list.
-    After `timeout` it raises WaitTimeout, and the children continue. It raises StepError if the
-    calls differ from those of an earlier attempt.
+    This frees the task's slot. A task that waits with `TaskHandle.result` or `Function.invoke`
+    occupies its slot for the whole wait.
+
+    Raises:
+        TaskFailed: A child failed. With `return_exceptions`, the failures are in the list instead.
+        WaitTimeout: The timeout has passed. The children continue.
+        StepError: The calls differ from those of an earlier attempt.
     """
     return await child_results(ASYNCIO, name, calls, timeout, return_exceptions)

@@ -58,12 +58,16 @@ def next_try(task: schemas.Task) -> str | None:
 
 
 class TaskHandle(Generic[V]):
-    """A task and its retries. `TaskHandle(id)` finds it again, also in another process."""
+    """Refers to a job, which is the submitted task together with its retries.
+
+    Any process can build a handle from a task's id, for as long as the task is in the task history.
+    """
 
     def __init__(self, id: str, *, client: Client | None = None) -> None:
         self.id = id
+        """The id of the submitted task."""
         self.existed = False
-        """Whether `submit` returned an earlier task with the same `unique` or `once` value."""
+        """Whether the submit returned an earlier task with the same `unique` or `once` value."""
         self._latest = self._missing = id
         self._client = client or default_client()
 
@@ -72,92 +76,134 @@ class TaskHandle(Generic[V]):
 
     @staticmethod
     def find(reference: str | int, *, client: Client | None = None) -> TaskHandle[Any] | None:
-        """The newest task that was submitted with this reference, or None if none is retained."""
+        """Returns the newest task that was submitted with this reference.
+
+        It returns `None` if no such task is retained.
+        """
         return run(find_task(BLOCKING, reference, client or default_client()))
 
     @staticmethod
     async def afind(
         reference: str | int, *, client: Client | None = None
     ) -> TaskHandle[Any] | None:
-        """The newest task that was submitted with this reference, or None if none is retained."""
+        """Returns the newest task that was submitted with this reference.
+
+        It returns `None` if no such task is retained.
+        """
         return await find_task(ASYNCIO, reference, client or default_client())
 
     def result(self, timeout: Duration | None = None) -> V:
-        """Waits for the last try's return value. Raises TaskFailed or ResultTimeout."""
+        """Waits for the result, through all retries and through outages of the cluster.
+
+        Without a timeout, it waits indefinitely.
+
+        Raises:
+            TaskFailed: The job's last task failed, timed out or was cancelled.
+            ResultTimeout: The timeout has passed. The job continues.
+        """
         return run(self._result(Wait(BLOCKING, self._client, timeout)))
 
     async def aresult(self, timeout: Duration | None = None) -> V:
-        """Waits for the last try's return value. Raises TaskFailed or ResultTimeout."""
+        """Waits for the result, through all retries and through outages of the cluster.
+
+        Without a timeout, it waits indefinitely.
+
+        Raises:
+            TaskFailed: The job's last task failed, timed out or was cancelled.
+            ResultTimeout: The timeout has passed. The job continues.
+        """
         return await self._result(Wait(ASYNCIO, self._client, timeout))
 
     def status(self) -> schemas.Task:
-        """The latest try, with `state`, `percent`, `message` and the API's other fields."""
+        """Returns the latest try, with `state`, `percent`, `message` and the API's other fields."""
         return run(self._status(BLOCKING))
 
     async def astatus(self) -> schemas.Task:
-        """The latest try, with `state`, `percent`, `message` and the API's other fields."""
+        """Returns the latest try, with `state`, `percent`, `message` and the API's other fields."""
         return await self._status(ASYNCIO)
 
     def cancel(self) -> bool:
-        """Cancels the latest try. Returns False if that had already completed or failed."""
+        """Cancels the latest try. Returns `False` if that had already completed or failed."""
         return run(self._cancel(BLOCKING))
 
     async def acancel(self) -> bool:
-        """Cancels the latest try. Returns False if that had already completed or failed."""
+        """Cancels the latest try. Returns `False` if that had already completed or failed."""
         return await self._cancel(ASYNCIO)
 
     def delete(self) -> bool:
-        """Deletes all tries, with their payloads, results, logs and steps. It needs `erase`.
+        """Deletes all tries of the finished job, with their payloads, results, logs and steps.
 
-        Returns False if the task does not exist. Raises Rejected if it or its group has not ended.
+        It needs the owner role or the permission `erase`, and returns `False` if the task does not
+        exist. A `once` value keeps returning the id of the deleted task, so a repeated submit
+        creates no duplicate.
+
+        Raises:
+            Rejected: The job or its group has not ended.
         """
         return run(self._delete(BLOCKING))
 
     async def adelete(self) -> bool:
-        """Deletes all tries, with their payloads, results, logs and steps. It needs `erase`.
+        """Deletes all tries of the finished job, with their payloads, results, logs and steps.
 
-        Returns False if the task does not exist. Raises Rejected if it or its group has not ended.
+        It needs the owner role or the permission `erase`, and returns `False` if the task does not
+        exist. A `once` value keeps returning the id of the deleted task, so a repeated submit
+        creates no duplicate.
+
+        Raises:
+            Rejected: The job or its group has not ended.
         """
         return await self._delete(ASYNCIO)
 
     def retry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
-        """Runs the latest try again, and returns the retry. An unfinished try is not duplicated.
+        """Runs the latest try again if it has ended, and returns a handle for the retry.
 
-        With `keep_due`, a task that was cancelled during its delay keeps its due time. With
-        `fresh`, the retry starts without the saved steps and signals.
+        An unfinished try is not duplicated.
+
+        Args:
+            keep_due: A task that was cancelled during its delay keeps its due time.
+            fresh: The retry starts without the saved steps and signals.
         """
         return run(self._retry(BLOCKING, keep_due, fresh))
 
     async def aretry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
-        """Runs the latest try again, and returns the retry. An unfinished try is not duplicated.
+        """Runs the latest try again if it has ended, and returns a handle for the retry.
 
-        With `keep_due`, a task that was cancelled during its delay keeps its due time. With
-        `fresh`, the retry starts without the saved steps and signals.
+        An unfinished try is not duplicated.
+
+        Args:
+            keep_due: A task that was cancelled during its delay keeps its due time.
+            fresh: The retry starts without the saved steps and signals.
         """
         return await self._retry(ASYNCIO, keep_due, fresh)
 
     def signal(self, name: str, value: object = None) -> Any:
         """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
 
-        The first signal of a name wins. Returns its value, or None if the token may not read it.
-        Raises Rejected if the last try has ended, or the wait has timed out.
+        The first signal of a name wins. The method returns that signal's value, or `None` if the
+        token may not read it.
+
+        Raises:
+            Rejected: The last try has ended, or the wait has timed out.
         """
         return run(self._signal(BLOCKING, name, value))
 
     async def asignal(self, name: str, value: object = None) -> Any:
         """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
 
-        The first signal of a name wins. Returns its value, or None if the token may not read it.
-        Raises Rejected if the last try has ended, or the wait has timed out.
+        The first signal of a name wins. The method returns that signal's value, or `None` if the
+        token may not read it.
+
+        Raises:
+            Rejected: The last try has ended, or the wait has timed out.
         """
         return await self._signal(ASYNCIO, name, value)
 
     def steps(self) -> list[schemas.Step]:
-        """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
+        """Returns the saved steps, waits and signals, oldest first. Each `value` is JSON text."""
         return run(self._steps(BLOCKING))
 
     async def asteps(self) -> list[schemas.Step]:
-        """The saved steps, waits and signals, oldest first. Each `value` is JSON text."""
+        """Returns the saved steps, waits and signals, oldest first. Each `value` is JSON text."""
         return await self._steps(ASYNCIO)
 
     async def _steps(self, io: Io) -> list[schemas.Step]:
@@ -182,11 +228,19 @@ class TaskHandle(Generic[V]):
         return decode(stored.get("value", "null"))
 
     def latest(self) -> TaskHandle[V]:
-        """A handle for the newest try, following manual retries of a cancelled or complete task."""
+        """Returns a handle for the job's newest task.
+
+        You need this after a manual retry of a cancelled or complete task, because the original
+        handle keeps reporting the earlier outcome.
+        """
         return TaskHandle(run(self._newest(BLOCKING))["id"], client=self._client)
 
     async def alatest(self) -> TaskHandle[V]:
-        """A handle for the newest try, following manual retries of a cancelled or complete task."""
+        """Returns a handle for the job's newest task.
+
+        You need this after a manual retry of a cancelled or complete task, because the original
+        handle keeps reporting the earlier outcome.
+        """
         return TaskHandle((await self._newest(ASYNCIO))["id"], client=self._client)
 
     async def _newest(self, io: Io) -> schemas.Task:
@@ -302,19 +356,25 @@ class Call(Generic[V]):
         return f"<Call of {self._code}>"
 
     def submit(self) -> TaskHandle[V]:
-        """Creates a task: at once, or with the commit of an open Django transaction."""
+        """Creates a task, either at once or with the commit of an open Django transaction."""
         return run(self._submit(BLOCKING))
 
     async def asubmit(self) -> TaskHandle[V]:
-        """Creates a task: at once, or with the commit of an open Django transaction."""
+        """Creates a task, either at once or with the commit of an open Django transaction."""
         return await self._submit(ASYNCIO)
 
     def invoke(self, timeout: Duration | None = None) -> V:
-        """As `submit().result(timeout)`, in one request where the options allow it."""
+        """Creates a task and waits for its result, in one request where the options allow it.
+
+        The timeout and the errors are those of `TaskHandle.result`.
+        """
         return run(self._invoke(BLOCKING, timeout))
 
     async def ainvoke(self, timeout: Duration | None = None) -> V:
-        """As `asubmit()` and `aresult(timeout)`, in one request where the options allow it."""
+        """Creates a task and waits for its result, in one request where the options allow it.
+
+        The timeout and the errors are those of `TaskHandle.result`.
+        """
         return await self._invoke(ASYNCIO, timeout)
 
     def _task(self) -> schemas.NewTask:
@@ -447,14 +507,32 @@ def common_client(calls: Iterable[Call[object]]) -> Client:
 def submit_all(
     calls: Iterable[Call[V]], *, idempotency_key: str | None = None
 ) -> list[TaskHandle[V]]:
-    """Submits in order, in atomic requests of up to 1,000 tasks. May raise PartlyApplied."""
+    """Submits the calls in order, in atomic requests of up to 1,000, and returns their handles.
+
+    Args:
+        calls: They come from `Function.call`, and must use the same client.
+        idempotency_key: Makes the whole batch safe to repeat. Its calls cannot have keys of their
+            own.
+
+    Raises:
+        PartlyApplied: The batch needed several requests, and a later one failed.
+    """
     return run(submit_batches(BLOCKING, collect(calls), idempotency_key))
 
 
 async def asubmit_all(
     calls: Iterable[Call[V]], *, idempotency_key: str | None = None
 ) -> list[TaskHandle[V]]:
-    """Submits in order, in atomic requests of up to 1,000 tasks. May raise PartlyApplied."""
+    """Submits the calls in order, in atomic requests of up to 1,000, and returns their handles.
+
+    Args:
+        calls: They come from `Function.call`, and must use the same client.
+        idempotency_key: Makes the whole batch safe to repeat. Its calls cannot have keys of their
+            own.
+
+    Raises:
+        PartlyApplied: The batch needed several requests, and a later one failed.
+    """
     return await submit_batches(ASYNCIO, collect(calls), idempotency_key)
 
 

@@ -15,9 +15,12 @@ from typing import Any, Union
 from ._durations import parse_milliseconds
 
 Duration = Union[float, timedelta, str]
-"""Seconds, a timedelta, or text such as "30", "5m" or "1h30m"."""
+"""A number of seconds, a `timedelta`, or text such as `"30"`, `"5m"` or `"1h30m"`."""
 Delay = Union[Duration, datetime]
-"""A duration, or the time at which it ends: a datetime with a time zone, or an HTTP date."""
+"""A `Duration`, or the time at which it ends: a `datetime` with a time zone, or an HTTP date.
+
+The value of any `Retry-After` header is therefore valid. A negative delay means no delay.
+"""
 
 DEPTH_MAX = 100
 SURROGATE = re.compile("[\ud800-\udfff]")

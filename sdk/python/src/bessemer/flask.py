@@ -12,7 +12,10 @@ _app: flask.Flask | None = None
 
 
 def install(app: flask.Flask) -> None:
-    """Replaces the application of an earlier call, so a factory may call it each time."""
+    """Runs each task in a new application context of `app`.
+
+    It replaces the application of an earlier call, so a factory may call it each time.
+    """
     global _app
     _app = app
     hooks.around_call(_in_context)

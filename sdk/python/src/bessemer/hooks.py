@@ -1,8 +1,14 @@
 """Code that runs when a task process starts, around each submit, and around each call.
 
-An `around` hook takes an info object, and is a generator function that yields once or returns a
-context manager. The first one registered is outermost. It sees an exception but cannot suppress it.
-Start hooks and call hooks may be asynchronous, and then run on the tasks' event loop.
+An `around` hook takes an info object, and is either a generator that yields once, or a function
+that returns a context manager. The hook that was registered first is the outermost. A hook sees an
+exception from the code that it surrounds, and may raise a different exception, but it cannot
+suppress the exception.
+
+An `on_start` hook may be an `async def`, for example to open a connection pool. An `around_call`
+hook may be an asynchronous generator, or return an asynchronous context manager. Both run on the
+event loop of the process's tasks, even around a synchronous function. That loop may be paused
+between tasks, so do not rely on it for background work.
 """
 
 from __future__ import annotations
@@ -26,14 +32,18 @@ class SubmitInfo:
     """A call that is being submitted. A hook may change `options` and `headers`."""
 
     name: str
+    """The name of the function."""
     args: Sequence[Any]
+    """The positional arguments."""
     kwargs: Mapping[str, Any]
+    """The keyword arguments."""
     options: dict[str, Any]
-    """As for `Function.options`, with durations in seconds."""
+    """The options of `Function.options`, with durations in seconds."""
     headers: dict[str, str] = field(default_factory=dict)
-    """For `CallInfo.headers`: up to 350 bytes after compression, or the submit raises."""
+    """Strings for the `around_call` hooks. Together they can have 350 bytes after compression.
+    Beyond that size, the submit raises `ValueError`, which names the largest header."""
     id: str = ""
-    """The task's id, once the submit has succeeded. A group's callback has none."""
+    """The task's id, after the `yield`. A group's callback has none."""
 
 
 @dataclass
@@ -41,12 +51,19 @@ class CallInfo:
     """A call of a function by its task. A queue worker makes one for each message."""
 
     name: str
+    """The name of the function."""
     args: Sequence[Any]
+    """The positional arguments."""
     kwargs: Mapping[str, Any]
+    """The keyword arguments."""
     headers: dict[str, str]
+    """The strings that the `around_submit` hooks have set."""
     traceparent: str | None
+    """The W3C trace context of the task or the message."""
     tracestate: str | None
+    """The W3C vendor data of `traceparent`."""
     attempt: Attempt
+    """The object that `current` returns."""
 
 
 Scope = Union[Iterator[Any], contextlib.AbstractContextManager[Any]]
@@ -71,7 +88,10 @@ def _add(hooks: list[Any], hook: object) -> None:
 
 
 def on_start(hook: Start) -> Start:
-    """Runs it once in each task process, before the first call. If it raises, it is run again."""
+    """Runs the hook once in each process that runs tasks, before the first task.
+
+    The hook takes no argument. If it raises an exception, it is run again.
+    """
     if inspect.isasyncgenfunction(hook):
         raise TypeError(f"The start hook {hook!r} must return. Remove its yield.")
     _add(_starts, hook)
@@ -79,7 +99,11 @@ def on_start(hook: Start) -> Start:
 
 
 def around_submit(hook: AroundSubmit) -> AroundSubmit:
-    """Runs it around each submit and invoke, also for each call of a batch or a group."""
+    """Runs the hook around each submit or invoke, and once for each call in a batch or a group.
+
+    The hook gets a `hooks.SubmitInfo`. It does not run for a schedule. It must be synchronous,
+    because a submitter may have no event loop.
+    """
     if inspect.iscoroutinefunction(hook) or inspect.isasyncgenfunction(hook):
         raise TypeError(
             f"A submit hook must be a function that is not async, not {hook!r}, because a "
@@ -90,9 +114,10 @@ def around_submit(hook: AroundSubmit) -> AroundSubmit:
 
 
 def around_call(hook: AroundCall) -> AroundCall:
-    """Runs it around each call of a function by a task, but not around a direct call.
+    """Runs the hook around the function whenever a task calls the function.
 
-    A call that stops at a durable wait raises nothing here, and has `attempt.is_suspended`.
+    The hook gets a `hooks.CallInfo`. It does not run when your code calls the function directly. A
+    call that stops at a durable wait raises nothing in the hook, and has `attempt.is_suspended`.
     """
     if inspect.iscoroutinefunction(hook):
         raise TypeError(f"The hook {hook!r} must yield once, or return a context manager.")
@@ -101,7 +126,7 @@ def around_call(hook: AroundCall) -> AroundCall:
 
 
 def remove(hook: object) -> None:
-    """Does nothing if the hook is not registered."""
+    """Removes a hook of any kind. It does nothing if the hook is not registered."""
     for hooks in _starts, _started, _submits, _calls:
         hooks[:] = [one for one in hooks if one != hook]
 

@@ -16,7 +16,7 @@ _W3C = TraceContextTextMapPropagator()
 
 
 def install() -> None:
-    """Call it where tasks are submitted and where they run."""
+    """Turns the integration on. Call it where tasks are submitted and where they run."""
     hooks.around_submit(_send)
     hooks.around_call(_process)
 

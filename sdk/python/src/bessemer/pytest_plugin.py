@@ -1,4 +1,9 @@
-"""The fixtures that pytest finds when the SDK is installed."""
+"""The fixtures that pytest finds when the SDK is installed.
+
+Those that start a real cluster have session scope, and need the `bessemer` program, as
+`testing.local_cluster` does. From the first use of such a fixture, the SDK talks to the test
+cluster instead of any cluster that you have configured.
+"""
 
 from __future__ import annotations
 
@@ -18,28 +23,31 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.fixture
 def bessemer_eager() -> Iterator[list[Submitted]]:
-    """Runs the test's tasks inside their submits, and lists them."""
+    """Runs the test in `testing.eager`, and provides the list of submitted tasks."""
     with eager() as calls:
         yield calls
 
 
 @pytest.fixture
 def bessemer_record() -> Iterator[list[Submitted]]:
-    """Lists the test's tasks, and runs none."""
+    """Runs the test in `testing.record`, and provides the list of submitted tasks."""
     with record() as calls:
         yield calls
 
 
 @pytest.fixture(scope="session")
 def bessemer_cluster() -> Iterator[LocalCluster]:
-    """An empty one-node cluster, which the SDK uses for the rest of the session."""
+    """Provides an empty cluster with one node, as a `testing.LocalCluster`."""
     with local_cluster() as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="session")
 def bessemer_secrets() -> dict[str, str]:
-    """Override it to give `bessemer_app` the values of the application's secrets."""
+    """Provides the secrets that `bessemer_app` sets before the deploy.
+
+    Override this fixture with one that has session scope and returns a dict.
+    """
     return {}
 
 
@@ -47,7 +55,11 @@ def bessemer_secrets() -> dict[str, str]:
 def bessemer_app(
     bessemer_cluster: LocalCluster, bessemer_secrets: dict[str, str], pytestconfig: pytest.Config
 ) -> LocalCluster:
-    """The cluster, after `bessemer deploy`."""
+    """Provides the cluster of `bessemer_cluster`, after `bessemer deploy` has deployed your code.
+
+    The pytest settings `bessemer_manifest` and `bessemer_env` select the manifest and its
+    environment.
+    """
     for name, value in bessemer_secrets.items():
         bessemer_cluster.run("secret", "set", name, stdin=value)
     root, start = pytestconfig.rootpath, pytestconfig.invocation_params.dir

@@ -19,7 +19,10 @@ _IS_VERSION_2 = sentry_sdk.VERSION.startswith("2.")
 
 
 def install() -> None:
-    """Call it where tasks are submitted and where they run, before or after `sentry_sdk.init`."""
+    """Turns the integration on.
+
+    Call it where tasks are submitted and where they run, before or after `sentry_sdk.init`.
+    """
     hooks.around_submit(_propagate)
     hooks.around_call(_report)
 

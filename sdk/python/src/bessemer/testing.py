@@ -1,4 +1,13 @@
-"""Runs or records tasks in a test, or starts a real cluster. `pytest_plugin` has fixtures."""
+"""Runs or records tasks in a test, or starts a real cluster.
+
+The modes `testing.eager` and `testing.record` need no cluster. A mode applies to all threads and
+all clients in the process, and differs from a cluster in these ways:
+
+- It ignores delays, sleeps, `expires`, `timeout`, limits, pauses, retention and the manifest.
+- It stores schedules, but never runs them.
+- Using a queue raises an error.
+- `soft_timeout` interrupts a synchronous function only if that runs in the main thread.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +39,19 @@ COMMAND_SECONDS_MAX = 600
 def eager(
     *, propagate: bool = False, signals: Mapping[str, object] | None = None
 ) -> Iterator[list[Submitted]]:
-    """Runs each task inside its submit, in all threads, and yields the list of those submitted.
+    """In a `with` block, runs each task inside its submit. It yields the list of submitted tasks.
 
-    Delays and sleeps are skipped. As on a cluster, `result` reports a failure; with `propagate`,
-    the submit raises the last try's exception. Every task gets the `signals`, by name. A wait for
-    another signal times out at once, or raises StepError if it has no timeout.
+    Serialization, hooks, retries and groups all take effect, and `breakpoint()` works. If a task
+    fails, the failure is logged, and `TaskHandle.result` raises it.
+
+    If synchronous code submits an `async def` function, the task runs on an event loop that lasts
+    as long as the process, so connection pools work from one test to the next. With `asubmit` or
+    `ainvoke`, the task runs on the caller's loop.
+
+    Args:
+        propagate: The submit itself raises the original exception of the job's last task.
+        signals: The signals that every task gets, by name. A wait for another signal times out at
+            once, or raises `StepError` if it has no timeout.
     """
     client = EagerClient(runs=True, propagate=propagate, signals=dict(signals or {}))
     with mock.patch.object(Client, "_substitute", client):
@@ -43,21 +60,26 @@ def eager(
 
 @contextlib.contextmanager
 def record() -> Iterator[list[Submitted]]:
-    """Yields a list that gets each submitted task, from all threads. None of them runs."""
+    """In a `with` block, records each task and runs none. It yields the list of submitted tasks."""
     client = EagerClient(runs=False, propagate=False)
     with mock.patch.object(Client, "_substitute", client):
         yield client.calls
 
 
 class LocalCluster:
-    """A running cluster, from `local_cluster`."""
+    """A running cluster, from `testing.local_cluster` or a fixture."""
 
     def __init__(self, binary: str) -> None:
         self._binary = binary
         self.client = Client()
+        """A client for the cluster's project."""
 
     def run(self, *arguments: str, stdin: str = "") -> str:
-        """Runs a `bessemer` command, and returns its output. Raises Error if it fails."""
+        """Runs a `bessemer` command, as in `run("task", "list")`, and returns its output.
+
+        Raises:
+            Error: The command failed.
+        """
         done = subprocess.run(
             [self._binary, *arguments],
             input=stdin,
@@ -86,9 +108,9 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 
 @contextlib.contextmanager
 def local_cluster() -> Iterator[LocalCluster]:
-    """Runs one node of `bessemer dev`, and directs the SDK and child processes to it.
+    """In a `with` block, runs one node of `bessemer dev`, which the SDK and child processes use.
 
-    The program is `$BESSEMER_BINARY`, or is found beside this interpreter or on the PATH.
+    The program is at the path in `BESSEMER_BINARY`, beside this interpreter, or on the `PATH`.
     """
     # Tasks then run on the tests' interpreter.
     path = os.pathsep.join([os.path.dirname(sys.executable), *os.get_exec_path()])

@@ -30,17 +30,23 @@ def install(
     priorities: Literal["redis", "rabbitmq"] | None = None,
     outbox: Literal["on_commit", "all"] | None = None,
 ) -> None:
-    """Sends the application's tasks to the cluster. It reads no setting and opens no connection.
+    """Sends the application's tasks to the cluster.
 
-    `defaults`: has no effect, because "0.5" is the only set of defaults.
-    `results`: True stores results in the cluster, and False keeps `result_backend`. By default a
-    configured backend is kept, unless it is `rpc://` or on the old broker's server.
-    `rerun_lost`: tasks without `acks_late` also run again when their worker is lost.
-    `priorities`: 0 is first with "redis", and last with "rabbitmq". Default: as `broker_url`.
-    `outbox`: with "on_commit", `delay_on_commit` and `apply_async_on_commit` write the task to
-    Django's outbox, inside the transaction. With "all", so does every `delay` and `apply_async`.
+    It reads no setting and opens no connection, so you can call it before or after you configure
+    the application. It does nothing if the variable `BESSEMER_CELERY_DISABLED` is 1.
 
-    It does nothing if the variable BESSEMER_CELERY_DISABLED is 1.
+    Args:
+        app: The `Celery` object.
+        defaults: It has no effect, because `"0.5"` is the only set of defaults.
+        results: `True` stores results in the cluster, and `False` keeps `result_backend`. By
+            default a configured backend is kept, unless it is `rpc://` or on the old broker's
+            server.
+        rerun_lost: Tasks without `acks_late` also run again when their worker is lost.
+        priorities: Priority 0 is the most urgent with `"redis"`, and the least urgent with
+            `"rabbitmq"`. The default follows `broker_url`.
+        outbox: With `"on_commit"`, `delay_on_commit` and `apply_async_on_commit` write the task to
+            Django's outbox, inside the transaction. With `"all"`, so does every `delay` and
+            `apply_async`.
     """
     if not isinstance(app, Celery):
         raise TypeError(f"install() takes a Celery application, not {app!r}.")
@@ -58,12 +64,12 @@ def install_all(
     priorities: Literal["redis", "rabbitmq"] | None = None,
     outbox: Literal["on_commit", "all"] | None = None,
 ) -> None:
-    """Calls `install` with these options on every present and future application of this process.
+    """Calls `celery.install` on every present and future application of this process.
 
-    It is for frameworks that create their own Celery applications. An application on which you
-    call `install`, earlier or later, has the options of that call.
+    It is for frameworks that create their own Celery applications. An application on which you call
+    `install`, earlier or later, has the options of that call.
 
-    It does nothing if the variable BESSEMER_CELERY_DISABLED is 1.
+    It does nothing if the variable `BESSEMER_CELERY_DISABLED` is 1.
     """
     global _options_of_all
     options = _checked_options(defaults, results, rerun_lost, priorities, outbox)

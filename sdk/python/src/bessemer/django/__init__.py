@@ -1,6 +1,8 @@
-"""Django: `submit_on_commit`, `Backend` for `django.tasks`, and the command `bessemer_serve`.
+"""The integration with Django, which docs/languages/django.md describes.
 
-Importing this package needs no settings. Task processes import its module `setup` or `discover`.
+`bessemer.django.Backend` is the backend for `django.tasks`, and the app `bessemer.django` has the
+command `bessemer_serve`. Importing this package needs no settings. Task processes import its module
+`setup` or `discover`.
 """
 
 from __future__ import annotations

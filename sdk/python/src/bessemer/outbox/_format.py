@@ -39,15 +39,21 @@ class Row(NamedTuple):
     """A row of the table `bessemer_outbox`. Times are milliseconds since the Unix epoch."""
 
     id: str
+    """The id of the row, which is also the idempotency key of its requests."""
     version: int
+    """The version of the row's format."""
     project: str
+    """The id of the project that the row is for."""
     reference: str | None
+    """The task's early id or reference, if the writer needs to find the row by it."""
     created_ms: int
+    """When the row was written."""
     due_ms: int
     """When a sweeper may next send it."""
     tries: int
     """The number of failed tries."""
     refused: bool
+    """Whether the cluster has refused the row."""
     error: str
     """Why the last try failed."""
     body: str

@@ -59,8 +59,9 @@ class Status(NamedTuple):
     """The rows that are not sent yet."""
 
     waiting: int
-    """Includes the rows of other projects and of newer versions."""
+    """The number of waiting rows, including those of other projects and of newer versions."""
     refused: int
+    """The number of refused rows."""
     oldest_age_ms: int
     """The age of the oldest waiting row, or 0."""
     error: str
