@@ -36,7 +36,7 @@ PAGES = ["README.md", "docs/**/*.md"]
 UNTESTED = ("docs/decisions/", "docs/errors/", "docs/reference/")
 TESTED_REFERENCES = ("docs/reference/manifest.md",)
 # These have a second cluster: they use the most obvious names, and the last kills the leader.
-INTRODUCTION = ["README.md", "docs/migrate/celery.md", "docs/start/tutorial.md"]
+INTRODUCTION = ["README.md", "docs/migrate/lambda.md", "docs/start/tutorial.md"]
 # Only their marks are checked here: tests/operations/test_examples.py runs them.
 EXAMPLE_PAGES = ["examples/README.md", "examples/*/README.md"]
 BLOCK_S = 60

@@ -3,7 +3,7 @@
 `BEANSTALKD_SEEDS` sets the number of seeds, or a range `FIRST:END`. Nothing depends on timing:
 every delay, pause and time to run is a distinct multiple of `TICK_S`, which no run reaches.
 
-The comparison allows only the differences that docs/migrate/sqs.md lists:
+The comparison allows only the differences that docs/migrate/beanstalkd.md lists:
 - Job ids are mapped.
 - `list-tubes` is compared as a set.
 - A queue outlives its last job, so one connection keeps the tubes that get jobs in existence.
