@@ -1,14 +1,18 @@
-"""Writes the generated files of the SDKs and the console. With --check, fails if one is stale."""
+"""Writes the generated files of the SDKs and the console, and the manual's tables of settings.
+
+With --check, it fails if one is stale.
+"""
 
 import argparse
 import sys
 
+import manual
 import python
 import settings
 import typescript
 from model import ROOT, load
 
-EMITTERS = [python.emit, typescript.emit, settings.emit]
+EMITTERS = [python.emit, typescript.emit, settings.emit, manual.emit]
 
 
 def main() -> None:

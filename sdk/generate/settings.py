@@ -92,10 +92,10 @@ from ._values import Duration
 
 
 class Settings(TypedDict, total=False):
-    """The settings of a function's code package, which `bessemer deploy` applies."""
+    """The settings of a function, which a worker or `bessemer deploy` applies."""
 
     name: str
-    """Name of the code package, unique in the project. Default: the function's."""
+    """The function's name in the project, where it must be unique. Default: its Python name."""
     codec: Literal["json", "typed"]
     """With "typed", datetime, date, UUID, Decimal, bytes and registered types are allowed."""
     retry_on: type[BaseException] | tuple[type[BaseException], ...]
@@ -127,7 +127,7 @@ def node_types(settings: list[Setting]) -> str:
 
 import type {{ Limit }} from "./api.js";
 
-/** Settings of a function's code package. `bessemer deploy` applies them. */
+/** The settings of a function. A worker or `bessemer deploy` applies them. */
 export interface TaskSettings {{
   /** With "typed", a Date, a Buffer, a TypedValue and registered types are allowed. */
   codec?: "json" | "typed";

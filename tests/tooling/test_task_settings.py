@@ -1,4 +1,4 @@
-"""The task settings that sdk/generate writes for the SDKs and the console."""
+"""The task settings that sdk/generate writes for the SDKs, the console and the manual."""
 
 import json
 import os
@@ -13,6 +13,8 @@ ROOT = Path(__file__).resolve().parents[2]
 ROWS = "sdk/generate/settings.json"
 OPENAPI = "crates/wire-core/generated/openapi.json"
 PAGES = "crates/console/assets/pages"
+RUST_TASKS = "crates/client/src/tasks"
+REFERENCE = "docs/reference"
 # Python's name, Node's name, and a value. Python's durations are in seconds.
 RELEASED = [
     ("retries", "retries", 1),
@@ -36,7 +38,7 @@ RELEASED = [
 
 @pytest.fixture
 def checkout(tmp_path):
-    for folder in ["sdk/generate", "sdk/python/src", "sdk/node", PAGES]:
+    for folder in ["sdk/generate", "sdk/python/src", "sdk/node", PAGES, RUST_TASKS, REFERENCE]:
         shutil.copytree(ROOT / folder, tmp_path / folder)
     (tmp_path / OPENAPI).parent.mkdir(parents=True)
     shutil.copy(ROOT / OPENAPI, tmp_path / OPENAPI)
@@ -123,6 +125,8 @@ def test_a_new_row_reaches_every_client(checkout):
         generate(checkout, "--check")
     generate(checkout)
 
+    row = "| `max_gears` | `maxGears` | – | `max_gears` | none | Help. Note. It can be 1 to 9. |"
+    assert row in (checkout / REFERENCE / "settings.md").read_text()
     fields = {"gears_max": 3, "paint": "blue"}
     assert python_settings(checkout, {"max_gears": 3, "color": "blue"}) == fields
     assert node_settings(checkout, {"maxGears": 3, "color": "blue"}) == fields
@@ -133,3 +137,16 @@ def test_a_new_row_reaches_every_client(checkout):
     emptied = console_request(checkout, {"gears_max": 3}, {"paint": "red"})
     assert emptied["drop_settings"] == ["gears_max"]
     assert not emptied.keys() & fields.keys()
+
+
+def test_a_new_key_of_the_manifest_reaches_its_table(checkout):
+    path = checkout / "sdk/generate/manifest.json"
+    schema = json.loads(path.read_text())
+    route = schema["properties"]["routes"]["anyOf"][0]["additionalProperties"]
+    route["properties"]["color"] = {"enum": ["red", "blue"], "description": "Paint of a_b."}
+    path.write_text(json.dumps(schema))
+    with pytest.raises(RuntimeError, match="manifest.md is out of date"):
+        generate(checkout, "--check")
+    generate(checkout)
+    routes = (checkout / REFERENCE / "manifest.md").read_text().partition("## Routes")[2]
+    assert "| `color` | `red` or `blue` | Paint of `a_b`. |" in routes

@@ -1,6 +1,7 @@
 //! Every key of `bessemer.app.toml`, with its type and description.
 //!
-//! The row of a task setting also declares it for the SDKs and the console (`setting.rs`).
+//! The row of a task setting also declares it for the SDKs and the console (`setting.rs`). The
+//! descriptions become the tables of `docs/reference/manifest.md` and `docs/reference/settings.md`.
 
 use bessemer_model::limits::{
     self, DELAY_MAX, INSTANCE_CONCURRENCY_MAX, LONG_TIME_MAX, WORK_TEXT_BYTES_MAX,
@@ -37,19 +38,39 @@ pub static FUNCTION: Type = Table(&[SETTINGS, PLACEMENT, ENABLED]);
 pub static LIMIT: Type = Table(&[SHARED_LIMIT]);
 
 static TOP: &[Key] = &[
-    Key("name", Parsed(identifier), "Name of the application, unique in the project."),
-    Key("environments", Map(&Parsed(identifier), &Table(&[SECTIONS])), "Overrides for --env."),
+    Key(
+        "name",
+        Parsed(identifier),
+        "Identifies the application in the project: up to 64 letters, digits, '.', '_' and '-'.",
+    ),
+    Key(
+        "environments",
+        Map(&Parsed(identifier), &Table(&[SECTIONS])),
+        "Overrides that --env applies. They can contain any key except name.",
+    ),
 ];
 
 static SECTIONS: &[Key] = &[
     Key("secrets", List(&SECRET), "Secrets that every function and code package gets."),
     Key("package", Table(&[MODULES, PACKAGE]), "The application's files and dependencies."),
-    Key("defaults", Table(&[SETTINGS, PLACEMENT]), "Settings of every function and code package."),
-    Key("functions", Map(&CODE_NAME, &FUNCTION), "Overrides of the options in the source."),
-    Key("code", Map(&CODE_NAME, &Table(&[CODE, SETTINGS, PLACEMENT, ENABLED])), "Code packages."),
+    Key(
+        "defaults",
+        Table(&[SETTINGS, PLACEMENT]),
+        "Default settings of every function and code package.",
+    ),
+    Key("functions", Map(&CODE_NAME, &FUNCTION), "Overrides the settings in a function's source."),
+    Key(
+        "code",
+        Map(&CODE_NAME, &Table(&[CODE, SETTINGS, PLACEMENT, ENABLED])),
+        "Programs that do not use an SDK.",
+    ),
     Key("limits", Map(&LIMIT_NAME, &LIMIT), "Limits that several functions share."),
-    Key("queues", Map(&QUEUE_NAME, &Table(&[QUEUE, ENABLED])), "Queues."),
-    Key("schedules", Map(&SCHEDULE_NAME, &Table(&[SCHEDULE, PLACEMENT, ENABLED])), "Schedules."),
+    Key("queues", Map(&QUEUE_NAME, &Table(&[QUEUE, ENABLED])), "Queues and their triggers."),
+    Key(
+        "schedules",
+        Map(&SCHEDULE_NAME, &Table(&[SCHEDULE, PLACEMENT, ENABLED])),
+        "Recurring tasks.",
+    ),
     Key(
         "routes",
         Map(&Parsed(route), &Table(&[ROUTE, PLACEMENT, ENABLED])),
@@ -69,17 +90,21 @@ static SHARED_LIMIT: &[Key] = &[
     Key("key_concurrency", POSITIVE, "Tasks with the same key that run at once."),
     Key("rate", Rate, "Maximum rate of task starts, such as \"100/s\"."),
     Key("burst", POSITIVE, "Tasks that may start at once under the rate."),
-    Key("key_rate", Rate, "As rate, for tasks with the same key."),
-    Key("key_burst", POSITIVE, "As burst, with key_rate."),
+    Key("key_rate", Rate, "Maximum rate of starts for tasks with the same key."),
+    Key("key_burst", POSITIVE, "Tasks that may start at once under key_rate."),
 ];
 
-static MODULES: &[Key] = &[Key("modules", List(&LINE), "Modules that define SDK functions.")];
+static MODULES: &[Key] = &[Key(
+    "modules",
+    List(&LINE),
+    "Modules that define functions, such as \"shop.tasks\" or \"tasks.mjs\".",
+)];
 
 static PACKAGE: &[Key] = &[
     Key("source", LINE, "Directory to pack, relative to the manifest. Default: its own."),
     Key("exclude", List(&LINE), "Files to leave out, as .gitignore patterns."),
-    Key("language", OneOf(&["python", "node"]), "Default: inferred from the files."),
-    Key("dependencies", LINE, "File that lists them, or \"none\". Default: detected."),
+    Key("language", OneOf(&["python", "node"]), "Language. Default: inferred from the files."),
+    Key("dependencies", LINE, "File that lists the dependencies, or \"none\". Default: detected."),
     Key("platform", Parsed(check_platform), "Platform of the runners, for dependencies."),
     Key("python_version", Parsed(check_python_version), "Python version of the runners."),
     Key("build_from_source", List(&LINE), "Pure-Python dependencies that have no wheel."),
@@ -108,13 +133,13 @@ const PLACEMENT_ROWS: &[Setting] = &[
 const SETTING_ROWS: &[Setting] = &[
     Key("retries", Count(0, limits::TASK_RETRIES_MAX), "Retries of a failed task.")
         .api("retries")
-        .sdk("By default, only Retry causes one. They back off from 1 second to 10 minutes.")
+        .sdk("Default: only Retry causes a retry.")
         .console("Retries", "On request"),
     Key("retry_delay", DELAY, "Delay before a retry.")
         .api("retry_delay_ms")
-        .sdk("Without retry_delay_max, it is fixed.")
+        .sdk("Without retry_delay_max, it is fixed. Default: backoff from 1 second to 10 minutes.")
         .console("Retry delay", "1s to 10m"),
-    Key("retry_delay_max", DELAY, "The retry delay doubles up to this.")
+    Key("retry_delay_max", DELAY, "The retry delay doubles up to this maximum.")
         .api("retry_delay_max_ms")
         .sdk("Default: 10 minutes, unless retry_delay is set.")
         .console("Back off up to", "Fixed if a delay is set"),
@@ -122,13 +147,17 @@ const SETTING_ROWS: &[Setting] = &[
         .api("priority")
         .sdk("Default: low.")
         .console("Priority", ""),
-    Key("memory_mib", Count(limits::TASK_MEMORY_MIB_MIN, limits::TASK_MIB_MAX), "Memory per task.")
-        .api("memory_mib")
-        .sdk("In MiB. Default: the limit of the pool or runner.")
-        .console("Memory in MiB", "Runner's limit"),
+    Key(
+        "memory_mib",
+        Count(limits::TASK_MEMORY_MIB_MIN, limits::TASK_MIB_MAX),
+        "Memory per task, in MiB.",
+    )
+    .api("memory_mib")
+    .sdk("Default: the limit of the pool or runner.")
+    .console("Memory in MiB", "Runner's limit"),
     Key("max_concurrency", POSITIVE, "Tasks that run at once.")
         .api("concurrency_max")
-        .sdk("Counted across the cluster. Default: unlimited.")
+        .sdk("They are counted across the cluster. Default: unlimited.")
         .console("Concurrency", "Unlimited"),
     Key("key_concurrency", POSITIVE, "Tasks with the same key that run at once.")
         .api("limits.key_concurrency")
@@ -142,11 +171,11 @@ const SETTING_ROWS: &[Setting] = &[
         .api("limits.burst")
         .sdk("Default: the starts of a tenth of a second.")
         .console("Burst", "Automatic"),
-    Key("key_rate", Rate, "As rate, for tasks with the same key.")
+    Key("key_rate", Rate, "Maximum rate of starts for tasks with the same key.")
         .api("limits.key_rate")
         .sdk("Default: unlimited.")
         .console("Rate per key", "Unlimited"),
-    Key("key_burst", POSITIVE, "As burst, with key_rate.")
+    Key("key_burst", POSITIVE, "Tasks that may start at once under key_rate.")
         .api("limits.key_burst")
         .sdk("Default: the starts of a tenth of a second.")
         .console("Burst per key", "Automatic"),
@@ -154,7 +183,7 @@ const SETTING_ROWS: &[Setting] = &[
         .api("limits.limit")
         .sdk("Give a Limit, or the name of one. Default: none.")
         .console("Shared limit", "None"),
-    Key("max_unfinished", POSITIVE, "Submits are refused while it has this many unfinished tasks.")
+    Key("max_unfinished", POSITIVE, "Unfinished tasks at which submits are refused.")
         .api("limits.unfinished_max")
         .sdk("Default: only the project's quota applies.")
         .console("Unfinished tasks", "Project's quota"),
@@ -203,12 +232,12 @@ const SETTING_ROWS: &[Setting] = &[
     .sdk("They add to those that the application has."),
     Key("on_success", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets each result.")
         .api("on_success"),
-    Key("on_failure", Parsed(destination), "As on_success, for the payloads of failed tasks.")
+    Key("on_failure", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets failed payloads.")
         .api("on_failure"),
-    Key("on_abort", CODE_NAME, "Code package that is told of tasks that end without an answer.")
+    Key("on_abort", CODE_NAME, "Function that is notified of tasks that end without a result.")
         .api("on_abort")
         .sdk("Give its name. It gets timeouts, crashes, losses, cancellations and expiries.")
-        .console("On abort", "No code package"),
+        .console("On abort", "No function"),
     Key("at_most_once", Flag, "A task that is lost after its start fails, and does not run again.")
         .api("at_most_once")
         .sdk("Default: it runs again.")
@@ -235,13 +264,21 @@ static CODE: &[Key] = &[
     Key("command", Text(WORK_TEXT_BYTES_MAX), "Shell command to run."),
     Key("file", LINE, "File of the package to run."),
     Key("handler", Name(HANDLER_BYTES_MAX), "Lambda handler to call, as \"module.function\"."),
-    Key("warm", Flag, "The program is a client of the Lambda Runtime API."),
+    Key(
+        "warm",
+        Flag,
+        "The program is a client of the Lambda Runtime API, and stays alive between tasks.",
+    ),
     Key("runtime", LINE, "Runtime of the file or handler. Default: inferred."),
     Key("package", Table(&[PACKAGE]), "Its own files, instead of the application's."),
 ];
 
 static QUEUE: &[Key] = &[
-    Key("type", OneOf(&["pull", "unicast", "multicast"]), "Default: multicast with subscribers."),
+    Key(
+        "type",
+        OneOf(&["pull", "unicast", "multicast"]),
+        "Type of the queue. Default: multicast if it has subscribers, and otherwise pull.",
+    ),
     Key(
         "message_timeout",
         Duration(limits::MESSAGE_TIMEOUT_MIN, limits::MESSAGE_TIMEOUT_MAX),
@@ -254,15 +291,27 @@ static QUEUE: &[Key] = &[
     ),
     Key("never_expire", Flag, "Messages never expire. Default for a new queue."),
     Key("delay", DELAY, "Delay of messages that have none of their own."),
-    Key("message_bytes_max", Count(1, limits::BODY_BYTES_MAX as u32), "Maximum message size."),
+    Key(
+        "message_bytes_max",
+        Count(1, limits::BODY_BYTES_MAX as u32),
+        "Maximum message size in bytes.",
+    ),
     Key("fifo", Flag, "Every message needs an ordering key."),
-    Key("content_based_deduplication", Flag, "With fifo: deduplicate by the body."),
-    Key("deduplication_scope", OneOf(&["queue", "ordering_key"]), "With fifo. Default: queue."),
+    Key("content_based_deduplication", Flag, "A FIFO queue deduplicates messages by their body."),
+    Key(
+        "deduplication_scope",
+        OneOf(&["queue", "ordering_key"]),
+        "Where a FIFO queue looks for duplicates. Default: queue.",
+    ),
     Key("rotate_returned", Flag, "A returned message goes behind the ready ones."),
     Key("dead_letter", Table(&[DEAD_LETTER]), "Moves messages that were reserved too often."),
-    Key("worker", Table(&[WORKER, PLACEMENT]), "Runs a task for each message."),
+    Key("worker", Table(&[WORKER, PLACEMENT]), "Runs a task for each message or batch."),
     Key("push", Table(&[PUSH]), "Settings of deliveries to subscribers."),
-    Key("subscribers", Map(&Parsed(identifier), &Table(&[SUBSCRIBER, ENABLED])), "Subscribers."),
+    Key(
+        "subscribers",
+        Map(&Parsed(identifier), &Table(&[SUBSCRIBER, ENABLED])),
+        "Subscribers of a push queue, by name.",
+    ),
 ];
 
 static DEAD_LETTER: &[Key] = &[
@@ -276,7 +325,11 @@ static WORKER: &[Key] = &[
 ];
 
 static PUSH: &[Key] = &[
-    Key("retries", Count(0, limits::PUSH_RETRIES_MAX), "Default: retries for three days."),
+    Key(
+        "retries",
+        Count(0, limits::PUSH_RETRIES_MAX),
+        "Retries of a failed delivery. Default: it is retried for three days.",
+    ),
     Key(
         "retry_delay",
         Duration(limits::PUSH_RETRIES_DELAY_MIN, limits::PUSH_RETRIES_DELAY_MAX),
@@ -285,10 +338,14 @@ static PUSH: &[Key] = &[
     Key(
         "retry_delay_max",
         Duration(Millis::ZERO, limits::PUSH_RETRIES_DELAY_MAX),
-        "The retry delay doubles up to this.",
+        "The retry delay doubles up to this maximum.",
     ),
     Key("honor_retry_after", Flag, "A Retry-After header may lengthen the delay."),
-    Key("timeout", Duration(limits::PUSH_TIMEOUT_MIN, limits::PUSH_TIMEOUT_MAX), "Per attempt."),
+    Key(
+        "timeout",
+        Duration(limits::PUSH_TIMEOUT_MIN, limits::PUSH_TIMEOUT_MAX),
+        "Timeout of each attempt.",
+    ),
     Key("error_queue", QUEUE_NAME, "Gets a report of each message whose last retry failed."),
     Key("keep_failed", Flag, "Failed messages stay for a redrive. Default for a new queue."),
 ];
@@ -309,9 +366,13 @@ static SCHEDULE: &[Key] = &[
     Key("cron", Text(limits::CRON_BYTES_MAX), "Cron expression, such as \"30 3 * * mon-fri\"."),
     Key("time_zone", Name(limits::TIME_ZONE_BYTES_MAX), "Time zone of cron. Default: UTC."),
     Key("every", Duration(limits::SCHEDULE_EVERY_MIN, LONG_TIME_MAX), "Interval between runs."),
-    Key("payload", Payload(WORK_TEXT_BYTES_MAX), "Text, or any other value as JSON."),
-    Key("overlap", OneOf(&["allow", "skip", "replace", "queue"]), "If a task is unfinished."),
-    Key("catch_up", OneOf(&["one", "never", "all"]), "For runs missed during an outage."),
+    Key("payload", Payload(WORK_TEXT_BYTES_MAX), "Payload of the tasks."),
+    Key(
+        "overlap",
+        OneOf(&["allow", "skip", "replace", "queue"]),
+        "What happens if a run is due while the previous task has not finished.",
+    ),
+    Key("catch_up", OneOf(&["one", "never", "all"]), "What happens to missed runs."),
     Key("priority", PRIORITY, "Priority of the tasks."),
     Key("delay", Duration(Millis::ZERO, limits::TASK_DELAY_MAX), "Delay of each task."),
     Key(
@@ -332,7 +393,11 @@ static ROUTE: &[Key] = &[
         "How requests are authenticated. Default: token.",
     ),
     Key("secret", SECRET, "Secret that holds the signing key."),
-    Key("wait", Duration(Millis::ZERO, limits::INVOKE_WAIT_MAX), "Wait for the result."),
+    Key(
+        "wait",
+        Duration(Millis::ZERO, limits::INVOKE_WAIT_MAX),
+        "How long the route waits for the task's result.",
+    ),
     Key("reply", Payload(limits::ROUTE_REPLY_BYTES_MAX), "Response when the wait ends."),
     Key("reply_content_type", LINE, "Content type of the reply."),
     Key(

@@ -2,7 +2,7 @@
 
 import type { Limit } from "./api.js";
 
-/** Settings of a function's code package. `bessemer deploy` applies them. */
+/** The settings of a function. A worker or `bessemer deploy` applies them. */
 export interface TaskSettings {
   /** With "typed", a Date, a Buffer, a TypedValue and registered types are allowed. */
   codec?: "json" | "typed";
@@ -10,12 +10,12 @@ export interface TaskSettings {
   retryOn?: readonly { prototype: Error }[];
   /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
   softTimeoutMs?: number;
-  /** Retries of a failed task. From 0 to 100. By default, only Retry causes one. They back off
-   * from 1 second to 10 minutes. */
+  /** Retries of a failed task. From 0 to 100. Default: only Retry causes a retry. */
   retries?: number;
-  /** Delay before a retry. In milliseconds. Without retryDelayMaxMs, it is fixed. */
+  /** Delay before a retry. In milliseconds. Without retryDelayMaxMs, it is fixed. Default:
+   * backoff from 1 second to 10 minutes. */
   retryDelayMs?: number;
-  /** The retry delay doubles up to this. In milliseconds. Default: 10 minutes, unless
+  /** The retry delay doubles up to this maximum. In milliseconds. Default: 10 minutes, unless
    * retryDelayMs is set. */
   retryDelayMaxMs?: number;
   /** Maximum run time of a task. In milliseconds. Default: the project's maximum, which is
@@ -25,11 +25,12 @@ export interface TaskSettings {
   priority?: "low" | "medium" | "high";
   /** Runner pool of the tasks. Default: the pool `default`. */
   pool?: string;
-  /** Memory per task. From 16 to 67,108,864. In MiB. Default: the limit of the pool or runner. */
+  /** Memory per task, in MiB. From 16 to 67,108,864. Default: the limit of the pool or runner. */
   memoryMib?: number;
   /** Instances that each runner keeps ready. From 0 to 100. Default: 0. */
   warmMin?: number;
-  /** Tasks that run at once. At least 1. Counted across the cluster. Default: unlimited. */
+  /** Tasks that run at once. At least 1. They are counted across the cluster. Default:
+   * unlimited. */
   maxConcurrency?: number;
   /** Tasks with the same key that run at once. At least 1. Default: unlimited. */
   keyConcurrency?: number;
@@ -38,15 +39,16 @@ export interface TaskSettings {
   /** Tasks that may start at once under the rate. At least 1. Default: the starts of a tenth of
    * a second. */
   burst?: number;
-  /** As rate, for tasks with the same key. Default: unlimited. */
+  /** Maximum rate of starts for tasks with the same key. Default: unlimited. */
   keyRate?: string;
-  /** As burst, with keyRate. At least 1. Default: the starts of a tenth of a second. */
+  /** Tasks that may start at once under keyRate. At least 1. Default: the starts of a tenth of
+   * a second. */
   keyBurst?: number;
   /** Shared limit that applies beside the function's own limits. Give a Limit, or the name of
    * one. Default: none. */
   limit?: string | Limit;
-  /** Submits are refused while it has this many unfinished tasks. At least 1. Default: only the
-   * project's quota applies. */
+  /** Unfinished tasks at which submits are refused. At least 1. Default: only the project's
+   * quota applies. */
   maxUnfinished?: number;
   /** How long completed and cancelled jobs are kept. In milliseconds. Default: 7 days. */
   keepSuccessesMs?: number;
@@ -61,7 +63,7 @@ export interface TaskSettings {
   /** Permissions of the tasks' tokens, such as "post:results". They add to those that the
    * application has. */
   allow?: readonly string[];
-  /** Code package that is told of tasks that end without an answer. Give its name. It gets
+  /** Function that is notified of tasks that end without a result. Give its name. It gets
    * timeouts, crashes, losses, cancellations and expiries. */
   onAbort?: string;
   /** A task that is lost after its start fails, and does not run again. Default: it runs again. */

@@ -60,6 +60,7 @@ pub fn documents(workspace: &Workspace) -> Result<Vec<Document>> {
         });
     }
     documents.push(task_settings(workspace)?);
+    documents.push(manifest_schema(workspace)?);
     Ok(documents)
 }
 
@@ -67,6 +68,12 @@ pub fn documents(workspace: &Workspace) -> Result<Vec<Document>> {
 fn task_settings(workspace: &Workspace) -> Result<Document> {
     let (shown, rows) = ("sdk/generate/settings.json", printed("settings")?);
     let text = format!("{{\"notice\":\"{NOTICE}\",\"settings\":{}}}\n", rows.trim_end());
+    Ok(Document { path: workspace.root.join(shown), shown: shown.to_owned(), text })
+}
+
+/// The input from which `sdk/generate` writes the tables of `docs/reference/manifest.md`.
+fn manifest_schema(workspace: &Workspace) -> Result<Document> {
+    let (shown, text) = ("sdk/generate/manifest.json", output_of(["deploy", "--schema"])?);
     Ok(Document { path: workspace.root.join(shown), shown: shown.to_owned(), text })
 }
 
@@ -167,13 +174,18 @@ fn family_row(text: &str, name: &str, help: &str) -> Option<String> {
     Some(format!("| `{name}{suffix}` | {kind} | {} | {help} |\n", labels.replace('"', "`")))
 }
 
-/// A page that `bessemer reference` prints. The binary must be built along with this one.
+/// A page that `bessemer reference` prints.
 fn printed(page: &str) -> Result<String> {
+    output_of(["reference", page])
+}
+
+/// What `bessemer` prints with these arguments. The binary must be built along with this one.
+fn output_of(arguments: [&str; 2]) -> Result<String> {
     let binary = std::env::current_exe()?.with_file_name("bessemer");
-    let output = Command::new(&binary).args(["reference", page]).output();
+    let output = Command::new(&binary).args(arguments).output();
     let output = output.with_context(|| format!("cannot run {}; build it", binary.display()))?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "`bessemer reference {page}` failed: {errors}");
+    ensure!(output.status.success(), "`bessemer {}` failed: {errors}", arguments.join(" "));
     Ok(String::from_utf8(output.stdout)?)
 }
 

@@ -11,10 +11,10 @@ from ._values import Duration
 
 
 class Settings(TypedDict, total=False):
-    """The settings of a function's code package, which `bessemer deploy` applies."""
+    """The settings of a function, which a worker or `bessemer deploy` applies."""
 
     name: str
-    """Name of the code package, unique in the project. Default: the function's."""
+    """The function's name in the project, where it must be unique. Default: its Python name."""
     codec: Literal["json", "typed"]
     """With "typed", datetime, date, UUID, Decimal, bytes and registered types are allowed."""
     retry_on: type[BaseException] | tuple[type[BaseException], ...]
@@ -22,14 +22,13 @@ class Settings(TypedDict, total=False):
     soft_timeout: Duration
     """Raises SoftTimeout inside the function after this time. It must be below timeout."""
     retries: int
-    """Retries of a failed task. From 0 to 100. By default, only Retry causes one. They back off
-    from 1 second to 10 minutes."""
+    """Retries of a failed task. From 0 to 100. Default: only Retry causes a retry."""
     retry_delay: Duration
     """Delay before a retry. Seconds, a timedelta, or text such as "30s". Without
-    retry_delay_max, it is fixed."""
+    retry_delay_max, it is fixed. Default: backoff from 1 second to 10 minutes."""
     retry_delay_max: Duration
-    """The retry delay doubles up to this. Seconds, a timedelta, or text such as "30s". Default:
-    10 minutes, unless retry_delay is set."""
+    """The retry delay doubles up to this maximum. Seconds, a timedelta, or text such as "30s".
+    Default: 10 minutes, unless retry_delay is set."""
     timeout: Duration
     """Maximum run time of a task. Seconds, a timedelta, or text such as "30s". Default: the
     project's maximum, which is initially 24 hours."""
@@ -38,11 +37,12 @@ class Settings(TypedDict, total=False):
     pool: str
     """Runner pool of the tasks. Default: the pool `default`."""
     memory_mib: int
-    """Memory per task. From 16 to 67,108,864. In MiB. Default: the limit of the pool or runner."""
+    """Memory per task, in MiB. From 16 to 67,108,864. Default: the limit of the pool or runner."""
     warm_min: int
     """Instances that each runner keeps ready. From 0 to 100. Default: 0."""
     max_concurrency: int
-    """Tasks that run at once. At least 1. Counted across the cluster. Default: unlimited."""
+    """Tasks that run at once. At least 1. They are counted across the cluster. Default:
+    unlimited."""
     key_concurrency: int
     """Tasks with the same key that run at once. At least 1. Default: unlimited."""
     rate: str
@@ -51,15 +51,16 @@ class Settings(TypedDict, total=False):
     """Tasks that may start at once under the rate. At least 1. Default: the starts of a tenth of
     a second."""
     key_rate: str
-    """As rate, for tasks with the same key. Default: unlimited."""
+    """Maximum rate of starts for tasks with the same key. Default: unlimited."""
     key_burst: int
-    """As burst, with key_rate. At least 1. Default: the starts of a tenth of a second."""
+    """Tasks that may start at once under key_rate. At least 1. Default: the starts of a tenth of
+    a second."""
     limit: str | Limit
     """Shared limit that applies beside the function's own limits. Give a Limit, or the name of
     one. Default: none."""
     max_unfinished: int
-    """Submits are refused while it has this many unfinished tasks. At least 1. Default: only the
-    project's quota applies."""
+    """Unfinished tasks at which submits are refused. At least 1. Default: only the project's
+    quota applies."""
     keep_successes: Duration
     """How long completed and cancelled jobs are kept. Seconds, a timedelta, or text such as
     "30s". Default: 7 days."""
@@ -76,7 +77,7 @@ class Settings(TypedDict, total=False):
     """Permissions of the tasks' tokens, such as "post:results". They add to those that the
     application has."""
     on_abort: str
-    """Code package that is told of tasks that end without an answer. Give its name. It gets
+    """Function that is notified of tasks that end without a result. Give its name. It gets
     timeouts, crashes, losses, cancellations and expiries."""
     at_most_once: bool
     """A task that is lost after its start fails, and does not run again. Default: it runs again."""

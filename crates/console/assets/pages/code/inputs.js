@@ -69,7 +69,7 @@ export const SETTING_INPUTS = {
   instance_concurrency: { label: "Tasks per instance", type: "number", min: 1, max: 1000, placeholder: "1, or a worker's threads" },
   lambda_compat: { label: "Private /tmp and Lambda's rules", type: "checkbox" },
   reuse: { label: "Reuse a container for consecutive tasks", type: "checkbox" },
-  on_abort: { label: "On abort", type: "text", placeholder: "No code package" },
+  on_abort: { label: "On abort", type: "text", placeholder: "No function" },
   at_most_once: { label: "Fail a lost task instead of running it again", type: "checkbox" },
   disconnect_grace_ms: { label: "Disconnect grace", type: "duration", placeholder: "1 to 10 minutes" },
   revision_policy: { label: "Revision of waiting tasks", type: "select", options: ["latest", "pinned"] },
