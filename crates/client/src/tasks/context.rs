@@ -86,6 +86,7 @@ impl<S> Context<S> {
     }
 
     /// Returns the project with the attempt's own token, which stops working when the attempt ends.
+    /// Tasks that you submit through it continue this task's trace.
     ///
     /// It fails if the environment names no cluster: see [`Project::from_env`].
     pub fn project(&self) -> Result<&Project, Error> {

@@ -15,10 +15,26 @@ use crate::Error;
 ///
 /// Define it as a constant, in a module or crate that the submitter and the server share. The
 /// settings take effect when a worker registers a program that [serves](super::serve) the task, and
-/// that worker checks their ranges.
+/// that worker checks their ranges. The manifest's `[functions.NAME]` table overrides them.
 ///
 /// Other languages see `A` as a list of positional arguments. `()` is no argument, a tuple or an
-/// array has one argument for each element, and any other type is one argument.
+/// array has one argument for each element, and any other type is one argument. Arguments and
+/// results travel as JSON, and each may have 1 MiB.
+///
+/// - A caller may leave out arguments at the end if their type is an `Option`.
+/// - Keyword arguments become the fields of the only argument. They cannot be mixed with positional
+///   arguments.
+/// - Arguments that do not deserialize fail the task without a retry. The message names the part
+///   that is wrong, as in `InvalidArguments: pair: [1]: invalid type: string "two", expected i64`.
+/// - A value from the typed codec of the other SDKs arrives in its JSON form. For example, a date
+///   is an ISO 8601 string, and bytes are a base64 string.
+/// - A payload that does not come from an SDK is the only argument, and a function without
+///   arguments ignores it. Text that is not JSON is a string, and binary data deserializes as
+///   `Vec<u8>`.
+/// - A queue trigger calls the function once for each message, with the message's body as the only
+///   argument. In a batch, a failure affects only its own message.
+/// - The callback of a task group gets the group's summary as its only argument, and not the
+///   members' results.
 pub struct Task<A, R = ()> {
     name: &'static str,
     settings: Settings,

@@ -9,6 +9,9 @@ use super::attempt::CURRENT;
 /// A task's code is its function's future, and the closures of
 /// [`Context::blocking`](super::Context::blocking). Give this writer to any logging library that
 /// writes on the calling thread.
+///
+/// Logging never waits. If 8 MiB of logs are waiting for the worker, further lines are dropped, and
+/// the log says so.
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
 pub struct LogWriter;

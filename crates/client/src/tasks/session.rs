@@ -32,7 +32,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Await it once the application is ready. It returns when the worker retires the process, which is
 /// after the running tasks have ended. The program must then exit within 10 seconds, and at once
-/// after an error. With `BESSEMER_ATTACH`, it attaches to a development cluster instead.
+/// after an error. With `BESSEMER_ATTACH`, it attaches to a development cluster instead. It then
+/// sends the token that [`Project::from_env`](super::Project::from_env) would use, and the file
+/// `bessemer.app.toml` if the working directory has one.
 ///
 /// Under a worker, it installs tokio's handler for SIGTERM, so that a signal to all processes of a
 /// service does not interrupt the tasks. The application's own listeners still get the signal.

@@ -84,6 +84,10 @@ impl<S> Context<S> {
     /// Each step of a task needs its own name. Steps may run concurrently, but not inside each
     /// other. `work` runs again if the attempt is lost before the result is saved, so pass
     /// [`Context::step_key`] to services that accept an idempotency key.
+    ///
+    /// A step cannot contain a wait, and a queue's message cannot have steps. A misuse, or a result
+    /// that is too large, is a permanent failure with the type `StepError`. Steps are stored as the
+    /// other SDKs store them, and have the same keys.
     pub async fn step<T, F>(&self, name: &str, work: F) -> Result<T, Failure>
     where
         T: Serialize + DeserializeOwned,
@@ -119,6 +123,9 @@ impl<S> Context<S> {
     ///
     /// A suspended task occupies no process. Its future is dropped here, and a later attempt runs
     /// the function from the top, so put the effects before this call into steps.
+    ///
+    /// The wait begins only after the running steps have been saved. Do not race it against another
+    /// future with `select!`.
     pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Failure> {
         self.wait(name, StepKind::Sleep, duration).await.map(drop)
     }
