@@ -177,8 +177,10 @@ impl Caller {
         if permissions.iter().any(allows) {
             return Ok(());
         }
-        let name = name.map(|name| format!(":{name:.255}")).unwrap_or_default();
-        self.lacks(format!("{}{name}", action.name()))
+        self.lacks(match name {
+            Some(name) => Permission::exactly(action, &format!("{name:.255}")),
+            None => Permission::all(action),
+        })
     }
 
     /// `check` for a code that was found by an id. Ids can be guessed, so the error names the code
@@ -192,14 +194,24 @@ impl Caller {
     ) -> Result<(), ServiceError> {
         match self.check(action, project, Some(code), freshness) {
             Err(ServiceError::Forbidden(Denial::Permission { .. })) if !self.sees(code) => {
-                self.lacks(format!("{}:CODE for the code that this id belongs to", action.name()))
+                self.lacks_unnamed(action, "the function that this id belongs to")
             }
             result => result,
         }
     }
 
-    pub(crate) fn lacks(&self, required: String) -> Result<(), ServiceError> {
-        deny(Denial::Permission { required: required.into(), is_task: self.attempt().is_some() })
+    pub(crate) fn lacks(&self, required: Permission) -> Result<(), ServiceError> {
+        deny(Denial::Permission { required, subject: None, is_task: self.attempt().is_some() })
+    }
+
+    /// `lacks` for a name that the caller may not learn, which `subject` describes.
+    pub(crate) fn lacks_unnamed(
+        &self,
+        action: ScopedAction,
+        subject: &'static str,
+    ) -> Result<(), ServiceError> {
+        let (required, is_task) = (Permission::all(action), self.attempt().is_some());
+        deny(Denial::Permission { required, subject: Some(subject), is_task })
     }
 
     /// `check` for a change.
@@ -246,7 +258,7 @@ impl Caller {
     /// Pools, runners and stacks belong to no name, so a scoped caller needs `read:*`.
     pub(crate) fn may_read_cluster(&self) -> Result<(), ServiceError> {
         let all = Permission::all(ScopedAction::Read);
-        if self.holds(&all) { Ok(()) } else { self.lacks(all.to_string()) }
+        if self.holds(&all) { Ok(()) } else { self.lacks(all) }
     }
 
     pub(crate) fn may_delete_queue(

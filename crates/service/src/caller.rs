@@ -6,7 +6,9 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use bessemer_engine::read_security::RunningAttempt;
-use bessemer_model::{AttemptId, Permission, Permissions, ProjectId, Role, TokenId, TraceContext};
+use bessemer_model::{
+    AttemptId, Permission, Permissions, ProjectId, Role, ScopedAction, TokenId, TraceContext,
+};
 
 use crate::runner_tokens::Pools;
 use crate::sign_ins::Person;
@@ -104,7 +106,7 @@ impl Caller {
     /// Whether its token is too powerful for a URL: it has a role, or can change what a project
     /// runs or keeps.
     pub fn is_broad(&self) -> bool {
-        use bessemer_model::ScopedAction::{Deploy, Erase, Manage, Work};
+        use ScopedAction::{Deploy, Erase, Manage, Work};
         self.permissions().is_none_or(|allow| {
             allow.iter().any(|one| matches!(one.action, Deploy | Manage | Erase | Work))
         })
@@ -148,9 +150,12 @@ pub enum Denial {
         required: Role,
         given: Role,
     },
-    /// A scoped token or a task lacks this permission, written `ACTION:NAME` or `ACTION`.
+    /// A scoped token or a task lacks a permission.
     Permission {
-        required: Box<str>,
+        /// One that would be enough. It is for every name if the request has none.
+        required: Permission,
+        /// Describes the name instead, if the caller may not learn it.
+        subject: Option<&'static str>,
         is_task: bool,
     },
     /// No permission stands in for this role.
@@ -198,9 +203,11 @@ impl Denial {
                 role_name(*required),
                 role_name(*given)
             ),
-            Denial::Permission { required, .. } => format!(
-                "This operation requires the permission {required}, which this access key lacks. \
-                 Grant it with `bessemer access-key create --allow ACTION:PATTERN`"
+            Denial::Permission { required, subject, .. } => format!(
+                "This operation requires the permission {}, which this access key lacks. Grant it \
+                 with `bessemer access-key create {}`",
+                described(required, *subject),
+                allow_flag(required)
             ),
             Denial::RoleRequired(role) => format!(
                 "This operation requires the {} role; this access key has only scoped permissions",
@@ -221,20 +228,12 @@ impl fmt::Display for Denial {
                 role_name(*required),
                 role_name(*given)
             ),
-            Denial::Permission { required, is_task } => {
-                let remedy = if *is_task {
-                    "In an application, declare the queue or function in bessemer.app.toml, or add \
-                     the permission to `allow`, and deploy. Without a manifest, use \
-                     `bessemer code upload --allow ACTION:PATTERN`"
-                } else {
-                    "Grant it with `bessemer token create --allow ACTION:PATTERN`"
-                };
-                write!(
-                    f,
-                    "This operation requires the permission {required}, which this token lacks. \
-                     {remedy}"
-                )
-            }
+            Denial::Permission { required, subject, is_task } => write!(
+                f,
+                "This operation requires the permission {}, which this token lacks. {}",
+                described(required, *subject),
+                if *is_task { task_remedy(required) } else { token_remedy(required) }
+            ),
             Denial::RoleRequired(role) => write!(
                 f,
                 "This operation requires the {} role; this token has only scoped permissions",
@@ -242,8 +241,8 @@ impl fmt::Display for Denial {
             ),
             Denial::Delegation(permission) => write!(
                 f,
-                "The code would give its tasks the permission {permission}, which this token does \
-                 not have. Use a token that has it, or a narrower permission"
+                "The function would give its tasks the permission {permission}, which this token \
+                 does not have. Use a token that has it, or a narrower permission"
             ),
             Denial::PersonRole { required, given } => write!(
                 f,
@@ -258,7 +257,7 @@ impl fmt::Display for Denial {
             }
             Denial::AttemptRequired => f.write_str(
                 "Only a task's own token may save its steps or start its waits. Use the token that \
-                 the attempt was given, and do not set BESSEMER_TOKEN in the code package",
+                 the attempt was given, and do not set BESSEMER_TOKEN for the function",
             ),
             Denial::RunnerRequired => f.write_str(
                 "This operation requires a runner token, or for a worker a project token with the \
@@ -283,5 +282,52 @@ impl fmt::Display for Denial {
                  from another origin. Programs use /v1 with a token; a proxy must preserve Host",
             ),
         }
+    }
+}
+
+fn described(required: &Permission, subject: Option<&str>) -> String {
+    match subject {
+        Some(subject) => format!("{}:NAME for {subject}", required.action.name()),
+        None => required.to_string(),
+    }
+}
+
+/// The flag that grants a permission, quoted so that a name cannot become a shell command.
+fn allow_flag(required: &Permission) -> String {
+    format!("--allow '{}'", required.to_string().replace('\'', r"'\''"))
+}
+
+fn token_remedy(required: &Permission) -> String {
+    let preset = match required.action {
+        ScopedAction::Reference | ScopedAction::Signal | ScopedAction::Manage => {
+            ", or use `--client`, which covers ordinary web code"
+        }
+        ScopedAction::Work => ", or use `--worker`",
+        _ => "",
+    };
+    format!("Grant it with `bessemer token create {}`{preset}", allow_flag(required))
+}
+
+/// An application's tasks get the permissions for its own functions and queues without `allow`.
+fn task_remedy(required: &Permission) -> String {
+    let add = match required.action {
+        ScopedAction::Invoke if !required.pattern.starts_with("pool:") => {
+            "A job may start the functions of its own application, so if another worker has the \
+             function, give both workers the same `--app`. Otherwise add"
+        }
+        ScopedAction::Post => "Declare the queue in bessemer.app.toml, or add",
+        _ => "Add",
+    };
+    format!("{add} `{required}` to the setting `allow` of the calling function")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_grants_exactly_the_name_in_a_shell() {
+        let required = Permission::exactly(ScopedAction::Post, "it's *");
+        assert_eq!(allow_flag(&required), r"--allow 'post:it'\''s \*'");
     }
 }

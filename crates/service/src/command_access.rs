@@ -436,7 +436,7 @@ pub(crate) fn may_do_all(
     if caller.permissions().is_none() || caller.holds(&all) {
         return Ok(());
     }
-    caller.lacks(all.to_string())
+    caller.lacks(all)
 }
 
 /// A route lets others do what its author may do.

@@ -106,9 +106,10 @@ function classify(outcome) {
   }
   const { status } = outcome;
   const { code, detail = NOT_A_NODE } = decode(outcome.body) ?? {};
+  const isDeployed = requestingAttempt() && !isWorker();
   const isUndeployed =
     code === "CodeMissing" ||
-    (code === "Forbidden" && requestingAttempt() && /permission invoke:/.test(detail));
+    (code === "Forbidden" && isDeployed && /permission invoke:/.test(detail));
   const hint = isUndeployed
     ? ". A task is deployed only if one of the manifest's modules exports it"
     : "";

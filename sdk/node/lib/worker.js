@@ -9,7 +9,7 @@ const {
   signals,
   withAttempt,
 } = require("./context.js");
-const { PermanentError, Retry, SoftTimeout, withCause } = require("./errors.js");
+const { PermanentError, Retry, SoftTimeout, isRejected, withCause } = require("./errors.js");
 const { memberResults } = require("./handles.js");
 const { around, registry, start } = require("./hooks.js");
 const { Journal, SUSPENDED, journals } = require("./journal.js");
@@ -79,7 +79,9 @@ async function apply({ run, settings: { retryOn, softTimeoutMs } }, args, journa
     const { name, cause } = Object(thrown);
     const error = name === "AbortError" && cause instanceof SoftTimeout ? cause : thrown;
     const isListed = retryOn?.some((type) => error instanceof Object(type)) ?? true;
-    if (isListed || "bessemerRetry" in Object(error)) throw error;
+    // A retry would lack the same permission.
+    const mayPass = isListed && !isRejected(error, "Forbidden");
+    if (mayPass || "bessemerRetry" in Object(error)) throw error;
     if (Object.isExtensible(error)) throw Object.assign(Object(error), { bessemerRetry: false });
     throw new PermanentError(String(error), { cause: error });
   } finally {

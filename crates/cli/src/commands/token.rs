@@ -23,18 +23,19 @@ pub enum TokenCommand {
     /// Create a token and print it. The secret cannot be shown again.
     #[command(after_help = examples(&[
         "token create --allow \"post:orders-*\" --expires 90d --name shop",
+        "token create --client --name web",
         "token create --role reader --name dashboard",
         "token create --worker --name shop",
         "token create --operator --name on-call",
     ]))]
     Create {
-        /// A reader can only read. A member can also use queues, code packages, secrets, tasks and
+        /// A reader can only read. A member can also use queues, functions, secrets, tasks and
         /// schedules. An owner can also delete queues and manage tokens. Default: member.
         #[arg(long, value_parser = word::<Role>(), conflicts_with_all = ["allow", "operator"])]
         role: Option<Role>,
         /// Give the token this permission instead of a role. Repeatable. ACTION is post, consume,
         /// invoke, read, deploy, manage, signal, work, reference, erase or limit; PATTERN matches
-        /// the names of queues, code packages, references and limits, with * for any text.
+        /// the names of queues, functions, references and limits, with * for any text.
         #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission, conflicts_with = "operator")]
         allow: Vec<Permission>,
         /// Create a token for `bessemer worker`: every action on every name, so that it can
@@ -42,6 +43,12 @@ pub enum TokenCommand {
         /// --allow adds them.
         #[arg(long, conflicts_with_all = ["role", "operator"])]
         worker: bool,
+        /// Create a token for an application's web code: invoke, read, reference, signal and manage
+        /// on every name. It can submit jobs, read their results, use references, send signals and
+        /// set schedules, but cannot deploy or run functions. `manage` also lets it cancel tasks,
+        /// and configure and delete queues. --allow adds permissions.
+        #[arg(long, conflicts_with_all = ["role", "operator", "worker"])]
+        client: bool,
         #[command(flatten)]
         expiry: Expiry,
         /// Description of the token's purpose. The audit log shows it.
@@ -84,8 +91,9 @@ pub enum TokenCommand {
 pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
     let (target, json) = (access.target()?, access.json);
     match command {
-        TokenCommand::Create { role, allow, worker, expiry, name, operator } => {
+        TokenCommand::Create { role, allow, worker, client, expiry, name, operator } => {
             let allow = if worker { [worker_permissions(), allow].concat() } else { allow };
+            let allow = if client { [client_permissions(), allow].concat() } else { allow };
             let expires_at_ms = expiry.at_ms();
             let new = if operator {
                 let request =
@@ -155,6 +163,12 @@ pub fn worker_permissions() -> Vec<Permission> {
         .filter(|action| !omitted.contains(action))
         .map(Permission::all)
         .collect()
+}
+
+/// What web code needs for everything that the SDKs do with jobs and schedules.
+fn client_permissions() -> Vec<Permission> {
+    use ScopedAction::{Invoke, Manage, Read, Reference, Signal};
+    [Invoke, Read, Reference, Signal, Manage].map(Permission::all).to_vec()
 }
 
 /// Parses `--allow`. A list or a stray space would be a valid pattern, but never the intended one.

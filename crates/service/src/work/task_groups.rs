@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_task_groups::{self as reads, GroupRow, MemberPage, MemberQuery};
 use bessemer_engine::read_work::{Page, TaskView};
-use bessemer_model::ScopedAction::{Invoke, Manage};
+use bessemer_model::ScopedAction::{Invoke, Manage, Post, Read};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::push::Destination;
 use bessemer_model::work::task_group::{
@@ -111,7 +111,7 @@ impl Service {
                 self.may_run_again(caller, project, &row)
             }
             _ if names(&row).all(manages) => Ok(()),
-            _ => caller.lacks("manage:NAME for the group's callback and all its members".into()),
+            _ => caller.lacks_unnamed(Manage, "the group's callback and all its members"),
         }
     }
 
@@ -194,7 +194,7 @@ impl Service {
             && link_to(caller, &row).is_none()
             && may_fill(caller, project, &row).is_err()
         {
-            caller.lacks("read:NAME for the group's callback or one of its members".into())?;
+            caller.lacks_unnamed(Read, "the group's callback or one of its members")?;
         }
         Ok(row)
     }
@@ -304,10 +304,12 @@ pub(crate) fn sees_group(caller: &Caller, row: &GroupRow) -> bool {
 /// Whether the caller may add members and seal. The error does not reveal the group's settings.
 fn may_fill(caller: &Caller, project: &ProjectId, row: &GroupRow) -> Result<(), ServiceError> {
     match &row.then {
-        Some(to) => may_send(caller, project, to)
-            .or_else(|_| caller.lacks("invoke:CODE or post:QUEUE for the group's callback".into())),
+        Some(to) => may_send(caller, project, to).or_else(|_| {
+            let action = if matches!(to, Destination::Code { .. }) { Invoke } else { Post };
+            caller.lacks_unnamed(action, "the group's callback")
+        }),
         None => caller
             .check(Invoke, project, names(row).next(), Freshness::Current)
-            .or_else(|_| caller.lacks("invoke:CODE for the group's first member".into())),
+            .or_else(|_| caller.lacks_unnamed(Invoke, "the group's first member")),
     }
 }

@@ -10,7 +10,9 @@ use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{Capabilities, Event, Grant, Offer, Ran, Report};
-use bessemer_model::{CodeName, NotDone, Permissions, Rejection, RunnerId, ScopedAction, TokenId};
+use bessemer_model::{
+    CodeName, NotDone, Permission, Permissions, Rejection, RunnerId, ScopedAction, TokenId,
+};
 
 use crate::caller::{Caller, Denial, Principal};
 use crate::failure::ServiceError;
@@ -121,8 +123,10 @@ impl Worker {
         let (covered, uncovered): (Vec<_>, Vec<_>) =
             functions.names.into_iter().partition(is_covered);
         if let ([], [first, ..]) = (&covered[..], &uncovered[..]) {
-            let required = format!("work:{:.255}", first.as_str()).into();
-            return Err(ServiceError::Forbidden(Denial::Permission { required, is_task: false }));
+            let name = format!("{:.255}", first.as_str());
+            let required = Permission::exactly(ScopedAction::Work, &name);
+            let denial = Denial::Permission { required, subject: None, is_task: false };
+            return Err(ServiceError::Forbidden(denial));
         }
         let ids: BTreeSet<_> = covered.iter().map(read_workers::function_id).collect();
         let worker = WorkerOffer {

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+from ._errors import Rejected
+
 # The retries that a function can ask for if it sets no `retries`.
 REQUESTED_RETRIES_MAX = 100
 
@@ -57,8 +59,9 @@ def decide_retry(error: Exception, retry_on: Any) -> None:
     if len(errors) > 1 and (len(causes) == 1 or "retry_requested" in causes):
         vars(error)["bessemer_cause"] = causes.pop() if len(causes) == 1 else "retry_requested"
     is_listed = retry_on is None or any(isinstance(one, retry_on) for one in errors)
-    # One permanent error is enough, because a retry would raise it again.
-    if any(hint is False for hint in hints) or not (is_listed or hints):
+    is_refused = any(isinstance(one, Rejected) and one.code == "Forbidden" for one in errors)
+    # One permanent error or missing permission is enough, because a retry would raise it again.
+    if is_refused or any(hint is False for hint in hints) or not (is_listed or hints):
         vars(error)["bessemer_retry"] = False
     elif delays := [hint for hint in hints if type(hint) in (int, float)]:
         vars(error)["bessemer_retry"] = max(delays)

@@ -124,7 +124,7 @@ async fn guessing_ids_reveals_no_name_that_lists_hide() {
         ("DELETE", format!("/2/projects/p/codes/{code}")),
     ] {
         let error = fixture.forbids(&token, method, &path, "").await;
-        assert!(!error.contains("acquisition") && error.contains(":CODE"), "{error}");
+        assert!(!error.contains("acquisition") && error.contains(":NAME"), "{error}");
     }
     let reader = fixture.scoped(&["read:*", "manage:a"]).await.token;
     let error = fixture.forbids(&reader, "POST", &format!("/tasks/{task}/cancel"), "").await;
