@@ -210,6 +210,18 @@ fn announce(
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("cannot write the output")
 }
 
+/// The first commands of `docs/start/tutorial.md`.
+const NEXT_STEPS: &str = r#"  bessemer init python --name tutorial
+  bessemer worker
+
+Then submit a job from another terminal, in the same directory:
+
+  python3 -c 'from tasks import hello; print(hello.submit("Ada").result(timeout=30))'
+
+The tutorial continues with a retry, a schedule and a failover: docs/start/tutorial.md
+
+"#;
+
 fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Instant) -> String {
     let root = supervisor.dir().root().display();
     let mut text = format!("ready after {:.1} s, in {root}\n\n", begun.elapsed().as_secs_f64());
@@ -223,10 +235,8 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     if let Some(address) = args.attach_address() {
         text += &format!("  attach       {address}\n");
     }
-    let mut curl = "curl".to_owned();
     if let Some(ca_file) = &file.ca_file {
         text += &format!("  CA file      {}\n", ca_file.display());
-        curl += &format!(" --cacert {} \\\n   ", quoted(ca_file.display()));
     }
     text += &file.sqs.as_ref().map(sqs::page).unwrap_or_default();
     text += &format!("\n  console      {}\n\n", file.console);
@@ -236,19 +246,14 @@ fn page(args: &DevArgs, file: &ClusterFile, supervisor: &Supervisor, begun: Inst
     } else {
         text += "  Tasks run as your user and can read your files; --containers isolates them.\n\n";
     }
-    let base = supervisor.first_url().unwrap_or_default();
-    text += &format!(
-        "  {curl} -H 'Authorization: Bearer {}' -H 'Content-Type: application/json' \\\n    \
-         -d '{{\"messages\":[{{\"body\":\"hello\"}}]}}' \\\n    \
-         {base}/3/projects/{}/queues/first/messages\n\n",
-        file.token, file.project_id
-    );
-    // Commands look for a cluster in its usual place.
-    let dir = args.dir.as_ref().map_or(String::new(), |_| format!(" --dir {root}"));
-    text += &format!(
-        "  bessemer code upload first{dir} -- echo hello from a task\n  \
-         bessemer task submit first{dir} --follow\n\n"
-    );
+    text += "Next, in an empty directory, with the Python SDK installed:\n\n";
+    // Commands and SDKs look for a cluster in its usual place.
+    if args.dir.is_some() {
+        let root = supervisor.dir().root();
+        let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        text += &format!("  export BESSEMER_DIR={}   # in each terminal\n", quoted(root.display()));
+    }
+    text += NEXT_STEPS;
     if std::io::stdin().is_terminal() {
         text += "Press Ctrl-C to stop. Run the same command to resume with the same data.\n";
     }
