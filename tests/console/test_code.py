@@ -1,4 +1,4 @@
-"""The Code page: upload, run, statistics, pause, rollback, webhook and routes."""
+"""The Functions page: upload, run, statistics, pause, rollback, webhook and routes."""
 
 import io
 import json
@@ -51,8 +51,8 @@ class Code(WorkTest):
         self.assertEqual((task["state"], task["priority"]), ("complete", "high"))
         expect(page.get_by_role("log")).to_have_text("a=b world")
 
-        page.get_by_role("link", name="Code", exact=True).click()
-        row = self.rows("Code packages").filter(has_text="greet")
+        page.get_by_role("link", name="Functions", exact=True).click()
+        row = self.rows("Functions").filter(has_text="greet")
         expect(row).to_contain_text("100%")
         row.get_by_role("button").click()
         upload = self.field("Or use a file's bytes")
@@ -214,7 +214,7 @@ class Figures(WorkTest):
         self.put_code("absent", "true")
         self.ended(self.submit("broken")[0])
         self.button("Last hour").click()
-        names = self.rows("Code packages").locator("th a")
+        names = self.rows("Functions").locator("th a")
         self.link("Rate").click()
         expect(names).to_have_text(["flaky", "broken", "absent"])
         for column in ("Wait", "Run time"):

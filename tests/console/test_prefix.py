@@ -24,7 +24,7 @@ class Prefix(WorkTest):
         expect(page).to_have_url(f"{base}/ui/p/{self.project}")
         self.assertEqual([cookie["path"] for cookie in page.context.cookies()], ["/mq/ui"])
 
-        for name in "Queues", "Tasks", "Applications", "Code", "Schedules", "Project":
+        for name in "Queues", "Tasks", "Applications", "Functions", "Schedules", "Project":
             page.get_by_role("navigation", name="Main").get_by_role("link", name=name).click()
             expect(page.locator("h1")).to_be_visible()
             expect(page.locator("a[href]:not([href^='/mq/ui/'], [href^='#'])")).to_have_count(0)

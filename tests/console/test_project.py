@@ -209,7 +209,7 @@ class Usage(ActionTest):
         expected = [[str(day[column]) for column in header] for day in days]
         self.assertEqual(exported, [[c.replace("=", "'=", 1) for c in row] for row in expected])
 
-        page.get_by_label("Code package").fill("plain")
+        page.get_by_label("Function", exact=True).fill("plain")
         page.keyboard.press("Enter")
         expect(self.stat("Tasks")).to_have_text("3")
         self.assertEqual({row[1] for row in self.export()[1:]}, {"plain"})

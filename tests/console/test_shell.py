@@ -81,7 +81,7 @@ class Permissions(ConsoleTest):
         expect(page.get_by_text("This needs an operator token")).to_be_visible()
         expect(page.get_by_text("You are signed in with the owner role")).to_be_visible()
         links = page.get_by_role("navigation", name="Main").get_by_role("link")
-        pages = "Overview Queues Tasks Workers Applications Code Schedules Project"
+        pages = "Overview Queues Tasks Workers Applications Functions Schedules Project"
         expect(links).to_have_text(pages.split())
         expect(page.get_by_role("button", name="Switch")).to_have_count(0)
 

@@ -104,7 +104,7 @@ class Applications(ProjectTest):
         done = self.bessemer("code", "delete", "job")
         names = ['route "POST /in"', 'schedule "yearly"', 'subscriber "pushed/w"']
         names += ['worker "worked"', 'on_success "first"', 'on_failure "first"']
-        warnings = [f'warning: {name} depends on code package "job"' for name in names]
+        warnings = [f'warning: {name} depends on function "job"' for name in names]
         self.assertEqual((done.stdout, done.stderr.splitlines()), ("deleted\n", warnings))
         [item] = self.read("attention")["items"]
         self.assertEqual((item["kind"], item["subject"], item["count"]), ("code_missing", "job", 6))

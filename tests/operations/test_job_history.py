@@ -131,7 +131,7 @@ class FullDisk(HistoryTest):
             printed = self.cli("attention", "--check", env=self.environment, token=self.token)
             return printed.stdout if printed.returncode == 1 else ""
 
-        self.assertIn("task delete --all --code job", wait_until("the report", 60, report))
+        self.assertIn("task delete --all --function job", wait_until("the report", 60, report))
         self.assertIn("`bessemer task delete`", self.cli("doctor").stdout)
 
 

@@ -26,7 +26,7 @@ pub enum ClientCommand {
         "queue list --all",
     ]))]
     Queue(With<queue::QueueCommand>),
-    /// Upload and manage the code packages that tasks run.
+    /// List, limit and pause functions, and upload code packages.
     #[command(after_help = examples(&["code upload resize resize.py", "code list"]))]
     Code(With<code::CodeCommand>),
     /// Submit tasks, and show their state and logs.
@@ -38,12 +38,12 @@ pub enum ClientCommand {
     /// Run tasks on a cron schedule, at an interval, or at a given time.
     #[command(after_help = examples(&["schedule create report --cron @daily", "schedule list"]))]
     Schedule(With<schedule::ScheduleCommand>),
-    /// Serve HTTP requests with a code package or a queue.
-    #[command(after_help = examples(&["route add GET /report --code report", "route list"]))]
+    /// Serve HTTP requests with a function or a queue.
+    #[command(after_help = examples(&["route add GET /report --function report", "route list"]))]
     Route(With<route::RouteCommand>),
     /// Show the backlog of a project and its recent throughput.
     Stats(stats::StatsArgs),
-    /// Show the tasks of a project and their run time, by day and code package.
+    /// Show the tasks of a project and their run time, by day and function.
     Usage(stats::UsageArgs),
     /// List a project's problems: failures, old backlogs, dead letters and quotas.
     Attention(attention::AttentionArgs),

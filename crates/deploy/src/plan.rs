@@ -418,7 +418,7 @@ impl Planner<'_> {
                 self.problems.add(at, why);
             } else if to.kind == Kind::Code && !app.resources.contains_key(to) && !live.exists(to) {
                 let hint = suggest(&to.name, app.names(Kind::Code));
-                let why = format!("there is no function or code package {}{hint}", to.name);
+                let why = format!("there is no function {}{hint}", to.name);
                 self.problems.add(at, why);
             } else if to.kind == Kind::Limit && !app.resources.contains_key(to) && !live.exists(to)
             {

@@ -82,7 +82,7 @@ fn list_advice(path: &str) -> String {
     match path.rsplit('.').next().unwrap_or_default() {
         "subscribers" => format!(". A queue can have at most {SUBSCRIBERS_MAX} subscribers"),
         "alerts" => format!(". A queue can have at most {ALERTS_MAX} alerts"),
-        "secrets" => format!(". A code package can have at most {CODE_SECRETS_MAX} secrets"),
+        "secrets" => format!(". A function can have at most {CODE_SECRETS_MAX} secrets"),
         "allow" => format!(". At most {PERMISSIONS_MAX} permissions are allowed"),
         "messages" | "ids" | "reservation_ids" | "tasks" | "schedules" | "remove_tags" => {
             ". Split it into several requests".to_owned()

@@ -114,8 +114,8 @@ impl fmt::Display for Refusal {
             | Refusal::TaskFailed(why) => f.write_str(why),
             Refusal::UnknownFunction(code) => write!(
                 f,
-                "Code {code} not found; upload it first, start a worker that has it, or set \
-                 accept_unknown so that the task waits for it"
+                "Function {code} not found; start a worker that has it, deploy or upload it, or \
+                 set accept_unknown so that the task waits for it"
             ),
             Refusal::NoResult => f.write_str(
                 "The task has no result: it has not ended, it failed, or it did not write \

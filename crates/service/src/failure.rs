@@ -122,6 +122,11 @@ impl fmt::Display for ServiceError {
                 f,
                 "Runner name {runner} is in use by an active runner. Choose a unique name"
             ),
+            // The engine stores the rejection's own text, so that one cannot change.
+            ServiceError::Rejected(Rejection::CodeMissing { code }) => write!(
+                f,
+                "Function {code} not found; start a worker that has it, or deploy or upload it"
+            ),
             ServiceError::Rejected(rejection) => rejection.fmt(f),
             ServiceError::NotDone(why) => why.fmt(f),
             ServiceError::NodeRejected => f.write_str(REJECTED_BY_PEER),

@@ -174,7 +174,7 @@ pub async fn roll_back(target: &Target, args: RollbackArgs, json: bool) -> anyho
         if result.left.iter().any(|left| left.kind == "code") {
             eprintln!(
                 "functions that are left get no retries; fix them, then run `bessemer task retry \
-                 --all --code NAME --ended-since WHEN`"
+                 --all --function NAME --ended-since WHEN`"
             );
         }
     }

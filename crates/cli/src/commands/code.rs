@@ -32,7 +32,7 @@ const MORE_DEPENDENTS: &str =
 
 #[derive(Debug, clap::Subcommand)]
 pub enum CodeCommand {
-    /// Upload a code package, or a new revision of one.
+    /// Upload a code package as a new function, or as a new revision of one.
     ///
     /// A new revision keeps the settings that are not given, until --drop removes them.
     #[command(after_help = examples(&[
@@ -44,37 +44,37 @@ pub enum CodeCommand {
         "code upload resize resize.py --on-success code:publish --on-failure queue:failed",
     ]))]
     Upload(Box<UploadArgs>),
-    /// List all code packages of the project.
+    /// List all functions of the project.
     #[command(after_help = examples(&["code list --sort failures", "code list --sort run --days 7"]))]
     List(CodeListArgs),
-    /// Show the settings of a code package.
+    /// Show the settings of a function.
     Info(Named),
-    /// Show how the package's tasks ended, and percentiles of their run and wait times.
+    /// Show how the function's tasks ended, and percentiles of their run and wait times.
     #[command(after_help = examples(&["code stats resize --days 30"]))]
     Stats(CodeStatsArgs),
-    /// Show the package's concurrency and rate limits, or change them without a new revision.
+    /// Show the function's concurrency and rate limits, or change them without a new revision.
     #[command(after_help = examples(&[
         "code limits notify --key-concurrency 2 --rate 100/s",
         "code limits notify --rate none",
     ]))]
     Limits(LimitsArgs),
-    /// List the package's keys with the most waiting and running tasks.
+    /// List the function's keys with the most waiting and running tasks.
     #[command(after_help = examples(&["code keys notify --count 10"]))]
     Keys(KeysArgs),
-    /// Give one key its own settings under a code package's limits, or list the keys that have some.
+    /// Give one key its own settings under a function's limits, or list the keys that have some.
     #[command(after_help = examples(&["code key send acme --concurrency 20", "code key send globex --pause"]))]
     Key {
-        /// Name of the code package.
+        /// Name of the function.
         name: String,
         #[command(flatten)]
         args: KeyArgs,
     },
-    /// List all stored revisions of a code package, newest first.
+    /// List all stored revisions of a function, newest first.
     Revisions(Named),
     /// Restore the files and settings of an earlier revision, as a new revision.
     #[command(after_help = examples(&["code rollback resize --revision 3"]))]
     Rollback {
-        /// Name of the code package.
+        /// Name of the function.
         name: String,
         /// Revision to restore. Default: the one before the newest.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
@@ -83,15 +83,15 @@ pub enum CodeCommand {
         #[arg(long)]
         move_waiting: bool,
     },
-    /// Move the package's waiting and delayed tasks to its newest revision.
+    /// Move the function's waiting and delayed tasks to its newest revision.
     ///
     /// They keep their ids, due times, order, pools, keys and groups. Running tasks continue, and
     /// their retries run the newest revision.
     MoveWaiting(Named),
-    /// Write a code package to standard output as a zip file.
+    /// Write a function's code package to standard output as a zip file.
     #[command(after_help = examples(&["code download resize > resize.zip"]))]
     Download {
-        /// Name of the code package.
+        /// Name of the function.
         name: String,
         /// Revision to download. Default: the newest.
         #[arg(long)]
@@ -100,32 +100,32 @@ pub enum CodeCommand {
     /// Run a task, wait for it and its retries, and print its result.
     #[command(after_help = examples(&["code invoke resize photo.jpg > small.jpg"]))]
     Invoke(InvokeArgs),
-    /// Print a URL that starts a task of the package for each POST, and can do nothing else.
+    /// Print a URL that starts a task of the function for each POST, and can do nothing else.
     ///
     /// Each call creates a token, which `bessemer token revoke` revokes. Requires the owner role.
     #[command(after_help = examples(&["code webhook resize", "code webhook resize --expires 1y"]))]
     Webhook(WebhookArgs),
-    /// Stop starting the package's tasks. Running tasks continue.
+    /// Stop starting the function's tasks. Running tasks continue.
     Pause(Named),
-    /// Resume starting the package's tasks.
+    /// Resume starting the function's tasks.
     Resume(Named),
-    /// Cancel the package's waiting tasks. Running tasks continue.
+    /// Cancel the function's waiting tasks. Running tasks continue.
     Cancel(Named),
-    /// List the routes, schedules, queues and chains that start the package.
+    /// List the routes, schedules, queues and chains that start the function.
     Dependents(Named),
-    /// Delete a code package, with a warning for each dependent. Existing tasks still run.
+    /// Delete a function, with a warning for each dependent. Existing tasks still run.
     Delete(Named),
 }
 
 #[derive(Debug, clap::Args)]
 pub struct Named {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct UploadArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     #[command(flatten)]
     what: What,
@@ -173,11 +173,12 @@ pub struct UploadArgs {
     /// 600, and 600 with --at-most-once.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     disconnect_grace_secs: Option<u64>,
-    /// Submit a task of this code package when a task times out, crashes, is lost, is cancelled or
+    /// Submit a task of this function when a task times out, crashes, is lost, is cancelled or
     /// expires, and is not retried.
-    #[arg(long, value_name = "CODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "FUNCTION")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     on_abort: Option<String>,
-    /// Warm instances that each runner of the package's pool keeps ready, 0 to 100. Default: 0.
+    /// Warm instances that each runner of the function's pool keeps ready, 0 to 100. Default: 0.
     #[arg(long, value_name = "N")]
     warm_min: Option<u32>,
     /// Tasks that one instance of a handler runs at once in one slot, 1 to 1000. Default: 1.
@@ -291,7 +292,7 @@ pub async fn run(command: CodeCommand, access: &Access) -> anyhow::Result<()> {
             show(json, &done, if done.changed { "resumed" } else { "resumed before" });
         }
         CodeCommand::Cancel(Named { name: code }) => {
-            target.confirm(&format!("Cancel all waiting tasks of code package {code:?}"))?;
+            target.confirm(&format!("Cancel all waiting tasks of function {code:?}"))?;
             let done = session.call(CancelTasksRequest { code, ..Default::default() }).await?;
             show(json, &done, format!("{} cancelled", done.cancelled));
         }
@@ -320,13 +321,13 @@ async fn delete(
     let listed = session.call(request).await;
     if let Ok(all) = &listed {
         for one in &all.dependents {
-            warn(&format!("{} {:?} depends on code package {code:?}", one.kind, one.name));
+            warn(&format!("{} {:?} depends on function {code:?}", one.kind, one.name));
         }
         if all.partial {
             warn(MORE_DEPENDENTS);
         }
     }
-    target.confirm(&format!("Delete code package {code:?}"))?;
+    target.confirm(&format!("Delete function {code:?}"))?;
     show(json, &session.call(DeleteCodeRequest { code, ..Default::default() }).await?, "deleted");
     if let Err(error) = listed {
         warn(&format!("could not list what depended on it: {error}"));
@@ -412,7 +413,7 @@ fn warn_dropped(settings: &[String]) {
     }
 }
 
-/// `None` if there is no such code package, or the token may not read it.
+/// `None` if there is no such function, or the token may not read it.
 async fn previous(session: &mut Session, args: &UploadArgs) -> anyhow::Result<Option<Previous>> {
     let code = match session
         .call(GetCodeRequest { code: args.name.clone(), ..Default::default() })

@@ -54,7 +54,7 @@ pub struct LimitFlags {
 
 #[derive(Debug, clap::Args)]
 pub struct LimitsArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     /// Maximum number of tasks that run at once, or `none`. Uploads that omit it keep it.
     #[arg(long, value_name = "N", value_parser = concurrency)]
@@ -65,7 +65,7 @@ pub struct LimitsArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct KeysArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     /// Number of keys, 1 to 100.
     #[arg(long, value_name = "N", default_value_t = 30)]

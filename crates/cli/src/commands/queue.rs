@@ -325,13 +325,13 @@ pub struct CreateArgs {
     /// Deliveries before a message moves to the dead-letter queue, 1 to 1000. Default: 10.
     #[arg(long, value_name = "N")]
     max_reservations: Option<u32>,
-    /// Code package to run as a task for each message.
-    #[arg(long, value_name = "CODE")]
+    /// Function to run as a task for each message.
+    #[arg(long, value_name = "FUNCTION")]
     worker: Option<String>,
-    /// Runner pool of the trigger's tasks. Default: the package's, or default.
+    /// Runner pool of the trigger's tasks. Default: the function's, or default.
     #[arg(long, value_name = "POOL", requires = "worker")]
     worker_pool: Option<String>,
-    /// Timeout of each of the trigger's tasks in seconds. Default: the package's.
+    /// Timeout of each of the trigger's tasks in seconds. Default: the function's.
     #[arg(long, value_name = "SECS", requires = "worker", value_parser = whole_number)]
     worker_timeout_secs: Option<u64>,
     /// Give each of the trigger's tasks up to N ready messages, 1 to 100, as an SQS event.

@@ -17,9 +17,9 @@ use crate::cli::examples;
 pub enum RouteCommand {
     /// Create a route, or replace the one with the same method and path, and print its URL.
     #[command(after_help = examples(&[
-        "route add GET /report --code report",
-        "route add GET '/items/{id}' --code items --event-format http-api",
-        "route add POST /slack --code slash --auth slack --secret SLACK_SECRET --wait-ms 2500",
+        "route add GET /report --function report",
+        "route add GET '/items/{id}' --function items --event-format http-api",
+        "route add POST /slack --function slash --auth slack --secret SLACK_SECRET --wait-ms 2500",
         "route add POST /github --queue pushes --auth github --secret GITHUB_SECRET",
     ]))]
     Add(Box<AddArgs>),
@@ -43,8 +43,8 @@ pub struct Key {
 pub struct AddArgs {
     #[command(flatten)]
     key: Key,
-    /// Run a task of this code package for each request, and respond with its result.
-    #[arg(long, value_name = "NAME")]
+    /// Run a task of this function for each request, and respond with its result.
+    #[arg(long = "function", alias = "code", value_name = "NAME")]
     code: Option<String>,
     /// Post each request to this queue.
     #[arg(long, value_name = "NAME")]
@@ -74,10 +74,10 @@ pub struct AddArgs {
     /// Content type of the reply. Default: JSON or plain text, according to the body.
     #[arg(long, value_name = "TYPE", requires = "reply")]
     reply_content_type: Option<String>,
-    /// Timeout of a task in seconds. Default: the package's.
+    /// Timeout of a task in seconds. Default: the function's.
     #[arg(long, value_name = "SECS", value_parser = whole_number, conflicts_with = "queue")]
     timeout_secs: Option<u64>,
-    /// Runner pool. Default: the package's, or default.
+    /// Runner pool. Default: the function's, or default.
     #[arg(long, conflicts_with = "queue")]
     pool: Option<String>,
     /// Apply the rules of an API Gateway HTTP API, or of a Lambda function URL, to a handler's

@@ -28,7 +28,8 @@ pub enum ScheduleCommand {
         "schedule create cleanup --name hourly --every-secs 3600 --overlap skip",
     ]))]
     Create {
-        /// Name of the code package.
+        /// Name of the function.
+        #[arg(value_name = "FUNCTION")]
         code: String,
         /// Payload of each run. `-` reads standard input.
         #[arg(default_value = "", hide_default_value = true)]
@@ -47,7 +48,8 @@ pub enum ScheduleCommand {
     Update {
         /// Schedule id or name.
         schedule: String,
-        /// Name of the code package.
+        /// Name of the function.
+        #[arg(value_name = "FUNCTION")]
         code: Option<String>,
         /// Payload of each run. `-` reads standard input.
         payload: Option<String>,
@@ -137,22 +139,22 @@ pub struct Options {
     /// one.
     #[arg(long, value_parser = word::<CatchUp>())]
     catch_up: Option<CatchUp>,
-    /// Priority of the tasks. Default for a new schedule: the code package's priority.
+    /// Priority of the tasks. Default for a new schedule: the function's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of each run in seconds. Default for a new schedule: the package's.
+    /// Timeout of each run in seconds. Default for a new schedule: the function's.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
     /// Cancel a run unless it starts within this many seconds. Default for a new schedule: never.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     expires_secs: Option<u64>,
-    /// Runner pool of the tasks. Default for a new schedule: the package's, or default.
+    /// Runner pool of the tasks. Default for a new schedule: the function's, or default.
     #[arg(long)]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
-    /// Key of the tasks, for the code package's per-key limits. Empty for none.
+    /// Key of the tasks, for the function's per-key limits. Empty for none.
     #[arg(long)]
     key: Option<String>,
 }
@@ -236,12 +238,12 @@ async fn list(session: &mut Session, json: bool) -> anyhow::Result<()> {
     let names = all.schedules.iter().map(|one| one.asked.as_ref().map_or("", |it| &*it.name));
     // Scripts that predate names keep their columns.
     let text = if names.clone().all(str::is_empty) {
-        table(["id", "code", "state", "runs", "next", "message"], rows)
+        table(["id", "function", "state", "runs", "next", "message"], rows)
     } else {
         let rows = rows.zip(names).map(|([id, code, state, runs, next, message], name)| {
             [id, code, state, runs, next, dash_if_empty(name).to_owned(), message]
         });
-        table(["id", "code", "state", "runs", "next", "name", "message"], rows)
+        table(["id", "function", "state", "runs", "next", "name", "message"], rows)
     };
     show(json, &all, text);
     Ok(())

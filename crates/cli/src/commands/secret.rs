@@ -42,7 +42,7 @@ pub enum SecretCommand {
     },
     /// List the project's secrets, without their values.
     List,
-    /// Delete a secret. Tasks of code packages that still use it fail.
+    /// Delete a secret. Tasks of functions that still use it fail.
     #[command(after_help = examples(&["secret delete DB_PASSWORD"]))]
     Delete {
         /// Name of the secret.

@@ -54,8 +54,8 @@ pub struct UsageArgs {
     /// Last day, included. Default: today.
     #[arg(long, value_name = "DATE")]
     to: Option<String>,
-    /// Only this code package. It may have been deleted.
-    #[arg(long, value_name = "NAME")]
+    /// Only this function. It may have been deleted.
+    #[arg(long = "function", alias = "code", value_name = "NAME")]
     code: Option<String>,
     /// Print CSV, with times in milliseconds.
     #[arg(long, conflicts_with = "json")]
@@ -66,7 +66,7 @@ pub struct UsageArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct CodeStatsArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     /// Number of UTC days up to and including today, 1 to 400.
     #[arg(long, value_name = "N", default_value_t = 7)]
@@ -151,7 +151,7 @@ fn usage_table(days: &[UsageDay]) -> String {
         let (run, wait) = (duration(one.run_ms), duration(one.wait_ms));
         row![one.day, code, one.complete, one.error, one.timed_out, one.cancelled, run, wait]
     });
-    table(["day", "code", "complete", "error", "timed_out", "cancelled", "run", "wait"], rows)
+    table(["day", "function", "complete", "error", "timed_out", "cancelled", "run", "wait"], rows)
 }
 
 fn csv(days: &[UsageDay]) -> String {

@@ -12,7 +12,7 @@ use super::output::print;
 
 #[derive(Debug, clap::Args)]
 pub struct WebhookArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     /// Run the tasks in this pool instead of the default one.
     #[arg(long)]

@@ -26,7 +26,7 @@ export const PAGES = [
   { id: "tasks", label: "Tasks" },
   { id: "workers", label: "Workers" },
   { id: "applications", label: "Applications" },
-  { id: "code", label: "Code" },
+  { id: "code", label: "Functions" },
   { id: "schedules", label: "Schedules" },
   { id: "project", label: "Project" },
   { id: "cluster", label: "Cluster" },

@@ -39,7 +39,7 @@ function createProject() {
       FormDialog,
       {
         title: "Create a project",
-        description: "A project has its own queues, code packages, tokens and quotas.",
+        description: "A project has its own queues, functions, tokens and quotas.",
         submit: "Create project",
         onClose: close,
         onSubmit: async ({ name }, key) => {
@@ -188,7 +188,7 @@ export function Home() {
             "Create project",
           ),
         },
-        "Queues, code packages and schedules belong to a project.",
+        "Queues, functions and schedules belong to a project.",
       ),
     ),
   );

@@ -115,7 +115,7 @@ fn explained(reason: &LeftReason, target: u64) -> String {
             format!("needs the deleted secret {name}; set it, and roll back again")
         }
         LeftReason::DestinationMissing(name) => {
-            format!("needs the deleted code package {name}; {redeploy}")
+            format!("needs the deleted function {name}; {redeploy}")
         }
     }
 }

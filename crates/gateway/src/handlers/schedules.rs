@@ -102,7 +102,7 @@ fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Re
         return Err(Refusal::Bad("A schedule inherits no key. Use key instead".to_owned()));
     }
     if task.accept_unknown {
-        let why = "A schedule needs an existing code package. Remove accept_unknown from its task";
+        let why = "A schedule needs an existing function. Remove accept_unknown from its task";
         return Err(Refusal::Bad(why.to_owned()));
     }
     Ok(NewSchedule {

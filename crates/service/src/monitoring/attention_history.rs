@@ -75,8 +75,8 @@ impl Search<'_> {
             |function: &&FunctionHistory| function.successes.bytes + function.failures.bytes;
         let name = functions.iter().max_by_key(bytes).map_or("NAME", |it| it.name.as_str());
         detail += &format!(
-            " Delete finished tasks with `bessemer task delete --all --code {name}`, consume or \
-             delete messages, or add disk space."
+            " Delete finished tasks with `bessemer task delete --all --function {name}`, consume \
+             or delete messages, or add disk space."
         );
         self.add((AttentionKind::DiskFull, self.of.project.as_str()), count, None, detail);
         Ok(())

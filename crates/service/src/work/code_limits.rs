@@ -59,7 +59,7 @@ impl Service {
                 "limit",
                 format!(" under the shared limit {name}"),
             ),
-            None => (format!("The code {code}"), "code", String::new()),
+            None => (format!("The function {code}"), "code", String::new()),
         };
         let seconds =
             |until: Millis| until.0.saturating_sub(self.now(project).0).div_ceil(1_000).max(1);

@@ -37,7 +37,7 @@ pub struct TasksArgs {
     /// Number of empty tasks that are submitted at once to measure throughput.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub empty: u32,
-    /// Backlog of waiting tasks of another code package during the measurement.
+    /// Backlog of waiting tasks of another function during the measurement.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=500_000))]
     pub waiting: u32,
     /// Package size of the timed tasks in KiB.

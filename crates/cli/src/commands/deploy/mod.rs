@@ -48,7 +48,7 @@ pub struct DeployArgs {
     /// Delete what earlier deploys of the application created and the manifest no longer has.
     #[arg(long)]
     prune: bool,
-    /// With --prune, also delete queues and subscribers that have messages, code packages that
+    /// With --prune, also delete queues and subscribers that have messages, functions that
     /// are used from outside the application, and destinations of unfinished groups and tasks.
     #[arg(long, requires = "prune")]
     force: bool,
@@ -97,7 +97,7 @@ impl DeployArgs {
 }
 
 pub struct Deployed {
-    /// The application's functions and code packages.
+    /// The application's functions.
     pub codes: Vec<String>,
 }
 
@@ -164,7 +164,7 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
     Ok(Deployed { codes })
 }
 
-/// The existing code packages that get a revision, and whether their waiting tasks follow it.
+/// The existing functions that get a revision, and whether their waiting tasks follow it.
 fn new_revisions(plan: &Plan) -> BTreeMap<&str, bool> {
     let mut all = BTreeMap::new();
     for step in &plan.steps {

@@ -77,7 +77,7 @@ pub async fn run(
                     [&route.queue, &route.code, &route.name].map(|text| dash_if_empty(text));
                 row![direction, route.kind, queue, code, name]
             });
-            show(json, &found, table(["direction", "kind", "queue", "code", "name"], rows));
+            show(json, &found, table(["direction", "kind", "queue", "function", "name"], rows));
             if found.partial {
                 eprintln!("there may be more: the project is large, or the token lacks read:*");
             }

@@ -127,13 +127,13 @@ pub struct AddArgs {
     queue: String,
     /// Subscriber name, unique in the queue.
     name: String,
-    /// An http:// or https:// URL, ironmq:///QUEUE, or ironworker:///CODE.
+    /// An http:// or https:// URL, ironmq:///QUEUE, or ironworker:///FUNCTION.
     #[arg(value_name = "URL")]
     endpoint: String,
     /// Header of each request. Repeatable.
     #[arg(long, value_name = "NAME: VALUE")]
     header: Vec<String>,
-    /// Maximum requests in flight, 1 to 1000. Not for ironworker:///CODE. Default: 32.
+    /// Maximum requests in flight, 1 to 1000. Not for ironworker:///FUNCTION. Default: 32.
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// Maximum attempts per second. 0 disables the limit.
@@ -173,7 +173,7 @@ async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers
     };
     if new.concurrency.is_some() && starts_tasks(&new) {
         let why = "--concurrency cannot limit running tasks, because a delivery ends when its task \
-                   is queued. Set --max-concurrency on the code package instead";
+                   is queued. Set --max-concurrency on the function instead";
         return Err(ended(Exit::Usage, why));
     }
     if !args.replace {

@@ -103,7 +103,7 @@ export function CodePage({ project, name, tab = "overview", query }) {
           `${plural(code.waiting, "task is", "tasks are")} waiting.`,
         ),
       h(OlderRevisions, { project, codes: [code] }),
-      h(Tabs, { label: "Views of the code package", items }),
+      h(Tabs, { label: "Views of the function", items }),
       current === "overview" && h(Overview, { project, code, query }),
       current === "limits" && h(LimitsView, { project, code }),
       current === "revisions" && h(Revisions, { project, code, query }),
@@ -115,7 +115,7 @@ export function CodePage({ project, name, tab = "overview", query }) {
     { className: "stack" },
     h(PageHeader, {
       title: name,
-      crumbs: [{ label: "Code", href: href(project, "code") }],
+      crumbs: [{ label: "Functions", href: href(project, "code") }],
       badges: shown && [
         h(Badge, { key: "revision" }, `Revision ${shown.revision}`),
         shown.paused && h(Badge, { key: "paused", tone: "warn" }, "Paused"),

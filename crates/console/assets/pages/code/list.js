@@ -72,13 +72,13 @@ function CodeTable({ project, listing, stats }) {
     );
   };
   return h(Table, {
-    label: "Code packages",
+    label: "Functions",
     ...listing,
     rowKey: (code) => code.name,
     empty: h(
       Empty,
-      { icon: "code", title: "No code packages", command: "bessemer code upload hello hello.py" },
-      "A code package is the program that tasks run: a script, a zip or a container image.",
+      { icon: "code", title: "No functions", command: "bessemer code upload hello hello.py" },
+      "A function is what a task runs. Start a worker, deploy, or upload a script, a zip or an image.",
     ),
     columns: [
       { label: "Name", wide: true, sort: (row) => row.name, cell: title },
@@ -118,7 +118,7 @@ export function CodeList({ project, query: { sort, name = "", period } }) {
     "div",
     { className: "stack" },
     h(PageHeader, {
-      title: "Code",
+      title: "Functions",
       description:
         "Failures are counted after all automatic retries. Wait and run time are means. Days are in UTC.",
       actions:
@@ -148,7 +148,7 @@ export function CodeList({ project, query: { sort, name = "", period } }) {
           const listing = { ...all, rows: all.rows.filter(matches) };
           if (name && listing.rows.length === 0) {
             const limit = all.partial && `Only the first ${all.rows.length} were examined.`;
-            return h(Empty, { icon: "search", title: "No code package matches" }, limit);
+            return h(Empty, { icon: "search", title: "No function matches" }, limit);
           }
           return [
             h(CodeTable, { key: "table", project, listing, stats }),

@@ -98,7 +98,7 @@ function WebhookDialog({ project, code: { name }, onClose }) {
     {
       title: "Create a webhook URL",
       description:
-        "It gets a token that can only start this code package. Revoke it on the Project page.",
+        "It gets a token that can only start this function. Revoke it on the Project page.",
       submit: "Create URL",
       onClose,
       onSubmit,
@@ -120,7 +120,7 @@ function Routes({ project, code: { name } }) {
       label: "Routes",
       rows: routes.filter((route) => route.code === name),
       rowKey: (route) => `${route.method} ${route.path}`,
-      empty: h(Empty, { icon: "link", title: "No route runs this code package", command }),
+      empty: h(Empty, { icon: "link", title: "No route runs this function", command }),
       columns: [
         { label: "Route", cell: (route) => `${route.method} ${route.path}` },
         { label: "URL", wide: true, cell: url },

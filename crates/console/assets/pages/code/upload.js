@@ -86,7 +86,7 @@ async function requireUnused(url) {
     if (error instanceof ApiError && [403, 404].includes(error.status)) return;
     throw error;
   }
-  throw new Error("A code package has this name already. Open it to add a revision.");
+  throw new Error("A function has this name already. Open it to add a revision.");
 }
 
 /** @param {{settings: Settings}} props */

@@ -57,7 +57,7 @@ function GettingStarted({ project }) {
           icon: "code",
           title: "Run a first task",
           command: ["bessemer", "code", "upload", "hello", "hello.sh"],
-          actions: go("code", "Go to code"),
+          actions: go("code", "Go to functions"),
         },
         "Upload a script, and then submit tasks to it.",
       ),

@@ -121,7 +121,7 @@ function confirmDelete(url, name) {
         onConfirm,
         onClose,
       },
-      "Tasks of code packages that still name it will fail, as will routes and subscribers that sign with it. This cannot be undone.",
+      "Tasks of functions that still name it will fail, as will routes and subscribers that sign with it. This cannot be undone.",
     ),
   );
 }

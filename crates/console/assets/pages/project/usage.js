@@ -48,9 +48,9 @@ const VIEW_REQUESTS_MAX = 10;
 const PAGE_SIZE = 50;
 const PRESETS = [7, 30, 90].map((days) => ({ value: String(days), label: `${days} days` }));
 const GROUPINGS = [
-  { value: "", label: "Day and code" },
+  { value: "", label: "Day and function" },
   { value: "day", label: "Day" },
-  { value: "code", label: "Code" },
+  { value: "code", label: "Function" },
 ];
 
 /** @type {import("../../kit.js").Series[]} */
@@ -156,7 +156,7 @@ function Filter({ range: { from, to, code } }) {
     h(Field, {
       key: `code ${code}`,
       name: "code",
-      label: "Code package",
+      label: "Function",
       placeholder: "All",
       defaultValue: code,
     }),
@@ -195,11 +195,11 @@ function Breakdown({ project, rows }) {
   const code = (row) =>
     row.code
       ? h("a", { href: href(project, "code", [row.code]) }, h(Text, { value: row.code }))
-      : "Other code packages";
+      : "Other functions";
   /** @type {(import("../../kit.js").Column | false)[]} */
   const columns = [
     by !== "code" && { label: "Day", sort: (row) => row.day, cell: (row) => row.day },
-    by !== "day" && { label: "Code package", sort: (row) => row.code, wide: true, cell: code },
+    by !== "day" && { label: "Function", sort: (row) => row.code, wide: true, cell: code },
     count("Complete", "complete"),
     count("Error", "error"),
     count("Timed out", "timed_out"),
@@ -264,7 +264,7 @@ function Report({ project, range, rows, partial }) {
       h(Stat, {
         label: "Tasks",
         value: formatCount(all),
-        hint: plural(sumBy(rows, "code").length, "code package"),
+        hint: plural(sumBy(rows, "code").length, "function"),
       }),
       h(Stat, {
         label: "Failed",

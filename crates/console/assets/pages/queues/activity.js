@@ -31,7 +31,7 @@ const KINDS = {
   admin: "Admin token",
   operator: "Operator token",
   beanstalkd: "Client without a login",
-  task: "Tasks of a code package",
+  task: "Tasks of a function",
   user: "Person",
 };
 /** @type {Record<string, string>} */

@@ -106,7 +106,7 @@ function PullFields({ queue, fifo = queue?.fifo }) {
       "Worker",
       h(Field, {
         name: "code",
-        label: "Code package",
+        label: "Function",
         placeholder: "None",
         defaultValue: queue?.worker?.code,
         hint: "Runs a task for each message.",

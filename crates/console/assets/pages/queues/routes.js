@@ -22,7 +22,9 @@ function Side({ project, title, rows, none, partial }) {
   /** @param {Route} route */
   function end({ queue, code, name = "" }) {
     if (queue) return h(Fragment, null, "Queue ", h(NameLink, { project, name: queue }));
-    if (code) return h(Fragment, null, "Code ", h(NameLink, { project, name: code, page: "code" }));
+    if (code) {
+      return h(Fragment, null, "Function ", h(NameLink, { project, name: code, page: "code" }));
+    }
     return h(Text, { value: name });
   }
   return h(

@@ -153,7 +153,7 @@ export function ScheduleDialog({ project, schedule, onClose }) {
       { className: "field-row" },
       h(Field, {
         name: "code",
-        label: "Code package",
+        label: "Function",
         required: true,
         options: codes.names,
         defaultValue: schedule?.task.code,

@@ -124,7 +124,7 @@ function Definition({ project, schedule }) {
     { title: "Definition" },
     h(KeyValues, {
       items: [
-        ["Code", h(CodeLink, { project, name: task.code })],
+        ["Function", h(CodeLink, { project, name: task.code })],
         startMs > Date.now() && ["Starts", h(Time, { ms: startMs, absolute: true })],
         end_at_ms && ["Ends", h(Time, { ms: end_at_ms, absolute: true })],
         ["If runs overlap", OVERLAP[schedule.overlap]],

@@ -114,7 +114,7 @@ export function idsAndNames(project, text) {
         .filter((queue) => MESSAGE_ID.test(text) && (mayHoldMessages(queue) || queue.worker_code))
         .map((queue) => messageById(project, queue, text)),
     })),
-    listing(project, "codes", (codes) => named("Code package", "code", codes)),
+    listing(project, "codes", (codes) => named("Function", "code", codes)),
     listing(project, "schedules", (schedules) => named("Schedule", "schedules", schedules)),
   ];
 }

@@ -21,19 +21,19 @@ impl Diagnosis<'_> {
                 .advise("An operator resumes them with `bessemer cluster resume --tasks`.");
         }
         if !of.caller.sees(name) {
-            self.hidden(&format!("the trigger's code package {name}"));
+            self.hidden(&format!("the trigger's function {name}"));
             return Ok(());
         }
         let code = read_work::code(self.view, &of.project, &CodeRef::Name(worker.code.clone()))?;
         let Some(code) = code else {
-            let detail = format!("The trigger's code package {name} does not exist.");
+            let detail = format!("The trigger's function {name} does not exist.");
             self.add(WaitKind::CodeMissing, true, detail)
                 .about(name)
-                .advise("Upload it with `bessemer code upload`, or change the queue's trigger.");
+                .advise("Start its worker, deploy or upload it, or change the queue's trigger.");
             return Ok(());
         };
         if code.paused {
-            let detail = format!("The trigger's code package {name} is paused.");
+            let detail = format!("The trigger's function {name} is paused.");
             self.add(WaitKind::CodePaused, true, detail)
                 .about(name)
                 .advise("Resume it with `bessemer code resume`.");
@@ -79,7 +79,7 @@ impl Diagnosis<'_> {
             (None, Some(rate)) if starts < Some(tasks) => format!("has a rate limit of {rate}"),
             (None, _) => return Ok(()),
         };
-        let detail = format!("The trigger's code package {} {limit}.", code.name);
+        let detail = format!("The trigger's function {} {limit}.", code.name);
         self.add(WaitKind::Limit, self.is_next_old(), detail)
             .about(code.name.as_str())
             .advise("Change it with `bessemer code limits`.");
