@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-# The function render() of the module LANGUAGE_page returns docs/reference/LANGUAGE.md.
+# The function render() of the module LANGUAGE_page returns a page in docs/reference.
 LANGUAGES = ("python", "node")
 
 
