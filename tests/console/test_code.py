@@ -176,7 +176,7 @@ class Code(WorkTest):
         expect(self.page.get_by_role("main").get_by_role("button")).to_have_count(0)
 
     def test_waiting_tasks_move_after_an_upload_and_with_a_rollback(self) -> None:
-        self.put_code("pinned", "echo one")
+        self.put_code("pinned", "echo one", revision_policy="pinned")
         task, _ = self.submit("pinned", 2, delay_ms=3_600_000)
         page = self.open("code/pinned/revisions", role="member")
         self.button("New revision").click()
