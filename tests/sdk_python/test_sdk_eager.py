@@ -90,6 +90,7 @@ def test_a_failure_has_its_traceback():
         invert.invoke(0)
     assert failed.value.error_type == "ZeroDivisionError"
     assert "return 1 / n" in failed.value.traceback
+    assert "in invert" in failed.value.traceback.splitlines()[1]
     with testing.eager(propagate=True), pytest.raises(ZeroDivisionError):
         invert.submit(0)
 

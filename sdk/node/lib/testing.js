@@ -220,7 +220,7 @@ class Eager {
       const isRequested = mayAsk && (hasDelay || bessemerCause === "retry_requested");
       const type = name === "Error" && thrown instanceof Error ? thrown.constructor.name : name;
       const error = { type, message, traceback: stack };
-      end(task, "error", { error, message: `handler error: ${type}: ${message}` });
+      end(task, "error", { error, message: `${type}: ${message}` });
       if ((left > 0 || isRequested) && bessemerRetry !== false) {
         task.again = next.id;
         this.tasks.set(next.id, next);

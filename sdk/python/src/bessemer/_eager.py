@@ -8,7 +8,6 @@ import contextvars
 import math
 import os
 import time
-import traceback
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
@@ -27,6 +26,7 @@ from ._loops import in_context
 from ._options import given_options
 from ._request import Request
 from ._retry_hints import REQUESTED_RETRIES_MAX, asks_for_retry, cause_of, hint_of
+from ._runtime.stacks import format_error
 from ._values import decode, encode
 from ._worker import Handler
 from .hooks import SubmitInfo
@@ -247,11 +247,11 @@ class EagerClient(Client):
                 raise PermanentError(f"The result has more than {RESULT_BYTES_MAX:,} bytes.")
         except BaseException as error:
             kind = type(error).__name__
-            task.update(state="error", message=f"handler error: {kind}: {error}")
+            task.update(state="error", message=f"{kind}: {error}")
             task["error"] = {
                 "type": kind,
                 "message": str(error),
-                "traceback": traceback.format_exc(),
+                "traceback": format_error(error),
             }
             if isinstance(error, bdb.BdbQuit) or not isinstance(error, Exception):
                 raise

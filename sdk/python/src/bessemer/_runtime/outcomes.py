@@ -6,10 +6,9 @@ import importlib
 import json
 import os
 import sys
-import traceback
 from typing import Any
 
-from .stacks import is_own, printable
+from .stacks import format_error, printable
 
 # These limits apply to the `error` frame. The task's log has the whole text.
 TRACE_END_LENGTH = 32_768
@@ -62,12 +61,9 @@ def json_key(key: Any) -> str:
 
 
 def report(error: BaseException) -> bytes:
-    """Prints the traceback without this package's frames, and returns the error as JSON."""
-    frames = error.__traceback__
-    while frames and is_own(frames.tb_frame):
-        frames = frames.tb_next
+    """Prints the traceback from the user's function on, and returns the error as JSON."""
     flush_output()
-    trace = printable("".join(traceback.format_exception(type(error), error, frames)))
+    trace = printable(format_error(error))
     cause = vars(error).get("bessemer_cause", getattr(type(error), "bessemer_cause", None))
     if cause == "throttled":
         sys.stderr.write(f"Rate limited: the task runs again in {retry_hint(error)} s.\n")

@@ -3,18 +3,35 @@
 from __future__ import annotations
 
 import traceback
-from types import FrameType
+from types import FrameType, TracebackType
 from typing import Any
 
 OWN_PREFIX = __name__.rpartition(".")[0] + "."
 # An exception at an arbitrary point in these modules, or in this package, could leave a lock held
 # that all tasks need.
 UNINTERRUPTIBLE = ("logging", "threading", "importlib._bootstrap")
+# The packages through which the SDK calls a function.
+CALLERS = ("bessemer", "asyncio", "concurrent", "contextlib", "threading")
 
 
 def is_own(frame: FrameType) -> bool:
     """Whether the frame belongs to this package. Tracebacks omit such frames."""
     return str(frame.f_globals.get("__name__")).startswith(OWN_PREFIX)
+
+
+def format_error(error: BaseException) -> str:
+    """The traceback from the user's function on, or from the SDK if it failed before the call."""
+    first = error.__traceback__
+    while first and is_own(first.tb_frame):
+        first = first.tb_next
+    frames: TracebackType | None = first
+    while frames and (is_own(frames.tb_frame) or package_of(frames.tb_frame) in CALLERS):
+        frames = frames.tb_next
+    return "".join(traceback.format_exception(type(error), error, frames or first))
+
+
+def package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
 def is_interruptible(frame: FrameType) -> bool:
