@@ -53,7 +53,7 @@ class Results(FindTest):
             f" {message} ": [f"{message}MessageinvoicesReady"],
             task: [f"{task}Tasksend-invoice"],
             f"0{message[:7]}-0000-4000-8000-{message[7:]}": [message],
-            "INVOICE": ["invoicesQueue", "send-invoiceCode package"],
+            "INVOICE": ["invoicesQueue", "send-invoiceFunction"],
             str((int(message) - 10**18) % 2**50): [f"{message}Message with this beanstalkd job id"],
             "march/eu": ["Task group"],
             processed: ["MessageworkedProcessed"],
@@ -115,13 +115,13 @@ class ManyFunctions(FindTest):
         self.api("POST", "tasks", {"tasks": [{"code": "shop.last", "reference": "<b>a/7"}]})
         page = self.open("code", role="reader")
         page.get_by_label("Filter by name").fill("LAST")
-        expect(self.rows("Code packages")).to_have_count(1)
+        expect(self.rows("Functions")).to_have_count(1)
         self.check_page()
         self.link("shop.last").click()
         self.link("Settings").click()
         expect(self.link("shop.f000")).to_be_visible()
         page.goto(self.url("tasks"))
-        page.get_by_label("Code package").select_option("shop.last")
+        page.get_by_label("Function", exact=True).select_option("shop.last")
         self.find("<b>a/7")
         self.rows("Ids and names").get_by_role("link", name="<b>a/7").click()
         expect(self.button("Copy reference")).to_be_visible()

@@ -171,7 +171,7 @@ class Defaults(WorkTest):
         page = self.open("queues")
         self.button("Create queue").first.click()
         self.field("Queue name").fill("jobs")
-        self.field("Code package").fill("worker")
+        self.field("Function").fill("worker")
         self.confirm("Create")
         self.link("Settings").click()
         self.button("Edit settings").click()
@@ -182,7 +182,7 @@ class Defaults(WorkTest):
         worker = self.api("GET", "queues/jobs")["worker"]
         self.assertEqual(worker, {"code": "worker", "pool": "", "batch": 5})
         page.reload()
-        expect(page.get_by_text("Code's default")).to_be_visible()
+        expect(page.get_by_text("Function's default")).to_be_visible()
 
     def test_a_schedule_returns_to_them(self) -> None:
         self.put_code("yearly", "true", pool="large", timeout_ms=90_000)
@@ -198,4 +198,4 @@ class Defaults(WorkTest):
             self.confirm("Save")
             self.expect_no_dialog()
             expect(page.get_by_text(key, exact=True)).to_be_visible()
-            expect(page.get_by_text("Code's default")).to_have_count(2)
+            expect(page.get_by_text("Function's default")).to_have_count(2)

@@ -19,7 +19,7 @@ class Lists(WorkTest):
         expect(page.get_by_text("No tasks match")).to_be_visible()
         (oldest,) = self.submit(HOSTILE, label=HOSTILE, pool="elsewhere")
         self.submit("later", 52, delay_ms=3_600_000, label="batch")
-        page.get_by_label("Code package").select_option("")
+        page.get_by_label("Function", exact=True).select_option("")
         expect(self.rows("Tasks")).to_have_count(50)
         page.get_by_label("Label").fill("batch")
         page.wait_for_url(re.compile("label=batch"))
@@ -52,11 +52,25 @@ class Lists(WorkTest):
         page.goto(self.url("tasks?since=soon"))
         expect(page.get_by_text("This could not be loaded")).to_be_visible()
 
+    def test_a_job_is_one_row_with_its_tries(self) -> None:
+        self.put_code("charge", "echo declined; exit 1", retries=1, retry_delay_ms=1)
+        (first,) = self.submit("charge", key="acme")
+        self.submit("charge", key="globex", delay_ms=3_600_000)
+        last = self.ended(self.ended(first)["again"])["id"]
+        page = self.open("tasks")
+        page.get_by_label("Key", exact=True).fill("acme")
+        expect(self.rows("Tasks")).to_have_text([re.compile(last)])
+        page.get_by_text("1 earlier try").click()
+        expect(self.link(first)).to_be_visible()
+        self.check_page()
+        page.get_by_label("Each try").check()
+        expect(self.rows("Tasks")).to_have_count(2)
+
     def test_an_empty_project_shows_the_next_command(self) -> None:
         project = self.api("POST", "/v1/projects", {"name": "nothing yet"})["id"]
         page = self.open(f"/ui/p/{project}/tasks", role="admin")
         expect(page.get_by_text("bessemer task submit")).to_be_visible()
-        for name, command in (("Code", "code upload"), ("Schedules", "schedule create")):
+        for name, command in (("Functions", "code upload"), ("Schedules", "schedule create")):
             page.get_by_role("link", name=name, exact=True).click()
             expect(page.get_by_text(f"bessemer {command}")).to_be_visible()
 

@@ -141,7 +141,7 @@ class Handlers(HandlerTest):
         self.upload("--secret", "KEY")
         instance = self.value("INSTANCE")
         task = self.submit("fail(os.environ['KEY'] + ' and ' + context.token)")
-        self.assertEqual(self.ended(task)["message"], "handler error: ValueError: *** and ***")
+        self.assertEqual(self.ended(task)["message"], "ValueError: *** and ***")
         self.assertRegex(self.output("task", "logs", task), r"^Traceback.*\n.*app\.py")
         self.assertEqual(self.value("INSTANCE"), instance)
         self.ok(self.call("PUT", secret, {"value": "rotated"}))
@@ -211,7 +211,7 @@ class Handlers(HandlerTest):
         self.upload(source="import missing_module")
         cause = "ModuleNotFoundError: No module named 'missing_module' (at startup)"
         for _ in range(2):
-            self.assertEqual(self.failure(""), f"handler error: {cause}")
+            self.assertEqual(self.failure(""), cause)
         self.put_code("plain", "echo hello", warm=True)
         self.assertIn("before it asked the Runtime API", self.failure("", "plain"))
 
@@ -225,7 +225,7 @@ class Handlers(HandlerTest):
         }.items():
             self.upload(file=file, source=f"let n = 0; {source}")
             self.assertEqual(len(self.log_of(self.submit(""))), 200001)
-            self.assertEqual(self.failure('{"fail": 1}'), "handler error: RangeError: no")
+            self.assertEqual(self.failure('{"fail": 1}'), "RangeError: no")
             self.assertEqual(self.value(""), 2)
 
     def test_node_callbacks_behind_a_wrapper_and_errors_of_earlier_tasks(self):
@@ -234,7 +234,7 @@ class Handlers(HandlerTest):
         source = "let go; const h = (e, c, done) => eval(e); exports.handler = (...a) => h(...a);"
         self.upload(file="app.js", source=source)
         for call in ("void setTimeout(done", "setTimeout(done", "void setTimeout(c.fail"):
-            self.assertEqual(self.failure(f"{call}, 5, 'down')"), "handler error: Error: down")
+            self.assertEqual(self.failure(f"{call}, 5, 'down')"), "Error: down")
         self.assertEqual(self.log_of(self.submit("void setTimeout(console.log, 5, 'a')")), "a\n")
         self.assertEqual(self.value("new Promise((r) => { go = r }).then(() => late), 1"), 1)
         task = self.submit("go(), void setTimeout(done, 5, null, 2)")
@@ -256,8 +256,8 @@ class Handlers(HandlerTest):
     def test_unusual_python_errors_name_their_cause(self):
         self.upload()
         cancelled = self.failure("exec('raise asyncio.CancelledError')")
-        self.assertEqual(cancelled, "handler error: CancelledError")
-        self.assertEqual(self.failure("fail(chr(0xDCFF))"), r"handler error: ValueError: \udcff")
+        self.assertEqual(cancelled, "CancelledError")
+        self.assertEqual(self.failure("fail(chr(0xDCFF))"), r"ValueError: \udcff")
         self.assertIn("not JSON serializable", self.failure("object()"))
 
     def test_an_event_larger_than_the_socket_buffer_arrives_whole(self):

@@ -90,6 +90,10 @@ class LoaderTest(ProjectTest):
         self.assertEqual(task["state"], "error", (code, event))
         return task["message"]
 
+    def assert_raised(self, code: str, event: str) -> None:
+        task = self.ended(self.invoke(code, event).task)
+        self.assertEqual(task.get("cause"), "raised", (code, event))
+
 
 class Loaders(LoaderTest):
     @pytest.mark.slow
@@ -104,7 +108,7 @@ class Loaders(LoaderTest):
                 self.assertEqual(ours, [expected] * 2, event)
         for code in codes:
             for event in UNENCODABLE:
-                self.assertIn("handler error", self.failure(code, json.dumps(event)))
+                self.assert_raised(code, json.dumps(event))
             task = self.invoke(code, "log(logging.root.handlers[0])").task
             self.assertEqual(self.log_of(task).strip(), f"<{task}-1>")
         points = [self.value(code, "Point(1, Decimal(2))") for code in codes]
@@ -134,7 +138,7 @@ class Loaders(LoaderTest):
             ("python", "fail(Unprintable())", "Unprintable"),
         ]
         for code, event, start in cases:
-            self.assertRegex(self.failure(code, event), f"^handler error: {start}")
+            self.assertRegex(self.failure(code, event), f"^{start}")
         self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), len(cases))
 
     def test_node_gets_a_large_integer_as_a_bigint(self) -> None:
@@ -182,7 +186,7 @@ class Loaders(LoaderTest):
         self.assertIs(self.value("plain-two", late_failure), True)
         self.assertIn("did not finish", self.failure("plain-three", "undefined"))
         for event in "context.fail()", "callback(false)", "Promise.reject()", "throw 1":
-            self.assertIn("handler error", self.failure("three", event))
+            self.assert_raised("three", event)
         list_grows = "const all = []; later(() => all.push(1));"
         for event, expected in [
             ("undefined", None),

@@ -272,6 +272,8 @@ class SampleTest(OldDataTest):
             recorded = {"functions": [{"code": one["code"]} for one in recorded["functions"]]}
         if read["path"].startswith("/v1/"):
             recorded = json.loads(json.dumps(recorded), object_hook=without_old_defaults)
+            # Up to 0.5.0, responses showed the prefix with which a function's error is stored.
+            recorded = json.loads(json.dumps(recorded).replace('"handler error: ', '"'))
         found = (response.status, known_fields(response.body, recorded))
         self.assertEqual(found, (read["status"], recorded), read["path"])
 

@@ -48,7 +48,7 @@ class Search(TaskTest):
         self.call("PUT", "/codes/job", {"command": "true"})
         for verb in ["list"], ["failures"], ["retry", "--all"], ["cancel", "--all"]:
             note = self.bessemer("task", *verb, "--code", "jbo").stderr
-            self.assertIn('code package "jbo" does not exist', note)
+            self.assertIn('function "jbo" does not exist', note)
             self.assertNotIn("not exist", self.bessemer("task", *verb, "--code", "job").stderr)
 
     def test_text_is_literal_and_stays_text(self) -> None:

@@ -252,5 +252,5 @@ class Integrations(ConcurrentTest):
             names = [uuid.uuid4().hex for _ in range(2)]
             tasks = [self.submit(code, one, traceparent=f"00-{one}-{'1' * 16}-01") for one in names]
             for name, task in zip(names, tasks, strict=True):
-                self.assertEqual(self.ended(task)["message"], f"handler error: ValueError: {name}")
+                self.assertEqual(self.ended(task)["message"], f"ValueError: {name}")
                 self.assertEqual(self.result(self.submit("seen", name)), [name, name, name, True])

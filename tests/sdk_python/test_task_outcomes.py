@@ -38,6 +38,10 @@ def raises():
     raise ValueError("no retry (at startup)")
 
 @bessemer.task
+async def raises_later():
+    raise KeyError("FR")
+
+@bessemer.task
 def throttled():
     if count("throttled") == 1:
         raise bessemer.current().back_off("0")
@@ -111,7 +115,10 @@ class Outcomes(WorkerTest):
         self.assertIn("again", self.ended(plain.id))
         plain.cancel()
         self.assertEqual(self.failure("forbidden")["cause"], "retry_requested")
-        self.assertEqual(self.failure("raises")["cause"], "raised")
+        raised = self.failure("raises")
+        self.assertEqual(raised["cause"], "raised")
+        self.assertRegex(raised["message"], r"^\w*Error: no retry")
+        self.assertRegex(raised["error"]["traceback"].splitlines()[1], r"tasks\.(py|mjs)")
         self.assertEqual(self.failure("waits")["cause"], "wait_timed_out")
 
         handle = self.function("throttled").submit()
@@ -133,6 +140,9 @@ class Outcomes(WorkerTest):
         worker = self.start().ready()
         self.check()
         self.assertRegex(worker.output(), r"throttled \w+ throttled in")
+        self.assertRegex(worker.output(), r"raises \w+ error in \d+ ms: ValueError: no retry")
+        traceback = self.failure("raises_later")["error"]["traceback"]
+        self.assertIn("in raises_later", traceback.splitlines()[1])
 
     def test_node(self):
         self.use_node()

@@ -7394,6 +7394,22 @@ pub struct Task {
     /// Why it failed. It is set if the state is `error`.
     #[prost(enumeration = "FailureCause", tag = "175")]
     pub cause: i32,
+    /// The tries of its job that led to it, oldest first. Returned only by ListTasks with `jobs`.
+    #[prost(message, repeated, tag = "179")]
+    pub earlier_tries: ::prost::alloc::vec::Vec<TaskTry>,
+}
+/// An earlier try of a job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskTry {
+    /// Id of the task.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The state of the task.
+    #[prost(enumeration = "TaskState", tag = "2")]
+    pub state: i32,
+    /// Its message as one line.
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
 }
 /// The times of a task or task group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7682,6 +7698,17 @@ pub struct ListTasksRequest {
     /// Returns only tasks whose latest attempt was on the runner or worker with this name.
     #[prost(string, tag = "162")]
     pub runner: ::prost::alloc::string::String,
+    /// Returns each job once, as its latest try with `earlier_tries`. The other filters apply to that
+    /// try.
+    #[prost(bool, tag = "170")]
+    pub jobs: bool,
+    /// Omits tasks that another task submitted, or that the end of another task created in a chain.
+    #[prost(bool, tag = "171")]
+    pub no_children: bool,
+    /// Returns only suspended tasks, and those that are in a listed `state` other than `delayed`.
+    /// Without it, the state `delayed` selects suspended tasks too.
+    #[prost(bool, tag = "172")]
+    pub suspended: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTasksResponse {

@@ -3263,6 +3263,9 @@ object!(crate::v1::ListTasksRequest, self:
     19 Field { place: Place::Query, omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
     20 Field { place: Place::Query, omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
     21 Field { place: Place::Query, omit_empty: true, ..Field::new("runner") }, &self.runner, &mut self.runner;
+    22 Field { place: Place::Query, omit_empty: true, ..Field::new("jobs") }, &self.jobs, &mut self.jobs;
+    23 Field { place: Place::Query, omit_empty: true, ..Field::new("no_children") }, &self.no_children, &mut self.no_children;
+    24 Field { place: Place::Query, omit_empty: true, ..Field::new("suspended") }, &self.suspended, &mut self.suspended;
 );
 object!(crate::v1::ListTasksResponse, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
@@ -4614,6 +4617,7 @@ object!(crate::v1::Task, self:
     52 Field { omit_empty: true, ..Field::new("has_steps") }, &self.has_steps, &mut self.has_steps;
     53 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
     54 Field { words: FailureCause::WORDS, omit_empty: true, ..Field::new("cause") }, &self.cause, &mut self.cause;
+    55 Field { omit_empty: true, ..Field::new("earlier_tries") }, &self.earlier_tries, &mut self.earlier_tries;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -4702,6 +4706,11 @@ object!(crate::v1::TaskTimes, self:
     0 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
     1 Field::new("started_at_ms"), &self.started_at_ms, &mut self.started_at_ms;
     2 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
+);
+object!(crate::v1::TaskTry, self:
+    0 Field::new("id"), &self.id, &mut self.id;
+    1 Field { words: TaskState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    2 Field::new("summary"), &self.summary, &mut self.summary;
 );
 object!(crate::v1::TaskWait, self:
     0 Field::new("name"), &self.name, &mut self.name;

@@ -185,7 +185,8 @@ impl Printing {
                     End::TimedOut => "timed_out",
                     End::Cancelled => "cancelled",
                 };
-                let message = wait.as_deref().unwrap_or(&ran.message);
+                let failure = bessemer_model::work::failure::shown(&ran.message);
+                let message = wait.as_deref().unwrap_or(&failure);
                 attempts.remove(&key)?.end(state, Some(ran.took.run.0), message);
             }
             Event::Lost | Event::LostBy(_) => attempts.remove(&key)?.interrupt(),

@@ -17,24 +17,24 @@ use super::trace::TraceArgs;
 
 #[derive(Debug, clap::Args)]
 pub struct InvokeArgs {
-    /// Name of the code package.
+    /// Name of the function.
     name: String,
     /// Payload, which the task reads from $PAYLOAD_FILE. `-` reads standard input.
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
-    /// Tasks with a higher priority start first. Default: the code package's priority.
+    /// Tasks with a higher priority start first. Default: the function's priority.
     #[arg(long)]
     priority: Option<Priority>,
-    /// Timeout of the task in seconds. Default: the package's.
+    /// Timeout of the task in seconds. Default: the function's.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Runner pool. Default: the package's, or default.
+    /// Runner pool. Default: the function's, or default.
     #[arg(long)]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
-    /// Tasks with the same key, such as a customer id, share the code package's per-key limits and
+    /// Tasks with the same key, such as a customer id, share the function's per-key limits and
     /// take turns with other keys.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
@@ -47,13 +47,13 @@ pub struct Destinations {
     /// Hand the result of each task that completes to queue:NAME or code:NAME.
     #[arg(long, value_name = "DESTINATION", value_parser = destination)]
     on_success: Option<TaskDestination>,
-    /// Runner pool for the code package of --on-success. Default: the package's, or default.
+    /// Runner pool for the function of --on-success. Default: the function's, or default.
     #[arg(long, value_name = "POOL", requires = "on_success")]
     on_success_pool: Option<String>,
     /// Hand the payload of each task that fails, after its last retry, to queue:NAME or code:NAME.
     #[arg(long, value_name = "DESTINATION", value_parser = destination)]
     on_failure: Option<TaskDestination>,
-    /// Runner pool for the code package of --on-failure. Default: the package's, or default.
+    /// Runner pool for the function of --on-failure. Default: the function's, or default.
     #[arg(long, value_name = "POOL", requires = "on_failure")]
     on_failure_pool: Option<String>,
 }

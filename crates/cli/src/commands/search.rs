@@ -21,6 +21,7 @@ use bessemer_wire_core::v1::{
 use serde::Serialize;
 
 use super::output::{dash_if_empty, print, table};
+use super::task::state_word;
 use crate::cli::examples;
 
 const TEXT_BYTES_MAX: usize = 256;
@@ -55,7 +56,7 @@ fn search_text(text: &str) -> Result<String, String> {
 #[derive(Default, Serialize)]
 struct Match {
     kind: &'static str,
-    /// Of a message its queue, and of a task or reference its code package.
+    /// Of a message its queue, and of a task or reference its function.
     name: String,
     id: String,
     state: String,
@@ -166,11 +167,11 @@ impl Search {
         }
         let request = GetTaskRequest { task: id.clone(), ..Default::default() };
         if let Some(task) = if_found(self.session.call(request).await)? {
-            self.matches.push(Match::by_id("task", &task.code, &task.id, task.state().word()));
+            self.matches.push(Match::by_id("task", &task.code, &task.id, state_word(&task)));
         }
         let request = GetReferenceRequest { reference: id.clone(), ..Default::default() };
         if let Some(task) = if_found(self.session.call(request).await)?.and_then(|it| it.task) {
-            let found = Match::by_id("reference", &task.code, &task.id, task.state().word());
+            let found = Match::by_id("reference", &task.code, &task.id, state_word(&task));
             self.matches.push(Match { field: "name".into(), ..found });
         }
         let field = match id.parse::<MessageRef>() {
@@ -277,7 +278,7 @@ impl Search {
             let page = self.session.call(request.clone()).await?;
             for task in page.tasks {
                 left = left.saturating_sub(1);
-                let found = Match::by_id("task", &task.code, &task.id, task.state().word());
+                let found = Match::by_id("task", &task.code, &task.id, state_word(&task));
                 self.matches.push(found.at(task.excerpt));
             }
             let Some(next) = page.next else { return Ok(true) };

@@ -8,6 +8,7 @@ mod search;
 mod steps;
 
 pub(super) use self::actions::{RetryFailed, retry_failed};
+pub(super) use self::search::state_word;
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
@@ -46,15 +47,19 @@ pub enum TaskCommand {
         "task submit reindex 42 --unique user-42 --replace --delay-secs 5",
     ]))]
     Submit(SubmitArgs),
-    /// List tasks, newest first.
+    /// List jobs, newest first.
+    ///
+    /// A row shows the latest try of a job, and the filters apply to that try. With --tries, --json,
+    /// --cause, --release or --schedule, each try is listed by itself.
     #[command(after_help = examples(&[
-        "task list --code resize --state error,timed_out",
+        "task list --function resize --state error,timed_out",
+        "task list --key customer-7 --no-children",
         "task list --search 4711",
     ]))]
     List(search::ListArgs),
     /// Group failed tasks by cause, most frequent first.
     ///
-    /// A cause is a code package, a state, and a message without its numbers and ids. Exit statuses
+    /// A cause is a function, a state, and a message without its numbers and ids. Exit statuses
     /// are kept apart.
     #[command(after_help = examples(&["task failures --ended-since 24h --not-retried"]))]
     Failures(search::FailuresArgs),
@@ -104,7 +109,7 @@ pub enum TaskCommand {
     /// Cancel a task, and stop it if it is running; or cancel all tasks that match.
     #[command(after_help = examples(&[
         "task cancel 7461736b0000000000000001",
-        "task cancel --all --code resize --label import-7 --dry-run",
+        "task cancel --all --function resize --label import-7 --dry-run",
     ]))]
     Cancel(actions::CancelArgs),
     /// Delete a finished task with its other tries, payloads, results, logs and steps; or delete all
@@ -119,9 +124,9 @@ pub enum TaskCommand {
     /// Run a task again as a new task, and print the new id; or retry all failed tasks that match.
     #[command(after_help = examples(&[
         "task retry 7461736b0000000000000001",
-        "task retry --all --code resize --ended-since 2h --dry-run",
+        "task retry --all --function resize --ended-since 2h --dry-run",
         "task retry --all --cause 3f1c59b02a6de847",
-        "task retry --all --code resize --to-pool large",
+        "task retry --all --function resize --to-pool large",
         "task retry --all --state cancelled --ended-since 10m --keep-due",
     ]))]
     Retry(actions::RetryArgs),
@@ -141,7 +146,8 @@ pub struct Named {
 
 #[derive(Debug, clap::Args)]
 pub struct SubmitArgs {
-    /// Name of the code package.
+    /// Name of the function.
+    #[arg(value_name = "FUNCTION")]
     code: String,
     /// Payload, which the task reads from $PAYLOAD_FILE. `-` reads standard input.
     #[arg(default_value = "", hide_default_value = true)]
@@ -155,7 +161,7 @@ pub struct SubmitArgs {
     /// Like --wait, but also wait for automatic retries, and exit with the status of the last one.
     #[arg(long)]
     wait_retries: bool,
-    /// Tasks with a higher priority start first. Default: the code package's priority.
+    /// Tasks with a higher priority start first. Default: the function's priority.
     #[arg(long)]
     priority: Option<Priority>,
     /// Seconds until the task may start, at most 366 days. Default: 0.
@@ -165,20 +171,20 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     expires_secs: Option<u64>,
     /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: the
-    /// package's, or that quota.
+    /// function's, or that quota.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Runner pool. Default: the package's, or default.
+    /// Runner pool. Default: the function's, or default.
     #[arg(long, alias = "cluster")]
     pool: Option<String>,
     /// Label to filter by in `task list`.
     #[arg(long)]
     label: Option<String>,
-    /// Tasks with the same key, such as a customer id, share the code package's per-key limits and
+    /// Tasks with the same key, such as a customer id, share the function's per-key limits and
     /// take turns with other keys.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// If an unfinished task of the code package has this value, use it instead of a new one.
+    /// If an unfinished task of the function has this value, use it instead of a new one.
     #[arg(long, value_name = "VALUE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     unique: Option<String>,
     /// Give the existing unique task this payload and delay (debounce). If it has started, one
@@ -193,11 +199,11 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "group")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reference: Option<String>,
-    /// If a retained task of the code package has this value, use it, even if it has ended.
+    /// If a retained task of the function has this value, use it, even if it has ended.
     #[arg(long, value_name = "VALUE", conflicts_with_all = ["group", "replace"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     once: Option<String>,
-    /// If the code package does not exist yet, let the task wait up to 7 days for it.
+    /// If the function does not exist yet, let the task wait up to 7 days for it.
     #[arg(long)]
     accept_unknown: bool,
     #[command(flatten)]
@@ -395,6 +401,8 @@ fn end(task: &Task) -> End {
 
 /// Ends this program as a task ended, and says why where its status and its log do not.
 pub fn leave(end: End, why: &str) -> anyhow::Result<()> {
+    let shown = bessemer_model::work::failure::shown(why);
+    let why = shown.as_str();
     let (status, why) = match end {
         End::Complete => return Ok(()),
         End::TimedOut => (TIMED_OUT, why),

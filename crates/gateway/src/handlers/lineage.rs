@@ -130,10 +130,11 @@ fn task(task: &TaskView) -> LineageStep {
     };
     let lost = task.attempts.iter().filter(|attempt| attempt.lost).count() as u32;
     let lost = counted(lost, "lost attempt", "lost attempts");
+    let state = if task.wait.is_some() { "suspended" } else { shown_state(task.state).word() };
     LineageStep {
         at_ms: Some(task.ended_at.unwrap_or(task.created_at).0),
         times: Some(times(task)),
-        ..described(shown_state(task.state).word(), [&message, &batch, &lost])
+        ..described(state, [&message, &batch, &lost])
     }
 }
 

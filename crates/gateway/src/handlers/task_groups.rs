@@ -214,7 +214,7 @@ fn shown_member(MemberView { index, row, result }: MemberView) -> v1::TaskGroupM
         code: row.code.to_string(),
         state: shown_member_state(row.state).into(),
         summary: bessemer_model::work::failure::summary(&row.message),
-        message: row.message.into(),
+        message: bessemer_model::work::failure::shown(&row.message),
         result: result.map(Into::into),
         result_dropped: row.is_result_dropped,
         arguments: None,

@@ -7,7 +7,7 @@ use bessemer_model::{CodeName, Millis, PoolName, RunnerId};
 use bessemer_service::{Cause, FailureGroup, FoundTask, ListTasks, StateSet, TaskSearch};
 use bessemer_wire_core::v1::{
     FailureVersion, ListTaskFailuresRequest, ListTaskFailuresResponse, ListTasksRequest,
-    ListTasksResponse, Task, TaskFailureGroup,
+    ListTasksResponse, Task, TaskFailureGroup, TaskState, TaskTry,
 };
 
 use super::schedules::resolve_given;
@@ -36,6 +36,9 @@ async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, R
     for given in request.states {
         states = listed("states", given)?.map_or(states, |given| states.with(asked_state(given)));
     }
+    if request.suspended {
+        states = states.with(asked_state(TaskState::Delayed));
+    }
     let given = |text: String| (!text.is_empty()).then_some(text);
     let cause = given(request.cause).map(|text| {
         let why = "cause must be 16 hex digits, as `bessemer task failures` shows them";
@@ -60,6 +63,9 @@ async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, R
         application: given(request.application),
         version: given(request.version),
         not_retried: request.not_retried,
+        jobs: request.jobs,
+        no_children: request.no_children,
+        suspended: request.suspended,
         examine_max: if text.is_some() { asked.min(TaskSearch::SLICE_MAX) } else { asked },
         ended,
         text,
@@ -70,7 +76,13 @@ async fn search(cx: &Context, request: ListTasksRequest) -> Result<TaskSearch, R
 fn found_task(found: FoundTask) -> Task {
     let excerpt = found.excerpt.map(shown_excerpt);
     let arguments = found.preview.as_ref().and_then(|text| arguments::of_payload(text.as_bytes()));
-    Task { payload_preview: found.preview, arguments, excerpt, ..task(found.task) }
+    let earlier_tries = found.earlier_tries.iter().map(|it| TaskTry {
+        id: it.id.to_string(),
+        state: shown_state(it.state).into(),
+        summary: failure::summary(&it.message),
+    });
+    let earlier_tries = earlier_tries.collect();
+    Task { payload_preview: found.preview, arguments, excerpt, earlier_tries, ..task(found.task) }
 }
 
 impl Handler for ListTasksRequest {
@@ -99,7 +111,7 @@ fn group(group: FailureGroup) -> TaskFailureGroup {
         code: group.example.code_name.to_string(),
         state: shown_state(group.example.state).into(),
         summary: failure::summary(&group.example.message),
-        message: group.example.message.into(),
+        message: failure::shown(&group.example.message),
         count: group.count,
         first_at_ms: group.first_at.0,
         last_at_ms: group.last_at.0,

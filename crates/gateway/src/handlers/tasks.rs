@@ -1,7 +1,9 @@
 //! Tasks: submit, look, cancel, run again; where their time went.
 
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{CodeRef, End, NewTask, RetryHint, TaskOptions, TaskState, Unique};
+use bessemer_model::work::{
+    CodeRef, End, NewTask, RetryHint, TaskOptions, TaskState, Unique, failure,
+};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
     AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
@@ -122,8 +124,8 @@ pub(crate) fn warning(task: &TaskView) -> Option<String> {
 /// The message of a failed task as one line, if that differs from it.
 fn summary(task: &TaskView) -> Option<String> {
     let has_failed = matches!(task.state, TaskState::Ended(End::Error | End::TimedOut));
-    let line = has_failed.then(|| bessemer_model::work::failure::summary(&task.message));
-    line.filter(|line| **line != *task.message)
+    let line = has_failed.then(|| failure::summary(&task.message));
+    line.filter(|line| *line != failure::shown(&task.message))
 }
 
 /// A task as a list has it.
@@ -148,7 +150,7 @@ pub(super) fn task(view: TaskView) -> Task {
         code: view.code_name.to_string(),
         revision: view.revision,
         state: shown_state(view.state).into(),
-        message: view.message.into(),
+        message: failure::shown(&view.message),
         percent: view.percent.into(),
         priority: shown_priority(view.priority),
         timeout_ms: view.timeout.0,
@@ -185,6 +187,7 @@ pub(super) fn task(view: TaskView) -> Task {
         started_by: view.started_by.map(|id| id.to_string()),
         failed_groups: Vec::new(),
         failed_tasks: Vec::new(),
+        earlier_tries: Vec::new(),
         handed_to: view.handed_to.map(handed_to),
         group_index: view.group.as_ref().and_then(|link| link.member),
         group: view.group.map(|link| link.name.into()),
@@ -374,11 +377,11 @@ pub(crate) async fn hint(
     Ok(match code {
         Ok(code) if code.paused => {
             let name = &task.code_name;
-            format!("The code {name} is paused. Resume it with `bessemer code resume {name}`")
+            format!("The function {name} is paused. Resume it with `bessemer code resume {name}`")
         }
         Ok(code) if is_full => {
             let (name, running) = (&task.code_name, code.running);
-            format!("The code {name} is at its concurrency limit, with {running} running")
+            format!("The function {name} is at its concurrency limit, with {running} running")
         }
         Ok(_) | Err(_) if workers.is_some() => {
             match (service.limit_hint(project, task).await?, workers) {

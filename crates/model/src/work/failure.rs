@@ -40,14 +40,23 @@ pub fn exception(message: &str) -> Option<(&str, String)> {
     Some((reason, kept.map(|(line, _)| cut(&plain(line))).or_else(|| exception_line(log))?))
 }
 
-/// A failed task's message in one line: the reason, and the exception or else the log's last line.
-/// It has no colors, but may have other control characters.
+/// A stored message as users see it: an error that a function raised is only `Type: message`.
+pub fn shown(message: &str) -> String {
+    // The failure of `on_failure` comes before the task's own.
+    if message.starts_with("on_") {
+        return message.replacen(&format!(". {HANDLER_ERROR}"), ". ", 1);
+    }
+    message.strip_prefix(HANDLER_ERROR).unwrap_or(message).to_owned()
+}
+
+/// A failed task's stored message in one line: the reason, and the exception or else the log's last
+/// line. It has no colors, but may have other control characters.
 pub fn summary(message: &str) -> String {
     if let Some((reason, line)) = exception(message) {
         return format!("{reason}: {line}");
     }
     let Some((reason, log)) = split(message) else {
-        return plain(message).split_whitespace().collect::<Vec<_>>().join(" ");
+        return plain(&shown(message)).split_whitespace().collect::<Vec<_>>().join(" ");
     };
     match plain(log).rsplit(['\n', '\r']).map(str::trim).find(|line| !line.is_empty()) {
         Some(line) => format!("{reason}: {line}"),
@@ -270,7 +279,9 @@ mod tests {
             ("", ""),
             ("exit code 3", "exit code 3"),
             ("exit code 3: a\n10%\rno: route\n", "exit code 3: no: route"),
-            ("handler error: Invalid: [\n  sku\n]", "handler error: Invalid: [ sku ]"),
+            ("handler error: Invalid: [\n  sku\n]", "Invalid: [ sku ]"),
+            ("handler error: E: handler error: no", "E: handler error: no"),
+            ("on_failure failed: x. handler error: E: no", "on_failure failed: x. E: no"),
             ("on_failure failed: x. exit code 1: a\nb", "on_failure failed: x. exit code 1: b"),
         ] {
             assert_eq!(summary(message), expected);

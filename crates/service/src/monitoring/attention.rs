@@ -501,7 +501,8 @@ impl Search<'_> {
         );
         let item = self.add((AttentionKind::TasksFailed, code.name.as_str()), count, age, detail);
         item.task = Some(task.id);
-        item.error = (!task.message.is_empty()).then(|| task.message.into());
+        let message = bessemer_model::work::failure::shown(&task.message);
+        item.error = Some(message).filter(|message| !message.is_empty());
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bessemer_engine::{read, read_routing, read_work};
 use bessemer_model::limits::INVOKE_WAIT_MAX;
-use bessemer_model::work::{End, Headers, NewTask, TaskResult, TaskState};
+use bessemer_model::work::{End, Headers, NewTask, TaskResult, TaskState, failure};
 use bessemer_model::{CodeName, Millis, NotDone, ProjectId, Rejection, ScopedAction, TaskId};
 use subtle::ConstantTimeEq;
 
@@ -186,7 +186,7 @@ impl Service {
                     continue;
                 }
                 (TaskState::Ended(End::Complete), _) => None,
-                (TaskState::Ended(_), _) => Some(found.message),
+                (TaskState::Ended(_), _) => Some(failure::shown(&found.message).into()),
                 _ if left.is_zero() || must_stop() => None,
                 _ => {
                     self.news(&watch, left.min(HEALTH_PERIOD)).await;

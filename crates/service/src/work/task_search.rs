@@ -9,6 +9,8 @@ use std::ops::RangeInclusive;
 
 use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_engine::{Fault, read_log, read_running, read_task_search};
+use bessemer_model::limits::JOB_TRIES_KEPT;
+use bessemer_model::work::TaskState;
 use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{CodeName, Millis, ProjectId, RunnerId, ScheduleId, ScopedAction, TaskId};
 use bessemer_seam::kv::KvRead;
@@ -28,6 +30,8 @@ const LINE_BYTES_MAX: usize = 300;
 /// A request ends early when it has read this much of payloads.
 const READ_BYTES_MAX: usize = 4 << 20;
 const PREVIEW_BYTES_MAX: usize = 200;
+/// A request ends early when it has read this many tries of jobs.
+const TRIES_READ_MAX: usize = 1_000;
 /// A range of end times with at most this many tasks is read from the history's index.
 const ENDED_KEYS_MAX: usize = 20_000;
 
@@ -50,6 +54,12 @@ pub struct TaskSearch {
     pub preview: bool,
     /// Omits tasks that another task retries, and those of a queue's worker, which its queue does.
     pub not_retried: bool,
+    /// For lists: only the latest try of each job, with the earlier ones.
+    pub jobs: bool,
+    /// Omits tasks that another task submitted, or created in a chain.
+    pub no_children: bool,
+    /// Omits delayed tasks that are not suspended.
+    pub suspended: bool,
     /// Tasks that one request examines, 1 to `TaskSearch::EXAMINE_MAX`.
     pub examine_max: usize,
 }
@@ -60,6 +70,8 @@ pub struct FoundTask {
     pub preview: Option<String>,
     /// Where `TaskSearch::text` matched.
     pub excerpt: Option<Excerpt>,
+    /// With `TaskSearch::jobs`, the tries that led to it, oldest first.
+    pub earlier_tries: Vec<TaskView>,
 }
 
 #[derive(Clone, Debug)]
@@ -116,8 +128,16 @@ impl TaskSearch {
         caller: &Caller,
         project: &ProjectId,
     ) -> Result<FoundTasks, Fault> {
-        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        let (mut tasks, mut bytes, mut tries_read) = (Vec::new(), 0, 0);
         let (examined, next) = self.each_match(view, caller, project, |task| {
+            let mut earlier_tries =
+                if self.jobs { other_tries(view, project, task)? } else { Vec::new() };
+            tries_read += earlier_tries.len();
+            // A manual retry of an earlier try leaves this one without a link to it.
+            if task.ended_at.is_some() && earlier_tries.iter().any(|other| other.id > task.id) {
+                return Ok(tries_read >= TRIES_READ_MAX);
+            }
+            earlier_tries.retain(|other| other.id < task.id);
             let (mut preview, mut excerpt) = (None, None);
             if self.preview || self.text.is_some() {
                 let input = read_task_search::payloads(view, task.id)?;
@@ -126,9 +146,10 @@ impl TaskSearch {
                 preview = Some(input.bodies.first().map(|body| start_of(body)).unwrap_or_default());
             }
             if self.text.is_none() || excerpt.is_some() {
-                tasks.push(FoundTask { task: task.clone(), preview, excerpt });
+                tasks.push(FoundTask { task: task.clone(), preview, excerpt, earlier_tries });
             }
-            Ok(tasks.len() >= self.list.page.count || bytes >= READ_BYTES_MAX)
+            let has_read_enough = bytes >= READ_BYTES_MAX || tries_read >= TRIES_READ_MAX;
+            Ok(tasks.len() >= self.list.page.count || has_read_enough)
         })?;
         Ok(FoundTasks { tasks, examined, next })
     }
@@ -221,6 +242,8 @@ impl TaskSearch {
         let is = |wanted: &Option<String>, part: fn(&VersionId) -> &str| {
             wanted.as_deref().is_none_or(|wanted| task.version().map(part) == Some(wanted))
         };
+        let is_delayed = matches!(task.state, TaskState::Delayed { .. }) && task.wait.is_none();
+        let is_child = task.started_by.is_some() || task.parent.is_some();
         self.list.takes(task)
             && is(&self.application, VersionId::application)
             && is(&self.version, VersionId::name)
@@ -229,6 +252,9 @@ impl TaskSearch {
             && self.key.as_ref().is_none_or(|key| **key == *task.key)
             && self.schedule.is_none_or(|schedule| task.schedule == Some(schedule))
             && !(self.not_retried && (task.again.is_some() || task.message_id.is_some()))
+            && !(self.jobs && task.again.is_some())
+            && !(self.no_children && is_child)
+            && !(self.suspended && is_delayed)
             && self.cause.is_none_or(|cause| Cause::of(task) == Some(cause))
     }
 
@@ -284,6 +310,23 @@ impl Service {
         let (search, caller, id) = (search.clone(), caller.clone(), project.clone());
         Ok(self.paced(project, move || read(&search, view.as_ref(), &caller, &id)).await??)
     }
+}
+
+/// Follows the retries from the first try of `task`'s job, up to `task` or their end.
+fn other_tries(
+    view: &dyn KvRead,
+    project: &ProjectId,
+    task: &TaskView,
+) -> Result<Vec<TaskView>, Fault> {
+    let (mut tries, mut next) = (Vec::new(), task.original);
+    while let Some(id) = next.filter(|id| *id != task.id && tries.len() < JOB_TRIES_KEPT) {
+        let found = read_work::task(view, project, id)?;
+        // The caller may read only `task`'s function.
+        let Some(found) = found.filter(|found| found.code_name == task.code_name) else { break };
+        next = found.again;
+        tries.push(found);
+    }
+    Ok(tries)
 }
 
 fn excerpt_of(text: &TextMatcher, task: &TaskView, bodies: &[Vec<u8>]) -> Option<Excerpt> {

@@ -82,7 +82,7 @@ describe("with a cluster", { concurrency: true }, () => {
       });
       await assert.rejects(halve.invoke(5), {
         name: "TaskFailed",
-        message: /^Task \w+ of halve ended as error: handler error: PermanentError: 5 is odd/,
+        message: /^Task \w+ of halve ended as error: PermanentError: 5 is odd/,
       });
     });
 

@@ -17,7 +17,9 @@ use bessemer_wire_core::v1::{
     GetTaskRequest, ListTasksRequest, RetryTaskRequest, Task, TaskState,
 };
 
-use super::search::{Content, EndTimes, Filters, hint_missing_code, last_try};
+use super::search::{
+    Content, EndTimes, Filters, StateFilter, hint_missing_code, is_selected, last_try, with_states,
+};
 use crate::commands::output::{moment, print, show};
 
 /// Tasks per request, and so per audit record.
@@ -80,10 +82,10 @@ pub struct CancelArgs {
     /// them.
     #[arg(long)]
     all: bool,
-    /// Cancel tasks in these states, separated by commas: delayed, waiting, preparing, running.
-    /// Default: all but running. A task that is suspended in a wait is delayed.
+    /// Cancel tasks in these states, separated by commas: delayed, suspended, waiting, preparing,
+    /// running. Default: all but running. `delayed` includes suspended tasks.
     #[arg(long, value_delimiter = ',', value_parser = unfinished_state)]
-    state: Vec<TaskState>,
+    state: Vec<StateFilter>,
     #[command(flatten)]
     filters: Filters,
     #[command(flatten)]
@@ -101,11 +103,16 @@ fn final_state(word: &str) -> Result<TaskState, String> {
     }
 }
 
-fn unfinished_state(word: &str) -> Result<TaskState, String> {
+fn unfinished_state(word: &str) -> Result<StateFilter, String> {
     use TaskState::{Delayed, Preparing, Running, Waiting};
-    match TaskState::from_word(word) {
-        Ok(state @ (Delayed | Waiting | Preparing | Running)) => Ok(state),
-        Ok(_) | Err(_) => Err("expected delayed, waiting, preparing or running".to_owned()),
+    match StateFilter::from_word(word) {
+        Ok(
+            state @ (StateFilter::Suspended
+            | StateFilter::Is(Delayed | Waiting | Preparing | Running)),
+        ) => Ok(state),
+        Ok(_) | Err(_) => {
+            Err("expected delayed, suspended, waiting, preparing or running".to_owned())
+        }
     }
 }
 
@@ -233,10 +240,11 @@ pub async fn cancel(target: &Target, args: CancelArgs, json: bool) -> anyhow::Re
         return cancel_job(&mut target.session()?, task, json).await;
     }
     args.filters.refuse_empty(&args.content, None)?;
-    let not_started = vec![TaskState::Delayed, TaskState::Waiting, TaskState::Preparing];
-    let states = if args.state.is_empty() { not_started } else { args.state };
-    let keep_running = !states.contains(&TaskState::Running);
-    let request = args.content.narrow(args.filters.request(states, None));
+    let not_started =
+        [TaskState::Delayed, TaskState::Waiting, TaskState::Preparing].map(StateFilter::Is);
+    let states = if args.state.is_empty() { not_started.to_vec() } else { args.state };
+    let keep_running = !states.contains(&StateFilter::Is(TaskState::Running));
+    let request = with_states(args.content.narrow(args.filters.request(Vec::new(), None)), &states);
     Bulk::Cancel { keep_running }.run(target, request, args.dry_run, json).await
 }
 
@@ -402,8 +410,9 @@ pub(super) async fn all_matches(
 ) -> anyhow::Result<Matches> {
     let (paging, mut not_due, mut groups) = (Paging::ALL, 0, BTreeSet::new());
     let found = paging.fetch(async |previous, per_page| {
-        let request = ListTasksRequest { previous, per_page, ..request.clone() };
-        let page = session.call(request).await?;
+        let mut page =
+            session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
+        page.tasks.retain(|task| is_selected(&request, task));
         not_due += page.tasks.iter().filter(|task| is_not_due(task)).count();
         groups.extend(page.tasks.iter().filter_map(|task| task.group.clone()));
         Ok(Page { entries: page.tasks.into_iter().map(|task| task.id).collect(), next: page.next })

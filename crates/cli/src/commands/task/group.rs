@@ -101,7 +101,7 @@ pub struct CreateArgs {
     /// Send the callback, a JSON object with the group's counts, to code:NAME or queue:NAME.
     #[arg(long, value_name = "DESTINATION", value_parser = results::destination)]
     then: Option<TaskDestination>,
-    /// Runner pool for the code package of --then. Default: the package's, or default.
+    /// Runner pool for the function of --then. Default: the function's, or default.
     #[arg(long, value_name = "POOL", requires = "then")]
     then_pool: Option<String>,
     /// Text for the callback's `payload` field. `-` reads standard input.
@@ -305,9 +305,9 @@ fn status(group: &TaskGroup, last_try: Option<Task>) -> String {
     });
     let callback = group.callback.as_ref().map(|it| match last_try {
         Some(task) if task.message.is_empty() => {
-            format!("task {} ({})", task.id, task.state().word())
+            format!("task {} ({})", task.id, super::state_word(&task))
         }
-        Some(task) => format!("task {} ({}: {})", task.id, task.state().word(), task.message),
+        Some(task) => format!("task {} ({}: {})", task.id, super::state_word(&task), task.message),
         None if it.task.is_empty() => format!("message {}", it.message),
         None => format!("task {} (state unavailable)", it.task),
     });
@@ -391,7 +391,7 @@ async fn members(
         let call = crate::commands::lineage::call(&it.code, it.arguments.as_deref());
         row![it.index, dash_if_empty(name), it.task, call, it.state().word(), it.summary]
     });
-    let text = table(["index", "name", "task", "code", "state", "message"], rows);
+    let text = table(["index", "name", "task", "function", "state", "message"], rows);
     let found = ListTaskGroupMembersResponse { members, next };
     show(json, &found, text);
     hint_more("members", found.next.as_deref());

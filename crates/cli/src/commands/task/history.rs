@@ -59,7 +59,7 @@ pub async fn history(target: &Target, json: bool) -> anyhow::Result<()> {
             retention
         ])
     });
-    let text = table(["code", "kind", "tasks", "size", "oldest", "retention"], rows);
+    let text = table(["function", "kind", "tasks", "size", "oldest", "retention"], rows);
     show(json, &found, text);
     Ok(())
 }
@@ -77,7 +77,10 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
     let request =
         args.content.narrow(args.end_times.narrow(args.filters.request(Vec::new(), None)));
     if request == ListTasksRequest::default() {
-        return Err(ended(Exit::Usage, "--all needs a filter, such as --code, --key or --label"));
+        return Err(ended(
+            Exit::Usage,
+            "--all needs a filter, such as --function, --key or --label",
+        ));
     }
     let ids = all_matches(&mut session, request.clone()).await?.ids;
     let (matched, mut deleted, mut kept) = (ids.len(), 0, Vec::new());

@@ -24,11 +24,12 @@ use crate::commands::output::{dash_if_empty, hint_more, moment, row, show, table
 
 /// Characters of a message or a log line in the table of failures.
 const CELL_BYTES_MAX: usize = 80;
+const SUSPENDED: &str = "suspended";
 
 #[derive(Debug, clap::Args)]
 pub struct Filters {
-    /// Only tasks of this code package.
-    #[arg(long)]
+    /// Only tasks of this function.
+    #[arg(long = "function", alias = "code", value_name = "NAME")]
     code: Option<String>,
     /// Only tasks with this label.
     #[arg(long)]
@@ -71,10 +72,16 @@ pub struct Content {
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Only tasks in these states, separated by commas: delayed, waiting, preparing, running,
-    /// complete, error, timed_out, cancelled.
-    #[arg(long, value_delimiter = ',', value_parser = TaskState::from_word)]
-    state: Vec<TaskState>,
+    /// Only tasks in these states, separated by commas: delayed, suspended, waiting, preparing,
+    /// running, complete, error, timed_out, cancelled. `delayed` includes suspended tasks.
+    #[arg(long, value_delimiter = ',', value_parser = StateFilter::from_word)]
+    state: Vec<StateFilter>,
+    /// List each try by itself, instead of one row for each job.
+    #[arg(long)]
+    tries: bool,
+    /// Omit jobs that other jobs have started.
+    #[arg(long)]
+    no_children: bool,
     #[command(flatten)]
     filters: Filters,
     #[command(flatten)]
@@ -103,6 +110,44 @@ pub struct FailuresArgs {
     /// Omit tasks that have been retried, and those of queue triggers.
     #[arg(long)]
     not_retried: bool,
+}
+
+/// A value of `--state`. In the API, a suspended task is a delayed one with a wait.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StateFilter {
+    Suspended,
+    Is(TaskState),
+}
+
+impl StateFilter {
+    pub(super) fn from_word(word: &str) -> Result<StateFilter, String> {
+        if word == SUSPENDED {
+            return Ok(StateFilter::Suspended);
+        }
+        let why = "expected delayed, suspended, waiting, preparing, running, complete, error, \
+                   timed_out or cancelled";
+        TaskState::from_word(word).map(StateFilter::Is).map_err(|_| why.to_owned())
+    }
+}
+
+pub(super) fn with_states(request: ListTasksRequest, filters: &[StateFilter]) -> ListTasksRequest {
+    let states = filters.iter().map(|filter| match filter {
+        StateFilter::Suspended => i32::from(TaskState::Delayed),
+        StateFilter::Is(state) => i32::from(*state),
+    });
+    let suspended = filters.contains(&StateFilter::Suspended)
+        && !filters.contains(&StateFilter::Is(TaskState::Delayed));
+    ListTasksRequest { states: states.collect(), suspended, ..request }
+}
+
+/// An older node ignores `suspended`, which must not widen a bulk action to every delayed task.
+pub(super) fn is_selected(request: &ListTasksRequest, task: &Task) -> bool {
+    !request.suspended || task.state() != TaskState::Delayed || task.wait.is_some()
+}
+
+/// The state of a task as people see it.
+pub fn state_word(task: &Task) -> &'static str {
+    if task.wait.is_some() { SUSPENDED } else { task.state().word() }
 }
 
 fn since(text: &str) -> Result<u64, &'static str> {
@@ -161,14 +206,14 @@ impl Filters {
     }
 }
 
-/// For a `--code` that selected nothing. It is no error, because tasks outlive their code package.
+/// For a `--function` that selected nothing. It is no error, because tasks outlive their function.
 pub(super) async fn hint_missing_code(session: &mut Session, code: &str) {
     if code.is_empty() {
         return;
     }
     let request = GetCodeRequest { code: code.into(), ..Default::default() };
     if session.call(request).await.is_err_and(|error| has_code(&error, "CodeMissing")) {
-        eprintln!("code package {code:?} does not exist; see `bessemer code list`");
+        eprintln!("function {code:?} does not exist; see `bessemer code list`");
     }
 }
 
@@ -187,9 +232,15 @@ async fn fill(session: &mut Session, mut request: ListTasksRequest) -> anyhow::R
 }
 
 pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::Result<()> {
-    let request = args.filters.request(args.state, args.cause);
+    let request = with_states(args.filters.request(Vec::new(), args.cause), &args.state);
     let mut request = args.content.narrow(args.end_times.narrow(request));
     (request.not_retried, request.preview) = (args.not_retried, args.preview);
+    // These filters name a property of one try, which a later try of its job need not have.
+    let selects_tries = [&request.cause, &request.version, &request.schedule]
+        .iter()
+        .any(|filter| !filter.is_empty());
+    (request.jobs, request.no_children) =
+        (!(args.tries || json || selects_tries), args.no_children);
     let page = args.paging.fetch(async |previous, per_page| {
         fill(session, ListTasksRequest { previous, per_page, ..request.clone() }).await
     });
@@ -201,20 +252,30 @@ pub async fn list(session: &mut Session, args: ListArgs, json: bool) -> anyhow::
         let (created, message) =
             (moment(Some(task.created_at_ms)), headline(&task.summary, &task.message));
         let wait = task.wait.as_ref().map(super::steps::wait_summary);
-        row![task.id, task.code, task.state().word(), created, wait.as_deref().unwrap_or(message)]
+        let message = wait.as_deref().unwrap_or(message);
+        row![task.id, task.code, state_word(task), created, try_of(task, request.jobs), message]
     });
+    let tries = if request.jobs { "tries" } else { "first_try" };
     let text = if request.preview || !request.search.is_empty() {
         let column = if request.search.is_empty() { "payload" } else { "match" };
-        let rows = rows.zip(&tasks).map(|([id, code, state, created, message], task)| {
-            [id, code, state, created, content_of(task), message]
+        let rows = rows.zip(&tasks).map(|([id, code, state, created, tries, message], task)| {
+            [id, code, state, created, tries, content_of(task), message]
         });
-        table(["id", "code", "state", "created", column, "message"], rows)
+        table(["id", "function", "state", "created", tries, column, "message"], rows)
     } else {
-        table(["id", "code", "state", "created", "message"], rows)
+        table(["id", "function", "state", "created", tries, "message"], rows)
     };
     show(json, &ListTasksResponse { tasks, next: next.clone(), examined: None }, text);
     hint_more("tasks", next.as_deref());
     Ok(())
+}
+
+/// Of a job, the number of its tries. Of a try, the first one of its job.
+fn try_of(task: &Task, is_job: bool) -> String {
+    match is_job {
+        true => (task.earlier_tries.len() + 1).to_string(),
+        false => task.original.as_deref().unwrap_or("-").to_owned(),
+    }
 }
 
 /// The text around the match, or else the start of the payload.
@@ -266,7 +327,7 @@ pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> 
         row![group.cause, group.count, group.code, last, group.example_task, message, line]
     });
     let text = if groups.iter().all(|group| group.versions.is_empty()) {
-        table(["cause", "count", "code", "last", "example", "message", "last_line"], rows)
+        table(["cause", "count", "function", "last", "example", "message", "last_line"], rows)
     } else {
         let rows =
             rows.zip(&groups).map(|([cause, count, code, last, example, message, line], group)| {
@@ -274,8 +335,16 @@ pub async fn failures(session: &mut Session, args: FailuresArgs, json: bool) -> 
                 let first = first.map_or("-", |it| &it.version).to_owned();
                 [cause, count, code, last, example, first, message, line]
             });
-        let columns =
-            ["cause", "count", "code", "last", "example", "first_version", "message", "last_line"];
+        let columns = [
+            "cause",
+            "count",
+            "function",
+            "last",
+            "example",
+            "first_version",
+            "message",
+            "last_line",
+        ];
         table(columns, rows)
     };
     let is_cut = groups.iter().any(|group| group.message.len() > CELL_BYTES_MAX);

@@ -86,7 +86,7 @@ export const CANCEL = {
   done: "Cancelled",
   kind: "danger",
   route: "task-cancellations",
-  states: [...NOT_STARTED, "running"],
+  states: [...NOT_STARTED, "suspended", "running"],
   defaults: NOT_STARTED,
   filters: {},
   isAllowed: ({ can }, code) => can("member", "manage", code),

@@ -75,6 +75,8 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {number} [slot_at_ms]
  * @property {string} [original]
  * @property {string} [again]
+ * @property {{id: string, state: string, summary: string}[]} [earlier_tries] In a list of jobs.
+ * @property {string} [cause]
  * @property {string} [parent]
  * @property {string} [message_id]
  * @property {{task?: string, queue?: string, message?: string}} [handed_to]
@@ -103,6 +105,7 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
 /** @type {Record<string, {label: string, tone: string}>} */
 export const STATES = {
   delayed: { label: "Delayed", tone: "neutral" },
+  suspended: { label: "Suspended", tone: "neutral" },
   waiting: { label: "Waiting", tone: "warn" },
   preparing: { label: "Preparing", tone: "info" },
   running: { label: "Running", tone: "info" },
@@ -114,8 +117,8 @@ export const STATES = {
 export const FAILED = ["error", "timed_out"];
 export const ENDED = ["complete", ...FAILED, "cancelled"];
 
-/** Stands for a setting that a trigger leaves to its code package. */
-export const INHERITED = "Code's default";
+/** Stands for a setting that a trigger leaves to its function. */
+export const INHERITED = "Function's default";
 
 /** How many tasks one request lets the node examine. */
 export const EXAMINE_MAX = 2000;
@@ -124,7 +127,7 @@ export const RETENTION =
   "Ended tasks are kept for their function's retention, by default a week, within the history quotas.";
 
 /**
- * One request of a search, as `useScan` takes it.
+ * One request of a search, as `useScan` takes it. `state` may contain `suspended`.
  * @param {string} project
  * @param {Record<string, string | number | boolean | undefined>} query
  * @param {AbortSignal} signal
@@ -132,7 +135,12 @@ export const RETENTION =
  */
 export async function listTasks(project, query, signal) {
   const url = path`/v1/projects/${project}/tasks`;
-  const page = await api.get(url, { ...query, examine_max: EXAMINE_MAX }, { signal });
+  // In the API, a suspended task is a delayed one with a wait.
+  const states = String(query.state ?? "").split(",");
+  const suspended = (states.includes("suspended") && !states.includes("delayed")) || undefined;
+  const state = states.map((one) => (one === "suspended" ? "delayed" : one)).join(",") || undefined;
+  const parameters = { ...query, state, suspended, examine_max: EXAMINE_MAX };
+  const page = await api.get(url, parameters, { signal });
   return { rows: page.tasks, next: page.next, examined: page.examined ?? 0 };
 }
 
@@ -242,15 +250,34 @@ export function runTime({ run_ms, started_at_ms, ended_at_ms }) {
   return h("span", { className: "muted small" }, "started ", h(Time, { ms: started_at_ms }));
 }
 
-/** @param {Task} task */
-function details({ label, group, message, summary, state, percent, again, original, wait }) {
+/** The earlier tries of a job, which open in its row. @param {{project: string, task: Task}} props */
+function EarlierTries({ project, task: { earlier_tries: tries = [] } }) {
+  return h(
+    "details",
+    { className: "small" },
+    h("summary", null, tries.length === 1 ? "1 earlier try" : `${tries.length} earlier tries`),
+    tries.map(({ id, state, summary }) =>
+      h(
+        "div",
+        { key: id, className: "muted" },
+        h(TaskLink, { project, id }),
+        " ",
+        h(Text, { value: stripEscapes(summary) || STATES[state]?.label, max: 120 }),
+      ),
+    ),
+  );
+}
+
+/** @param {string} project @param {Task} task */
+function details(project, task) {
+  const { label, group, message, summary, state, percent, again, original, wait } = task;
   // A callback's label is the name of its group.
   const isDigest = label === group && isDerivedGroup(label ?? "");
   const notes = [
     isDigest && "callback",
     state === "running" && percent > 0 && `${percent}%`,
     wait ? waitText(wait) : stripEscapes(summary ?? message),
-    again ? "retried" : original && "retry",
+    again ? "retried" : original && !task.earlier_tries && "retry",
   ].filter(Boolean);
   return [
     label && !isDigest && h("div", { key: "label" }, h(Text, { value: label, max: 60 })),
@@ -260,6 +287,7 @@ function details({ label, group, message, summary, state, percent, again, origin
         { key: "notes", className: "muted small" },
         h(Text, { value: notes.join(" · "), max: 120 }),
       ),
+    task.earlier_tries && h(EarlierTries, { key: "tries", project, task }),
   ];
 }
 
@@ -298,10 +326,10 @@ export function TaskTable({ project, tasks, label, withCode, empty }) {
     columns: [
       { label: "Task", wide: true, cell: (task) => h(TaskTitle, { project, task }) },
       { label: "State", cell: ({ state, again, wait }) => h(StateBadge, { state, again, wait }) },
-      withCode && { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
+      withCode && { label: "Function", cell: ({ code }) => h(CodeLink, { project, name: code }) },
       { label: "Created", cell: (task) => h(Time, { ms: task.created_at_ms }) },
       { label: "Run time", numeric: true, cell: runTime },
-      { label: "Details", wide: true, cell: details },
+      { label: "Details", wide: true, cell: (task) => details(project, task) },
     ],
   });
 }

@@ -57,7 +57,7 @@ export function Properties({ project, task }) {
   const traceId = traceparent?.split("-")[1];
   return h(KeyValues, {
     items: [
-      ["Code", h(CodeLink, { project, name: task.code })],
+      ["Function", h(CodeLink, { project, name: task.code })],
       [
         "Revision",
         h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
@@ -95,7 +95,9 @@ export function Properties({ project, task }) {
       ["Started", time(task.started_at_ms)],
       ["Ended", time(task.ended_at_ms)],
       ["First try", link(task.original)],
-      task.no_retry && !task.again && ["Retry", "Declined by the worker"],
+      task.cause === "child_failed"
+        ? ["Cause", "A child failed"]
+        : task.no_retry && !task.again && ["Retry", "Declined by the worker"],
       task.retry_after_ms !== undefined && [
         "Retry",
         `Requested after ${formatDuration(task.retry_after_ms)}`,

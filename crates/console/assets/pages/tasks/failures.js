@@ -117,7 +117,7 @@ function GroupTable({ project, query, groups, history, complete }) {
       : h(
           Empty,
           { icon: "ok", title: isFiltered(shared) ? "No failures match" : "No failures" },
-          "Tasks that fail or time out are grouped here by their code package and message. ",
+          "Tasks that fail or time out are grouped here by their function and message. ",
           RETENTION,
         ),
     columns: [
@@ -127,7 +127,7 @@ function GroupTable({ project, query, groups, history, complete }) {
         numeric: true,
         cell: ({ count }) => h("strong", null, formatCount(count), !complete && "+"),
       },
-      { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
+      { label: "Function", cell: ({ code }) => h(CodeLink, { project, name: code }) },
       { label: "State", cell: ({ state }) => h(StateBadge, { state }) },
       groups.some(hasVersion) && {
         label: "First version",

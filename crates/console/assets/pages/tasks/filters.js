@@ -35,7 +35,9 @@ const SHARED = [
   ...CREATED,
   ...ENDED,
 ];
-const FILTERS = [...SHARED, "state", "cause", "key", "runner", "search"];
+const FILTERS = [...SHARED, "state", "cause", "key", "runner", "search", "no_children"];
+/** These name a property of one try, which a later try of its job need not have. */
+const OF_ONE_TRY = ["cause", "schedule", "runner", ...VERSION];
 const STATE_OPTIONS = [
   { value: "", label: "Any state" },
   { value: "delayed,waiting,preparing,running", label: "Not ended" },
@@ -64,6 +66,12 @@ export const isFiltered = (query) => FILTERS.some((name) => query[name]);
 
 /** Whether a filter other than the state excludes unfinished tasks. @param {Query} query */
 export const onlyEnded = (query) => [...ENDED, "cause"].some((name) => query[name]);
+
+/** @param {Query} query */
+const selectsTries = (query) => OF_ONE_TRY.some((name) => query[name]);
+
+/** Whether the list has a row for each try, and not for each job. @param {Query} query */
+export const listsTries = (query) => query.tries === "true" || selectsTries(query);
 
 export const clearFilters = () => setQuery(Object.fromEntries(FILTERS.map((name) => [name, ""])));
 
@@ -141,7 +149,6 @@ function chips(query, byEnd) {
   return [
     ["schedule", "Schedule"],
     ["cause", "Cause"],
-    ["key", "Key"],
     ["application", "Application"],
     ["version", "Version"],
     ["runner", "Worker"],
@@ -168,6 +175,18 @@ export function Filters({ project, query, failures }) {
     (query.state ?? "").split(",").every((state) => FAILED.includes(state));
   const codes = useCodeNames(project);
   const codeOptions = codes.names.map((name) => ({ value: name, label: name }));
+  /** @param {string} param @param {string} label @param {string} title */
+  const check = (param, label, title) =>
+    h(
+      "label",
+      { className: "tasks-check", title },
+      h("input", {
+        type: "checkbox",
+        checked: query[param] === "true",
+        onChange: (event) => setQuery({ [param]: event.target.checked }),
+      }),
+      label,
+    );
   return h(
     "div",
     { className: "toolbar tasks-filters", role: "search", "aria-label": "Filters" },
@@ -179,11 +198,11 @@ export function Filters({ project, query, failures }) {
       }),
     !failures && h(FilterSelect, { label: "State", param: "state", options: STATE_OPTIONS }),
     codes.partial
-      ? h(SearchBox, { label: "Code package", param: "code" })
+      ? h(SearchBox, { label: "Function", param: "code" })
       : h(FilterSelect, {
-          label: "Code package",
+          label: "Function",
           param: "code",
-          options: [{ value: "", label: "Any code" }, ...codeOptions],
+          options: [{ value: "", label: "Any function" }, ...codeOptions],
         }),
     h(FilterSelect, {
       label: byEnd ? "Ended" : "Created",
@@ -195,18 +214,12 @@ export function Filters({ project, query, failures }) {
       label: "Choose a time range",
       onClick: () => openDialog((onClose) => h(RangeDialog, { query, byEnd, onClose })),
     }),
+    !failures && h(SearchBox, { label: "Key", param: "key" }),
     h(SearchBox, { label: "Label", param: "label" }),
     h(SearchBox, { label: "Pool", param: "pool" }),
-    h(
-      "label",
-      { className: "tasks-check", title: "Hide tasks that have been retried" },
-      h("input", {
-        type: "checkbox",
-        checked: query.not_retried === "true",
-        onChange: (event) => setQuery({ not_retried: event.target.checked }),
-      }),
-      "Not retried",
-    ),
+    check("not_retried", "Not retried", "Hide tasks that have been retried"),
+    !failures && check("no_children", "Hide children", "Hide jobs that other jobs have started"),
+    !failures && !selectsTries(query) && check("tries", "Each try", "Show a row for each try"),
     chips(query, byEnd).map(([name, label, value]) =>
       h(
         "span",

@@ -213,7 +213,7 @@ function Members({ project, name, query: { state, previous } }) {
         },
         { label: "State", cell: badge },
         { label: "Task", cell: ({ task }) => h(TaskLink, { project, id: task }) },
-        { label: "Code", cell: ({ code }) => h(CodeLink, { project, name: code }) },
+        { label: "Function", cell: ({ code }) => h(CodeLink, { project, name: code }) },
         {
           label: "Details",
           wide: true,

@@ -64,9 +64,13 @@ export const stateOptions = (states) => [
 ];
 
 /** A group completes even if members failed; it is then not shown as a success. @param {{group: Group}} props */
-export function GroupBadge({ group: { state, complete, total } }) {
-  const tone = state === "complete" && complete < total ? "warn" : STATES[state]?.tone;
-  return h(Badge, { tone }, STATES[state]?.label ?? state);
+export function GroupBadge({ group: { state, total, failed, cancelled } }) {
+  const [count, outcome] = failed ? [failed, "failed"] : [cancelled, "cancelled"];
+  if (state === "complete" && count) {
+    const text = `${formatCount(count)} of ${formatCount(total)} ${outcome}`;
+    return h(Badge, { tone: failed ? "bad" : "warn" }, text);
+  }
+  return h(Badge, { tone: STATES[state]?.tone }, STATES[state]?.label ?? state);
 }
 
 /** @param {{group: Group}} props */
@@ -108,7 +112,7 @@ export function GroupList({ project, query: { state, previous } }) {
           {
             icon: "tasks",
             title: "No task groups",
-            command: "bessemer task group create NAME --then code:CODE",
+            command: "bessemer task group create NAME --then code:FUNCTION",
           },
           "A group runs a callback once all of its tasks have ended. Create one with:",
         );
@@ -122,7 +126,7 @@ export function GroupList({ project, query: { state, previous } }) {
       empty: empty(next),
       columns: [
         { label: "Group", wide: true, cell: (group) => h(Title, { project, group }) },
-        { label: "Code", cell: ({ codes }) => h(Text, { value: codes.join(", "), max: 60 }) },
+        { label: "Function", cell: ({ codes }) => h(Text, { value: codes.join(", "), max: 60 }) },
         {
           label: "State",
           cell: (group) =>

@@ -64,7 +64,7 @@ export function HistoryCard({ project, code }) {
       ),
       columns: [
         code === undefined && {
-          label: "Code package",
+          label: "Function",
           wide: true,
           cell: (row) => h(CodeLink, { project, name: row.code }),
         },

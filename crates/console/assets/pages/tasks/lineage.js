@@ -92,6 +92,7 @@ function Row({ project, step, steps }) {
   // A batch or a group completes even if a part of it failed.
   const inPart = byState === "ok" && (step.failed || /\bfailed\b/.test(step.detail ?? ""));
   const tone = inPart ? "warn" : byState;
+  const label = inPart && step.kind === "group" ? "Ended with failures" : stateLabel(step.state);
   return h(
     "li",
     {
@@ -108,7 +109,7 @@ function Row({ project, step, steps }) {
         { className: "lineage-title" },
         LINKS[step.link] && h("span", { className: "muted" }, LINKS[step.link]),
         h("strong", null, h(StepLink, { project, step, steps })),
-        h(Badge, { tone }, stateLabel(step.state)),
+        h(Badge, { tone }, label),
         step.requested && h("span", { className: "muted small" }, `this ${step.kind}`),
         step.at_ms &&
           h("span", { className: "lineage-time muted small" }, h(Time, { ms: step.at_ms })),

@@ -4,7 +4,7 @@ import { Button, Card, Empty, h, Pager, Panel, queryString, useSession } from ".
 import { ScanStatus, useScan } from "../../lib/scan.js";
 import { CANCEL, openBulk, RETRY, statesFor } from "./bulk.js";
 import { listTasks, RETENTION, TaskTable, Unfinished } from "./common.js";
-import { apiFilters, Filters, isFiltered, ListHeader, onlyEnded } from "./filters.js";
+import { apiFilters, Filters, isFiltered, ListHeader, listsTries, onlyEnded } from "./filters.js";
 
 const PER_PAGE = 50;
 
@@ -18,8 +18,12 @@ function NoTasks({ query }) {
   }
   return h(
     Empty,
-    { icon: "tasks", title: "No tasks yet", command: "bessemer task submit CODE PAYLOAD --follow" },
-    "A task is one run of a code package. Start one from the Code page, or with:",
+    {
+      icon: "tasks",
+      title: "No tasks yet",
+      command: "bessemer task submit FUNCTION PAYLOAD --follow",
+    },
+    "A task is one run of a function. Start one from the function's page, or with:",
   );
 }
 
@@ -44,9 +48,10 @@ function Actions({ project, query }) {
 
 /** @param {Props} props */
 export function TaskList({ project, query }) {
+  const view = { preview: true, jobs: !listsTries(query) || undefined };
   const scan = useScan(
     (previous, signal, per_page) =>
-      listTasks(project, { ...apiFilters(query), preview: true, previous, per_page }, signal),
+      listTasks(project, { ...apiFilters(query), ...view, previous, per_page }, signal),
     [project, queryString(query)],
     { want: PER_PAGE, from: query.previous },
   );
