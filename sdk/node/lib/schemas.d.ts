@@ -81,6 +81,12 @@ export interface TaskWait {
   deadline_ms: number;
 }
 
+export interface TaskTry {
+  id: string;
+  state?: "delayed" | "waiting" | "preparing" | "running" | "complete" | "error" | "timed_out" | "cancelled";
+  summary: string;
+}
+
 export interface Task {
   id: string;
   code: string;
@@ -138,6 +144,7 @@ export interface Task {
   has_steps?: boolean;
   version?: string;
   cause?: "raised" | "retry_requested" | "throttled" | "wait_timed_out" | "child_failed" | "start_failed" | "crashed" | "killed";
+  earlier_tries?: Array<TaskTry>;
 }
 
 export interface CancelTaskResponse {
@@ -950,6 +957,9 @@ export interface ListTasksQuery {
   application?: string;
   version?: string;
   runner?: string;
+  jobs?: boolean;
+  no_children?: boolean;
+  suspended?: boolean;
 }
 
 export interface BulkDeleteTasksRequest {

@@ -649,6 +649,9 @@ def list_tasks(
     application: str | None = None,
     version: str | None = None,
     runner: str | None = None,
+    jobs: bool | None = None,
+    no_children: bool | None = None,
+    suspended: bool | None = None,
 ) -> Request[schemas.ListTasksResponse]:
     return Request(
         "GET",
@@ -675,6 +678,9 @@ def list_tasks(
             "application": application,
             "version": version,
             "runner": runner,
+            "jobs": jobs,
+            "no_children": no_children,
+            "suspended": suspended,
         },
     )
 

@@ -91,6 +91,14 @@ class TaskWait(TypedDict):
     deadline_ms: int
 
 
+class TaskTry(TypedDict):
+    id: str
+    state: NotRequired[Literal[
+        "delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"
+    ]]
+    summary: str
+
+
 class Task(TypedDict):
     id: str
     code: str
@@ -153,6 +161,7 @@ class Task(TypedDict):
         "raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed",
         "crashed", "killed"
     ]]
+    earlier_tries: NotRequired[list[TaskTry]]
 
 
 class CancelTaskResponse(TypedDict):
