@@ -176,9 +176,10 @@ class PythonClients(ClientCases, ProjectTest):
     def test_fastapi_through_mangum(self) -> None:
         def request(method: str, path: str, body: bytes = b"", headers: dict | None = None):
             # With a token in its URL, a preflight request reaches the application.
-            path += f"{'&' if '?' in path else '?'}oauth={self.token}"
+            path += f"{'&' if '?' in path else '?'}oauth={token}"
             return fetch(self.node.url, method, f"/r/{self.project}/api{path}", body, headers)
 
+        token = self.new_token(allow=["invoke:app"])
         self.deploy(WEB, LOADER)
         self.bessemer(*"route add ANY /api/* --code app --wait-ms 60000".split())
         headers = {"Content-Type": "application/json", "Origin": "https://shop.test"}

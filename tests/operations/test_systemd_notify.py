@@ -52,9 +52,9 @@ class Notify(testkit.ClusterTest):
         self.assertEqual(self.reload(node.process), f"listening on {node.http}")
 
         node.process.terminate()
-        stopping = self.receive()
-        self.assertEqual(stopping["STOPPING"], "1")
-        self.assertGreater(int(stopping["EXTEND_TIMEOUT_USEC"]), 600_000_000)
+        # The wait for tasks comes first, and has extensions of its own.
+        while int((stopping := self.receive())["EXTEND_TIMEOUT_USEC"]) < 600_000_000:
+            self.assertEqual(stopping["STOPPING"], "1")
         node.process.send_signal(signal.SIGHUP)
         testkit.wait_until("reload", 60, lambda: node.log().count("configuration reloaded") == 2)
         node.kill()
