@@ -50,11 +50,9 @@ search.chapter."docs/decisions".enable = false
 [output.html.redirect]
 """
 MERMAID = "mermaid.min.js"
-# Charts keep their width, because scaling them down clips long labels.
 STYLE = """\
 :root { --content-max-width: 900px }
 pre.mermaid { overflow-x: auto }
-pre.mermaid svg { min-width: 900px }
 """
 
 

@@ -196,7 +196,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--binary", required=True)
     parser.add_argument("--dir", required=True)
-    parser.add_argument("--page", action="append", help="run only this page, such as docs/operate/cli.md")
+    parser.add_argument("--page", action="append", help="run only this page, such as README.md")
     options = parser.parse_args()
     pages, errors = read(PAGES)
     errors += read(EXAMPLE_PAGES)[1]

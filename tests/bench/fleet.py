@@ -101,7 +101,9 @@ class Fleet:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    env=clusters.own_environment() | clusters.UNISOLATED_ENV | clusters.NO_DRAIN_ENV,
+                    env=clusters.own_environment()
+                    | clusters.UNISOLATED_ENV
+                    | clusters.NO_DRAIN_ENV,
                     preexec_fn=clusters.die_with_parent,
                 )
             self.runners.append(runner)

@@ -1,4 +1,4 @@
-"""Public Celery applications run their own jobs after the change in docs/migrate/celery-applications.md.
+"""Public Celery applications run their jobs as docs/migrate/celery-applications.md says.
 
 `./dev nightly celery-applications` installs each application in a virtual environment under
 $CELERY_APPLICATIONS, and runs this file. The broker URLs name a Redis server that does not exist.

@@ -11,7 +11,8 @@ class Prefix(WorkTest):
     def test_no_request_or_link_leaves_the_prefix(self) -> None:
         directory = self.enterContext(temporary_directory())
         node = {"10.0.0.1:8080": self.nodes.url().removeprefix("http://")}
-        base = f"http://{self.enterContext(nginx.from_manual('operate/console.md', directory, node))}/mq"
+        proxy = self.enterContext(nginx.from_manual("operate/console.md", directory, node))
+        base = f"http://{proxy}/mq"
         self.other_origins = (f"{base}/",)
         self.api("POST", f"queues/{segment(QUEUE)}/messages", {"messages": [{"body": "a&b=c d"}]})
 

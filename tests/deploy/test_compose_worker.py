@@ -1,4 +1,4 @@
-"""The Compose file and the systemd unit of docs/workers/running.md, with the wheels in one image."""
+"""The Compose file and systemd unit of docs/workers/running.md, with the wheels in one image."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""A cluster's life as the manual describes it, with default settings and clients that keep running."""
+"""A cluster's life as the manual describes it, with default settings and running clients."""
 
 import json
 import pathlib

@@ -323,7 +323,8 @@ class Deploy(ProjectTest):
 
     def test_the_schema_accepts_manifests_and_rejects_mistakes(self) -> None:
         schema = jsonschema_rs.validator_for(json.loads(self.output("deploy", "--schema")))
-        manual = (ROOT / "docs/reference/manifest.md").read_text().split("```")[1].removeprefix("toml")
+        page = (ROOT / "docs/reference/manifest.md").read_text()
+        manual = page.split("```")[1].removeprefix("toml")
         for text in (manual, 'name = "a"' + FULL.replace("2030-01-01", "1")):
             schema.validate(tomllib.loads(text))
         for text in ("code.a.retrys = 1", "environments.e.code.a.retries = 101", "queues = []"):

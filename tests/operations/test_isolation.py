@@ -1,4 +1,4 @@
-"""`task_user` and its default, the block of metadata services, and the modes of data directories."""
+"""`task_user`, the block of metadata services, and the modes of data directories."""
 
 import contextlib
 import os

@@ -72,7 +72,7 @@ class StopTest(LifecycleCase):
     def test_planned_stops_do_not_fail_a_task(self):
         self.start()
         [task] = self.submit("a")
-        # Five stops without a drain, a drain that runs out of time, and one that gets a second signal.
+        # Five stops without a drain, a drain that runs out, and one that gets a second signal.
         for drain_ms in [0] * 5 + [100, HOUR_MS]:
             runner = self.runner("r", **({"drain_on_stop_ms": drain_ms} if drain_ms else {}))
             self.wait_task(task, "running")
