@@ -14,7 +14,8 @@ use super::truncated;
 /// The cluster keeps less than this of a message, and the bound keeps the frame small.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// The reason why a task failed. The task is retried if it has retries left.
+/// The reason why a task failed. The task is retried if it has retries left, unless the cluster has
+/// refused one of its requests as `Forbidden`.
 ///
 /// The operator `?` converts any error into it, including `anyhow::Error` and strings. It keeps the
 /// error's type name, its message with all its sources, and the place of the conversion. To allow
@@ -121,7 +122,15 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
                 message = format!("{message}: {source}");
             }
         }
-        Failure { location: Some(Location::caller()), ..Failure::plain(kind_of::<E>(), message) }
+        // Another try would lack the same permission.
+        let is_forbidden = successors(Some(&*error as &dyn Error), |&error| error.source())
+            .filter_map(|error| error.downcast_ref::<crate::Error>())
+            .any(|error| error.code == "Forbidden");
+        Failure {
+            location: Some(Location::caller()),
+            retry: if is_forbidden { Retry::Never } else { Retry::AsConfigured },
+            ..Failure::plain(kind_of::<E>(), message)
+        }
     }
 }
 
