@@ -20,7 +20,8 @@ const EXPIRY_FAILURE_S: i64 = 7 * 86_400;
 /// Between a node and the machine that runs the command, which may be a laptop.
 const WORKSTATION_OFFSET_MS_MAX: u64 = 5_000;
 
-const SYNC_CLOCK: &str = "Run a time service such as chrony on the machine: see docs/operate/nodes.md";
+const SYNC_CLOCK: &str =
+    "Run a time service such as chrony on the machine: see docs/operate/nodes.md";
 
 fn size(bytes: u64) -> String {
     match bytes {
@@ -59,9 +60,11 @@ pub fn certificates(files: &[Result<(String, i64), String>]) -> Vec<Finding> {
         Err(why) if why.ends_with(". Renew it") => {
             Some(check.failure(why.trim_end_matches(". Renew it"), fix))
         }
-        Err(why) => {
-            Some(check.quoting(Status::Failure, why, "Install valid files: see docs/security/tls.md"))
-        }
+        Err(why) => Some(check.quoting(
+            Status::Failure,
+            why,
+            "Install valid files: see docs/security/tls.md",
+        )),
         Ok((name, left_s)) => {
             let span = span(left_s.unsigned_abs());
             match *left_s {

@@ -39,8 +39,7 @@ pub fn backup(nodes: &[BackupStatus], now_ms: u64) -> Vec<Finding> {
     for (node, error) in errors.filter(|(_, error)| Some(error.at_ms) >= created_ms) {
         // With a current backup, it is the retention or one node's access that fails.
         let status = if late_ms == Some(0) { Status::Warning } else { Status::Failure };
-        let fix =
-            "Check backup_target, its free space and the node's credentials: see docs/operate/backup.md";
+        let fix = "Check backup_target, its free space and the node's credentials: see docs/operate/backup.md";
         let mut finding = check.quoting(status, &error.message, fix);
         let verb = if late_ms == Some(0) { "report an error" } else { "fail" };
         finding.message = format!("scheduled backups {verb} on node {node}: {}", finding.message);
@@ -109,7 +108,8 @@ pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
         });
     }
     for problem in &list.problems {
-        let mut finding = check.quoting(Status::Failure, &problem.detail, "See docs/cluster/egress.md");
+        let mut finding =
+            check.quoting(Status::Failure, &problem.detail, "See docs/cluster/egress.md");
         let what = problem.address.as_deref().unwrap_or("its firewall");
         finding.message =
             format!("runner {} cannot use {what}: {}", problem.runner, finding.message);

@@ -208,7 +208,9 @@ fn isolation(subject: &Subject) -> io::Result<Vec<Finding>> {
         }
         Ok(isolation) => match crate::shim::check_isolation(isolation.as_ref(), cgroup) {
             Ok(()) => check.ok("tasks can run as task_user"),
-            Err(error) => check.quoting(Status::Failure, &error.to_string(), "See docs/cluster/runners.md"),
+            Err(error) => {
+                check.quoting(Status::Failure, &error.to_string(), "See docs/cluster/runners.md")
+            }
         },
     }])
 }

@@ -303,8 +303,7 @@ impl Subject {
             return Ok(vec![check.unused("the container engine limits tasks")]);
         }
         let cgroup = of_either!(&self.role, config => &config.task_cgroup);
-        let fix =
-            "Run it under systemd with Delegate=yes, or set container_engine: see docs/cluster/runners.md";
+        let fix = "Run it under systemd with Delegate=yes, or set container_engine: see docs/cluster/runners.md";
         let weak = "so limits apply per process instead of per task, and CPU is not limited";
         Ok(vec![match CgroupSupport::of(&self.role.runner_dir(), cgroup)? {
             CgroupSupport::Active { has_cpu: true } => {
@@ -404,8 +403,9 @@ impl Subject {
                 vec![check.ok("the host has what its egress keys need")]
             }
             Ok(problems) => {
-                let failure =
-                    |why: &String| check.quoting(Status::Failure, why, "See docs/cluster/egress.md");
+                let failure = |why: &String| {
+                    check.quoting(Status::Failure, why, "See docs/cluster/egress.md")
+                };
                 problems.iter().map(failure).collect()
             }
             Err(_) => vec![hung(check)],

@@ -39,8 +39,7 @@ import { serves } from "./model.js";
 
 const PAGE_SIZE = 100;
 const MIB = 2 ** 20;
-const RUNNER_COMMAND =
-  "bessemer runner --nodes URL --token-file token --dir data";
+const RUNNER_COMMAND = "bessemer runner --nodes URL --token-file token --dir data";
 
 /** Label and tone by runner state. @type {Record<string, [string, string] | undefined>} */
 export const STATES = {
