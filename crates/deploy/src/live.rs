@@ -78,6 +78,25 @@ impl Live {
         Ok(live)
     }
 
+    /// Treats `app` as the owner of what it declares of another application, if it declares all of
+    /// that one's functions and they run on workers. A worker without a manifest derives its
+    /// application's name, so this is the same application. Returns those resources by former owner.
+    pub fn take_over_from_workers(&mut self, app: &App) -> BTreeMap<String, Vec<Id>> {
+        let mut others = BTreeMap::<String, Vec<Id>>::new();
+        for (id, owner) in self.owners.iter().filter(|(_, owner)| **owner != app.name) {
+            others.entry(owner.clone()).or_default().push(id.clone());
+        }
+        let is_declared = |id: &Id| app.resources.contains_key(id);
+        others.retain(|_, ids| {
+            let mut functions = ids.iter().filter(|id| id.kind == Kind::Code).peekable();
+            let is_on_workers = |id| self.resources.get(id).is_some_and(Spec::is_on_workers);
+            functions.peek().is_some() && functions.all(|id| is_declared(id) && is_on_workers(id))
+        });
+        others.values_mut().for_each(|ids| ids.retain(is_declared));
+        self.owners.extend(others.values().flatten().map(|id| (id.clone(), app.name.clone())));
+        others
+    }
+
     pub fn exists(&self, id: &Id) -> bool {
         self.resources.contains_key(id) || self.backlog.contains_key(id)
     }

@@ -60,6 +60,19 @@ impl Lock {
         self.session.call(request).await.map(drop)
     }
 
+    /// Moves resources from the application `former` to this one.
+    pub async fn take_over(&mut self, former: String, ids: &[Id]) -> anyhow::Result<()> {
+        let request = UpdateApplicationRequest {
+            application: former,
+            lock_id: self.renewal.lock_id.clone(),
+            holder: holder(),
+            disown: ids.iter().map(resource).collect(),
+            ..Default::default()
+        };
+        self.session.call(request).await?;
+        self.record(ids, &[]).await
+    }
+
     /// Pauses a trigger that the manifest no longer has, or ends that pause.
     pub async fn set_paused(&mut self, id: &Id, is_paused: bool) -> anyhow::Result<()> {
         let mut request = self.renewal.clone();

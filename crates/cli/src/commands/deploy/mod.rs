@@ -122,7 +122,10 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
     let (manifest, target) = (args.manifest()?, access.target()?);
     let mut session = target.session()?;
     let app = App::build(&manifest, &args.manifest_path(), args.environment())?;
-    let live = Live::read(&mut session, &app, args.prune).await?;
+    let mut live = Live::read(&mut session, &app, args.prune).await?;
+    if args.take_over {
+        live.take_over_from_workers(&app);
+    }
     let mut moved = 0;
     let mut plan = Plan::new(&app, &live, args.options())?;
     let notifications = NotificationPlan::read(&mut session, &manifest, args.prune).await?;
@@ -185,15 +188,19 @@ async fn with_lock(
     args: &DeployArgs,
     target: &Target,
     mut session: Session,
-    lock: Lock,
+    mut lock: Lock,
     app: &App,
     show: impl Fn(&Step),
 ) -> anyhow::Result<(Plan, u64)> {
-    let live = Live::read(&mut session, app, args.prune).await?;
+    let mut live = Live::read(&mut session, app, args.prune).await?;
+    let taken = args.take_over.then(|| live.take_over_from_workers(app));
     let plan = Plan::new(app, &live, args.options())?;
     let deleted: Vec<String> = plan.ids("delete").map(Id::to_string).collect();
     if !deleted.is_empty() {
         target.confirm(&escaped(&format!("Delete {}", deleted.join(", "))))?;
+    }
+    for (former, ids) in taken.into_iter().flatten() {
+        lock.take_over(former, &ids).await?;
     }
     let git_commit = git_commit(directory(&args.manifest_path())).unwrap_or_default();
     let mut applier = Applier::new(session, lock, app, git_commit);
