@@ -34,6 +34,10 @@ const CONTAINER_FILES: u64 = 256;
 /// `PUSH_FILES`: two thirds for requests in flight, and the rest for the pool.
 const PUSH_SHARE: u64 = 8;
 const PUSH_FILES: (u64, u64) = (24, 3072);
+/// Workers' egress tunnels get this fraction of what is left for clients, up to `TUNNEL_FILES_MAX`.
+/// Each connection may buffer 256 KiB.
+const TUNNEL_SHARE: u64 = 8;
+const TUNNEL_FILES_MAX: u64 = 4096;
 /// Clients get at least this fraction of a limit that is too low for everything else.
 const CLIENT_SHARE_MIN: u64 = 16;
 
@@ -69,6 +73,8 @@ pub struct Budget {
     pub push_requests_max: usize,
     /// Connections to push subscribers that are kept for reuse.
     pub push_pooled_max: usize,
+    /// Sockets of workers' egress tunnels and their connections.
+    pub tunnel_files_max: usize,
     /// Files needed for everything but client connections.
     pub needed: u64,
 }
@@ -126,7 +132,8 @@ impl Budget {
             + containers;
         let push_files =
             (limit.saturating_sub(needed) / PUSH_SHARE).clamp(PUSH_FILES.0, PUSH_FILES.1);
-        let needed = needed + push_files;
+        let tunnel_files = (limit.saturating_sub(needed) / TUNNEL_SHARE).min(TUNNEL_FILES_MAX);
+        let needed = needed + push_files + tunnel_files;
         let room = limit.saturating_sub(needed).max(limit / CLIENT_SHARE_MIN).max(1);
         let room = usize::try_from(room).unwrap_or(usize::MAX);
         // If both do not fit, beanstalkd gets a quarter, or what the API listener leaves.
@@ -140,6 +147,7 @@ impl Budget {
             table_files_max: table_files as u32,
             push_requests_max: (push_files - push_files / 3) as usize,
             push_pooled_max: (push_files / 3) as usize,
+            tunnel_files_max: tunnel_files as usize,
             needed,
         }
     }
@@ -157,7 +165,7 @@ mod tests {
             let budget = Budget::new(config, limit);
             assert_eq!(budget.needed + budget.connections_max as u64, limit);
             assert!(budget.needed > u64::from(budget.table_files_max) * config.groups as u64);
-            assert!(budget.connections_max as u64 > limit / 4, "{budget:?}");
+            assert!(budget.connections_max as u64 > limit / 5, "{budget:?}");
         }
         let ample = Budget::new(&large, 65_536);
         assert_eq!((ample.connections_max, ample.table_files_max), (plain.connections_max, 512));

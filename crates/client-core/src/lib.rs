@@ -27,4 +27,4 @@ pub use operations::Responses;
 pub use outage::Outage;
 pub use producer::{Producer, Receipt};
 pub use queue::Queue;
-pub use runner::{Runner, RunnerLists, RunnerParts};
+pub use runner::{Runner, RunnerLists, RunnerParts, TunnelFrames, Tunnels};

@@ -6,6 +6,7 @@
 //!   node for longer than its constant here says.
 
 mod members;
+mod tunnel;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,6 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::members::address_of;
+pub use self::tunnel::{TunnelFrames, Tunnels};
 use crate::client::{Client, pauses};
 use crate::endpoints::{At, TlsFailures};
 use crate::error::{Error, Outcome};
@@ -97,10 +99,10 @@ impl Runner {
         Ok(self.call(times, GetGroupsRequest {}, run).await?.groups)
     }
 
-    /// Returns the only group that a worker joins. Requires a project token with the permission
-    /// `work`. Retries until the client's timeout. Later calls go to the group's leader, if that is
-    /// among the endpoints.
-    pub async fn worker_group(&self) -> Result<u32, Error> {
+    /// Returns the only group that a worker joins, and whether its project has egress settings.
+    /// Requires a project token with the permission `work`. Retries until the client's timeout. Later
+    /// calls go to the group's leader, if that is among the endpoints.
+    pub async fn worker_group(&self) -> Result<(u32, bool), Error> {
         let times = Times { one: JOIN_TIME_MAX, all: Some(self.client.shared.patience) };
         let run = |mut calls: Calls, request| async move { calls.get_groups(request).await };
         let why = "A worker needs a project token, not a runner token. Create one with \
@@ -111,7 +113,7 @@ impl Runner {
         if !found.leads_worker_group {
             self.move_to_leader().await;
         }
-        Ok(group)
+        Ok((group, found.worker_has_egress))
     }
 
     /// A follower forwards each report, and learns of each assignment one message later.

@@ -74,7 +74,7 @@ pub fn backup(nodes: &[BackupStatus], now_ms: u64) -> Vec<Finding> {
     or_else(found, check.ok(format!("the newest backup is {age} old: {location}")))
 }
 
-/// The states of the addresses and the runners' problems, as `egress list` shows them.
+/// The states of the addresses and the problems of runners and workers, as `egress list` shows them.
 pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
     let check = Check::EGRESS;
     let mut found = Vec::new();
@@ -111,8 +111,10 @@ pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
         let mut finding =
             check.quoting(Status::Failure, &problem.detail, "See docs/cluster/egress.md");
         let what = problem.address.as_deref().unwrap_or("its firewall");
-        finding.message =
-            format!("runner {} cannot use {what}: {}", problem.runner, finding.message);
+        finding.message = match problem.runner.starts_with("worker/") {
+            true => format!("{} starts no tasks: {}", problem.runner, finding.message),
+            false => format!("runner {} cannot use {what}: {}", problem.runner, finding.message),
+        };
         found.push(finding);
     }
     let warnings = list.warnings.iter();
@@ -121,7 +123,7 @@ pub fn egress(list: &ListEgressResponse) -> Vec<Finding> {
     );
     let ok = match (list.addresses.len(), list.projects.len()) {
         (0, 0) => check.unused("no project has egress addresses or rules"),
-        (0, _) => check.ok("no runner reports a problem with its firewall"),
+        (0, _) => check.ok("no runner or worker reports a problem with egress"),
         (count, _) => check.ok(format!("{count} of {count} addresses ready")),
     };
     or_else(found, ok)

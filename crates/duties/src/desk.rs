@@ -133,10 +133,12 @@ impl Dispatcher for Desk {
             let required = ClusterVersion::OLDEST_SERVED;
             require_version(&*self.group, &self.runtime, required, PATIENCE).await?;
             let grants_graces = || self.group.cluster().version >= ClusterVersion::V6;
+            let is_v6 = grants_graces();
             let has_request = capabilities.as_ref().is_some_and(|it| it.grace_request.is_some());
-            let drops_request = has_request && !grants_graces();
+            let drops_request = has_request && !is_v6;
             let capabilities = capabilities.map(Capabilities::bounded).map(|known| Capabilities {
                 grace_request: known.grace_request.filter(|_| !drops_request),
+                egress: known.egress.filter(|_| is_v6 || known.worker.is_none()),
                 threads: if known.worker.is_some() { known.threads } else { 0 },
                 ..known
             });

@@ -49,7 +49,7 @@ pub struct Options {
 /// Clones refer to the same agent.
 #[derive(Clone)]
 pub struct Agent {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     tasks: Arc<Mutex<JoinSet<()>>>,
 }
 

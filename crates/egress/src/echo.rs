@@ -21,18 +21,21 @@ const RESPONSE_BYTES_MAX: usize = 16 << 10;
 #[derive(Clone, Debug)]
 pub struct Echo {
     url: Url,
+    /// As it was configured.
+    pub(crate) text: String,
 }
 
 impl Echo {
     /// Accepts an `http://` or `https://` URL whose host is a name or an IPv4 address.
     pub fn parse(url: &str) -> Result<Echo, String> {
+        let text = url.to_owned();
         let url = Url::parse(url).map_err(|why| format!("egress_echo_url {why}"))?;
         if url.host.parse::<Ipv6Addr>().is_ok() {
             return Err("egress_echo_url has an IPv6 address, but egress addresses are IPv4. Use \
                         a host name or an IPv4 address"
                 .to_owned());
         }
-        Ok(Echo { url })
+        Ok(Echo { url, text })
     }
 
     /// The server's first IPv4 address, from the system's resolver. Takes at most 5 s.

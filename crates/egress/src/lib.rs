@@ -9,6 +9,7 @@ mod address;
 mod agent;
 mod claim;
 pub mod echo;
+mod exit;
 mod firewall;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -24,5 +25,6 @@ mod state;
 mod verify;
 
 pub use agent::{AddressMetrics, Agent, Metrics, Options};
+pub use exit::Exit;
 pub use group::{AddressLease, Bridge, Group, Subnets, TaskNetwork, TaskNetworks};
 pub use settings::{Keys, Settings, private_networks};

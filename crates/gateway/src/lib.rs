@@ -50,6 +50,7 @@ mod wire;
 pub use beanstalkd::{BeanstalkdOptions, serve_beanstalkd};
 pub use console::ConsoleOptions;
 pub use drain::DrainLimit;
+pub use grpc::Tunnels;
 pub use handlers::doctor::Examiner;
 pub use limits::HttpOptions;
 pub use listen::serve_http;

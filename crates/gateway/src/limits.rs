@@ -85,6 +85,8 @@ pub struct HttpOptions {
     pub tls: Arc<Acceptor>,
     /// Runs the checks of `GET /v1/doctor`. Without it, the response has no findings.
     pub examiner: Option<Arc<dyn crate::Examiner>>,
+    /// Serves workers' egress tunnels. Without it, they are refused.
+    pub tunnels: Option<Arc<dyn crate::Tunnels>>,
     /// The web console at `/ui/`. `None` turns it off.
     pub console: Option<crate::ConsoleOptions>,
 }
@@ -107,6 +109,7 @@ impl Default for HttpOptions {
             spool_dir: std::env::temp_dir(),
             tls: Acceptor::api(),
             examiner: None,
+            tunnels: None,
             console: None,
         }
     }

@@ -75,6 +75,7 @@ impl Remote {
         let functions = WorkerFunctions {
             digest,
             names,
+            starting: false,
             application: version.id.application().into(),
             version: version.id.name().into(),
             git_commit: version.git_commit.to_string(),
@@ -93,6 +94,7 @@ impl Remote {
         join.functions = Some(WorkerFunctions {
             digest: functions.digest.clone(),
             names: Vec::new(),
+            starting: false,
             application: functions.application.clone(),
             version: functions.version.clone(),
             git_commit: functions.git_commit.clone(),

@@ -86,7 +86,7 @@ pub(crate) fn report(report: v1::RunnerEgressReport) -> Result<EgressReport, Unr
     })
 }
 
-fn verification_of(verification: Verification) -> v1::RunnerEgressVerification {
+pub fn verification_of(verification: Verification) -> v1::RunnerEgressVerification {
     let Verification { round, at, verdict } = verification;
     let (seen, inconclusive) = match verdict {
         Verdict::Match => (None, None),
@@ -96,7 +96,7 @@ fn verification_of(verification: Verification) -> v1::RunnerEgressVerification {
     v1::RunnerEgressVerification { round, at_ms: at.0, seen, inconclusive }
 }
 
-fn verification(verification: v1::RunnerEgressVerification) -> Verification {
+pub fn verification(verification: v1::RunnerEgressVerification) -> Verification {
     let v1::RunnerEgressVerification { round, at_ms, seen, inconclusive } = verification;
     let verdict = match (seen, inconclusive) {
         (Some(seen), _) => Verdict::Mismatch { seen: seen.into() },

@@ -5,7 +5,7 @@
 
 #[cfg(feature = "calls")]
 mod dispatcher;
-mod egress;
+pub mod egress;
 #[cfg(feature = "calls")]
 mod members;
 #[cfg(feature = "calls")]

@@ -536,9 +536,10 @@ fn report_of(report: Report) -> v1::AttemptReport {
                 retry_after_ms: retry.and_then(RetryHint::delay).map(|delay| delay.0),
             })
         }
-        Event::Lost => attempt_report::Event::Lost(v1::AttemptLost { by_lease: None }),
+        Event::Lost => attempt_report::Event::Lost(v1::AttemptLost::default()),
         Event::LostBy(cause) => attempt_report::Event::Lost(v1::AttemptLost {
             by_lease: Some(cause == LossCause::Lease),
+            by_tunnel: cause == LossCause::Tunnel,
         }),
     };
     v1::AttemptReport { task, attempt, incarnation, event: Some(event) }
@@ -640,7 +641,8 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 cause,
             })
         }
-        attempt_report::Event::Lost(v1::AttemptLost { by_lease }) => match by_lease {
+        attempt_report::Event::Lost(v1::AttemptLost { by_lease, by_tunnel }) => match by_lease {
+            _ if by_tunnel => Event::LostBy(LossCause::Tunnel),
             None => Event::Lost,
             Some(true) => Event::LostBy(LossCause::Lease),
             Some(false) => Event::LostBy(LossCause::Instance),

@@ -77,6 +77,9 @@ pub(crate) struct Attempt {
     started: OnceLock<Millis>,
     /// The runner's lease has ended at some time while it ran.
     outlasted_lease: AtomicBool,
+    /// When it began, if a failure that follows the loss of a tunnel counts as a lost attempt. With
+    /// `at_most_once`, that would only hide the error, and forgo the task's retries.
+    excused_since: Option<Duration>,
 }
 
 impl Attempt {
@@ -97,6 +100,7 @@ impl Attempt {
             moves_left: AtomicU32::new(0),
             started: OnceLock::new(),
             outlasted_lease: AtomicBool::new(false),
+            excused_since: None,
         }
     }
 
@@ -116,6 +120,7 @@ impl Attempt {
             if is_busy && job.shared.is_some() { BUSY_START_DEFERRAL } else { START_DEFERRAL };
         self.start_deferral = job.may_defer_start.then_some(deferral);
         self.counted = self.held.attempt.saturating_sub(job.planned_stops);
+        self.excused_since = (!job.at_most_once).then_some(began);
         let spare = (job.at_most_once).then(|| Box::new(job.clone()));
         let moves_left = AtomicU32::new(if spare.is_some() { MOVES_MAX } else { 0 });
         let attempt = Arc::new(Attempt { project: Some(job.project), moves_left, ..self });
@@ -268,6 +273,7 @@ impl Attempt {
         });
         let finish = match finish {
             Some(finish) if finish.is_by_sigterm() && self.is_stopping_too().await => None,
+            Some(finish) if self.is_tunnel_to_blame(&finish).await => None,
             finish => finish,
         };
         // The lease may have ended, and been renewed before anybody noticed: then it is given back.
@@ -296,6 +302,14 @@ impl Attempt {
             self.end(&log, told, last).await;
         }
         place.remove().await;
+    }
+
+    /// Whether it has failed after its worker lost the egress tunnel, which is then noted as its loss.
+    async fn is_tunnel_to_blame(&self, finish: &Finish) -> bool {
+        let has_failed = matches!(finish.end, End::Error | End::TimedOut)
+            && self.orders.newest().wish == Wish::Run;
+        let Some(since) = self.excused_since.filter(|_| has_failed) else { return false };
+        self.shared.backend.has_lost_tunnel(since).await && self.loss.set(LossCause::Tunnel).is_ok()
     }
 
     /// Whether the SIGTERM that ended the task was meant for the runner, so the task has not failed.

@@ -71,6 +71,17 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Whether it needs egress plans at once, so that it must join often even while it is idle.
+    fn follows_egress(&self) -> bool {
+        self.capabilities().egress.is_some()
+    }
+
+    /// Whether a worker's egress tunnel has been down at any time since then, by the runtime's
+    /// `elapsed`. It may wait for a heartbeat to find out.
+    fn has_lost_tunnel(&self, _since: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(ready(false))
+    }
+
     /// Whether there is any sense in giving it tasks now. Asked with each sign of life, so it answers soon.
     fn is_fit(&self) -> BoxFuture<'_, bool> {
         Box::pin(ready(true))

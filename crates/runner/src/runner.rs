@@ -373,7 +373,7 @@ impl Runner {
         let (joined_at, has_failed) = self.last_join;
         let period = Duration::from_millis(RUNNER_JOIN_PERIOD.0);
         // Egress plans and reports travel with joins.
-        let is_idle = self.known.is_empty() && self.shared.backend.capabilities().egress.is_none();
+        let is_idle = self.known.is_empty() && !self.shared.backend.follows_egress();
         let is_urgent = has_failed || self.drain.is_some();
         let period = if is_idle && !is_urgent { period * IDLE_PERIODS } else { period };
         let left = (joined_at + period).saturating_sub(self.shared.runtime.elapsed());

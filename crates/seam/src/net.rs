@@ -19,6 +19,8 @@ pub enum Channel {
     Snapshot = 3,
     /// A node's commands on their way to the leader, and read barriers.
     Forward = 4,
+    /// A worker's egress tunnel on its way to the holder of an address. It bypasses `Net::accept`.
+    Tunnel = 5,
 }
 
 /// Largest message on a stream, in bytes: an append of 4 MiB and its framing.

@@ -88,8 +88,8 @@ pub use cluster_admin::{UpgradeBlocked, Upgraded};
 pub use delivery::{Delivery, Undo};
 pub use egress::{
     AssignEgress, ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressMoved,
-    EgressProblem, EgressProjectSummary, EgressSetView, EgressStatus, MoveEgress, ProjectEgress,
-    ReleaseEgress,
+    EgressProblem, EgressProjectSummary, EgressSetView, EgressStatus, EgressWorker, MoveEgress,
+    ProjectEgress, ReleaseEgress, TunnelHolder, TunnelProject,
 };
 pub use expiring_queues::{ExpiringQueue, ExpiringQueues};
 pub use failure::ServiceError;

@@ -127,7 +127,8 @@ async fn read_channel(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Chann
     if preamble != PREAMBLE {
         return Err(invalid("the peer does not use peer protocol version 2".to_owned()));
     }
-    let channels = [Channel::Append, Channel::Control, Channel::Snapshot, Channel::Forward];
+    let channels =
+        [Channel::Append, Channel::Control, Channel::Snapshot, Channel::Forward, Channel::Tunnel];
     let channel = channels.into_iter().find(|channel| *channel as u8 == number);
     channel.ok_or_else(|| invalid(format!("the peer requested the unknown channel {number}")))
 }

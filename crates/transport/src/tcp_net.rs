@@ -50,6 +50,8 @@ struct Inner {
     security: Arc<Security>,
     /// Filled by the accept task, read by `accept`; ends when the task ends.
     accepted: Mutex<mpsc::Receiver<(Channel, Connection)>>,
+    /// The same for `Channel::Tunnel`.
+    tunnels: Mutex<mpsc::Receiver<(Channel, Connection)>>,
     accepting: JoinHandle<()>,
 }
 
@@ -65,9 +67,15 @@ impl TcpNet {
         let listener = crate::listener::bind(address)?;
         let local = listener.local_addr()?;
         let (into, accepted) = mpsc::channel(ACCEPTED_MAX);
-        let accepted = Mutex::new(accepted);
-        let accepting = tokio::spawn(accept_all(listener, security.clone(), into));
-        Ok(TcpNet { inner: Arc::new(Inner { local, security, accepted, accepting }) })
+        let (into_tunnels, tunnels) = mpsc::channel(ACCEPTED_MAX);
+        let (accepted, tunnels) = (Mutex::new(accepted), Mutex::new(tunnels));
+        let accepting = tokio::spawn(accept_all(listener, security.clone(), into, into_tunnels));
+        Ok(TcpNet { inner: Arc::new(Inner { local, security, accepted, tunnels, accepting }) })
+    }
+
+    /// The next stream of `Channel::Tunnel`. `None` means that the listener is gone.
+    pub async fn accept_tunnel(&self) -> Option<(TcpSender, PeerReceiver)> {
+        self.inner.tunnels.lock().await.recv().await.map(|(_, stream)| split(stream))
     }
 
     /// Where it listens: the real port when 0 was asked for.
@@ -118,6 +126,7 @@ async fn accept_all(
     listener: TcpListener,
     security: Arc<Security>,
     into: mpsc::Sender<(Channel, Connection)>,
+    into_tunnels: mpsc::Sender<(Channel, Connection)>,
 ) {
     let mut handshakes = Handshakes::new(GREETINGS_MAX);
     // Owns the tasks that greet: all end with this one.
@@ -135,11 +144,13 @@ async fn accept_all(
             }
         };
         let (into, security, ticket) = (into.clone(), security.clone(), handshakes.admit().await);
+        let into_tunnels = into_tunnels.clone();
         // A failure costs only latency.
         let _ = socket.set_nodelay(true);
         greetings.spawn(async move {
             let handshake = async {
                 if let Some(accepted) = security.accept(socket, address).await? {
+                    let into = if accepted.0 == Channel::Tunnel { into_tunnels } else { into };
                     // An error means that the node stops: the stream is dropped with the message.
                     let _stopped = into.send(accepted).await;
                 }

@@ -5574,6 +5574,9 @@ pub struct AssignEgressRequest {
     /// are released. Required to switch between its own addresses and a set, or between sets.
     #[prost(bool, tag = "4")]
     pub replace: bool,
+    /// Assigns a project's first addresses even if its running workers could then start no tasks.
+    #[prost(bool, tag = "5")]
+    pub force: bool,
 }
 /// Give either `addresses`, or `project` and `all`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5605,6 +5608,10 @@ pub struct EgressChange {
     /// Consequences to act on, such as tasks that now wait.
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The running workers that replace their processes because of the change. They finish their
+    /// running tasks first.
+    #[prost(string, repeated, tag = "5")]
+    pub restarting_workers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveEgressRequest {
@@ -5651,7 +5658,7 @@ pub struct ListEgressResponse {
     /// Addresses that live runners declare and that are not assigned, ascending.
     #[prost(message, repeated, tag = "4")]
     pub unassigned: ::prost::alloc::vec::Vec<UnassignedEgressAddress>,
-    /// What live runners report, by runner. At most 1,000.
+    /// What live runners and workers report, by name. At most 1,000.
     #[prost(message, repeated, tag = "5")]
     pub problems: ::prost::alloc::vec::Vec<EgressProblem>,
     /// Assignments to act on, such as the addresses of a deleted project.
@@ -5749,7 +5756,7 @@ pub struct EgressProjectSummary {
     /// For connections that match no rule.
     #[prost(enumeration = "EgressAction", tag = "6")]
     pub default_action: i32,
-    /// Sum over the live runners, each since it started.
+    /// Sum over the live runners and workers, each since it started.
     #[prost(uint64, tag = "7")]
     pub denied_connections: u64,
 }
@@ -5763,10 +5770,10 @@ pub struct UnassignedEgressAddress {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EgressProblem {
-    /// Name of the runner that reports it.
+    /// Name of the runner that reports it. That of a worker starts with `worker/`.
     #[prost(string, tag = "1")]
     pub runner: ::prost::alloc::string::String,
-    /// The address that the runner cannot use. Absent for a problem with its firewall.
+    /// The address that the runner cannot use. Absent for a problem with its firewall, or of a worker.
     #[prost(string, optional, tag = "2")]
     pub address: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, tag = "3")]
@@ -5803,8 +5810,29 @@ pub struct ProjectEgress {
     /// For connections that match no rule.
     #[prost(enumeration = "EgressAction", tag = "5")]
     pub default_action: i32,
-    /// Sum over the live runners, each since it started.
+    /// Sum over the live runners and workers, each since it started.
     #[prost(uint64, tag = "6")]
+    pub denied_connections: u64,
+    /// The project's live workers, by name.
+    #[prost(message, repeated, tag = "7")]
+    pub workers: ::prost::alloc::vec::Vec<EgressWorker>,
+}
+/// How a worker's connections leave.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EgressWorker {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The address that they come from. Absent while it has none, or if the project has only rules.
+    #[prost(string, optional, tag = "2")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+    /// Name of the node that its tunnel leads to. Absent if it connects directly.
+    #[prost(string, optional, tag = "3")]
+    pub holder: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it starts no tasks. Otherwise empty.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+    /// Since it started.
+    #[prost(uint64, tag = "5")]
     pub denied_connections: u64,
 }
 /// Allows or denies connections by their destination.
@@ -5850,14 +5878,15 @@ pub struct VerifyEgressResponse {
     /// Whether there is at least one check, and each is a match.
     #[prost(bool, tag = "1")]
     pub verified: bool,
-    /// One for each address and holder, by address.
+    /// One for each address and holder, by address, and then one for each worker.
     #[prost(message, repeated, tag = "2")]
     pub checks: ::prost::alloc::vec::Vec<EgressCheck>,
 }
-/// The verification of one address on one runner. It is inconclusive if the address has no holder, or
-/// the holder did not report in time.
+/// The verification of one address on one runner or worker. It is inconclusive if the address has no
+/// holder, or the result did not arrive in time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EgressCheck {
+    /// Empty for a worker that has no address.
     #[prost(string, tag = "1")]
     pub address: ::prost::alloc::string::String,
     /// Absent if no runner holds the address.
@@ -10491,6 +10520,9 @@ pub struct GetGroupsResponse {
     /// This node cannot serve a join now, for example because it has no leader or was removed.
     #[prost(bool, tag = "4")]
     pub unhealthy: bool,
+    /// For a worker: its project has egress addresses or destination rules.
+    #[prost(bool, tag = "5")]
+    pub worker_has_egress: bool,
 }
 /// Identifies the caller. `boot` is secret, so no other runner can read or report on its tasks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10544,6 +10576,9 @@ pub struct WorkerFunctions {
     /// Up to 1,000 names of code packages. Empty unless a response had `needs_functions`.
     #[prost(string, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The worker has not loaded its functions yet, and joins without slots to open its tunnel.
+    #[prost(bool, tag = "3")]
+    pub starting: bool,
     /// The application that they belong to. It is ignored without `version`.
     #[prost(string, tag = "160")]
     pub application: ::prost::alloc::string::String,
@@ -10562,7 +10597,7 @@ pub struct RunnerCapabilities {
     /// Names of the stacks that its operator configured.
     #[prost(string, repeated, tag = "2")]
     pub stacks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent if it has no egress settings.
+    /// Absent if it has no egress settings. A worker reports the address that it connects from.
     #[prost(message, optional, tag = "3")]
     pub egress: ::core::option::Option<RunnerEgressReport>,
     /// Version of the runner's program, up to 64 visible ASCII characters.
@@ -10631,7 +10666,7 @@ pub struct RunnerEgressReport {
     /// Revision of the plan that this report reflects; 0 before the first.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// Whether its firewall rules are in place.
+    /// Whether its firewall rules are in place, or a worker captures its processes' connections.
     #[prost(bool, tag = "2")]
     pub enforces: bool,
     /// Why they are not.
@@ -11172,6 +11207,9 @@ pub struct AttemptLost {
     /// the instance for an attempt in a shared slot, and otherwise the lease.
     #[prost(bool, optional, tag = "140")]
     pub by_lease: ::core::option::Option<bool>,
+    /// The attempt failed after its worker had lost the egress tunnel. It replaces `by_lease`.
+    #[prost(bool, tag = "141")]
+    pub by_tunnel: bool,
 }
 /// The next part of an attempt's log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13629,6 +13667,228 @@ impl TaskGroupMemberState {
             "TASK_GROUP_MEMBER_STATE_FAILED" => Some(Self::Failed),
             "TASK_GROUP_MEMBER_STATE_CANCELLED" => Some(Self::Cancelled),
             _ => None,
+        }
+    }
+}
+/// A frame that breaks one of these rules ends the tunnel.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelFrame {
+    /// The worker numbers its streams from 1. It is 0 for `worker`, `status` and `closed`.
+    #[prost(uint64, tag = "1")]
+    pub stream: u64,
+    #[prost(oneof = "tunnel_frame::Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub kind: ::core::option::Option<tunnel_frame::Kind>,
+}
+/// Nested message and enum types in `TunnelFrame`.
+pub mod tunnel_frame {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// The worker's heartbeat, once a second. It names the lease that admits the tunnel.
+        #[prost(message, tag = "2")]
+        Worker(super::RunnerStart),
+        /// The holder's response to each heartbeat.
+        #[prost(message, tag = "3")]
+        Status(super::TunnelStatus),
+        /// A node ends the tunnel for this reason.
+        #[prost(string, tag = "4")]
+        Closed(::prost::alloc::string::String),
+        /// The worker asks for a connection, under a number that is not in use.
+        #[prost(message, tag = "5")]
+        Open(super::TunnelOpen),
+        /// The holder has connected.
+        #[prost(message, tag = "6")]
+        Opened(super::TunnelSignal),
+        /// 1 to 65,536 bytes. Each side of a stream may send 262,144 bytes, plus its credits.
+        #[prost(bytes, tag = "7")]
+        Data(::prost::bytes::Bytes),
+        /// The sender has passed this many bytes on, and accepts as many again.
+        #[prost(uint32, tag = "8")]
+        Credit(u32),
+        /// The sender has no more data, but still receives.
+        #[prost(message, tag = "9")]
+        Finish(super::TunnelSignal),
+        /// The stream has failed, in both directions.
+        #[prost(enumeration = "super::TunnelReset", tag = "10")]
+        Reset(i32),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelSignal {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelOpen {
+    /// An IPv4 address, with the first octet highest.
+    #[prost(fixed32, tag = "1")]
+    pub address: u32,
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TunnelStatus {
+    /// The id of the holder's node.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The public address that connections leave from.
+    #[prost(fixed32, tag = "2")]
+    pub address: u32,
+    /// The tunnel will end soon. The worker should finish its tasks, and then open another one.
+    #[prost(bool, tag = "3")]
+    pub leaving: bool,
+    /// The holder's newest verification of the address.
+    #[prost(message, optional, tag = "4")]
+    pub verification: ::core::option::Option<RunnerEgressVerification>,
+    /// Set if the address is a NAT gateway's. A worker that this server sees at one of the project's
+    /// addresses connects directly.
+    #[prost(string, tag = "5")]
+    pub echo_url: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TunnelReset {
+    /// The connection was reset.
+    Unspecified = 0,
+    /// The destination has refused the connection.
+    Refused = 1,
+    Unreachable = 2,
+    TimedOut = 3,
+    /// The holder must not connect to the destination.
+    Denied = 4,
+    /// The project or the holder has too many connections.
+    OverLimit = 5,
+}
+impl TunnelReset {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TUNNEL_RESET_UNSPECIFIED",
+            Self::Refused => "TUNNEL_RESET_REFUSED",
+            Self::Unreachable => "TUNNEL_RESET_UNREACHABLE",
+            Self::TimedOut => "TUNNEL_RESET_TIMED_OUT",
+            Self::Denied => "TUNNEL_RESET_DENIED",
+            Self::OverLimit => "TUNNEL_RESET_OVER_LIMIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TUNNEL_RESET_UNSPECIFIED" => Some(Self::Unspecified),
+            "TUNNEL_RESET_REFUSED" => Some(Self::Refused),
+            "TUNNEL_RESET_UNREACHABLE" => Some(Self::Unreachable),
+            "TUNNEL_RESET_TIMED_OUT" => Some(Self::TimedOut),
+            "TUNNEL_RESET_DENIED" => Some(Self::Denied),
+            "TUNNEL_RESET_OVER_LIMIT" => Some(Self::OverLimit),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod tunnel_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// For `bessemer worker`. Any node accepts a tunnel, and passes it on to a holder.
+    #[derive(Debug, Clone)]
+    pub struct TunnelServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TunnelServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TunnelServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TunnelServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Carries many TCP connections, each as a stream of frames. The caller needs the permission `work`
+        /// and a worker's lease. Its first frame is `worker`. A stream never outlasts its tunnel.
+        pub async fn tunnel(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::TunnelFrame>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::TunnelFrame>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.TunnelService/Tunnel",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("bessemer.v1.TunnelService", "Tunnel"));
+            self.inner.streaming(req, path, codec).await
         }
     }
 }

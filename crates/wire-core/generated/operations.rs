@@ -1769,6 +1769,11 @@ impl Operation for DeleteTaskGroupRequest {
 impl Unary for DeleteTaskGroupRequest {}
 impl Routed for DeleteTaskGroupRequest {}
 
+impl Operation for TunnelFrame {
+    type Response = TunnelFrame;
+    const SPEC: Spec = Spec { name: "runner_tunnel", rpc: "/bessemer.v1.TunnelService/Tunnel", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: true, streams_responses: true };
+}
+
 impl Operation for ListWorkersRequest {
     type Response = ListWorkersResponse;
     const SPEC: Spec = Spec { name: "list_workers", rpc: "/bessemer.v1.WorkerService/ListWorkers", route: Some(Route { method: "GET", path: "/v1/projects/{project}/workers", status: 200 }), action: Action::Read, resource: Resource::Project, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
@@ -1907,6 +1912,7 @@ object!(crate::v1::AssignEgressRequest, self:
     1 Field::new("set"), &self.set, &mut self.set;
     2 Field { items_max: 256, ..Field::new("addresses") }, &self.addresses, &mut self.addresses;
     3 Field::new("replace"), &self.replace, &mut self.replace;
+    4 Field::new("force"), &self.force, &mut self.force;
 );
 object!(crate::v1::Attempt, self:
     0 Field::new("number"), &self.number, &mut self.number;
@@ -2473,6 +2479,7 @@ object!(crate::v1::EgressChange, self:
     1 Field::new("released"), &self.released, &mut self.released;
     2 Field::new("pending_runners"), &self.pending_runners, &mut self.pending_runners;
     3 Field::new("warnings"), &self.warnings, &mut self.warnings;
+    4 Field::new("restarting_workers"), &self.restarting_workers, &mut self.restarting_workers;
 );
 object!(crate::v1::EgressCheck, self:
     0 Field::new("address"), &self.address, &mut self.address;
@@ -2513,6 +2520,13 @@ object!(crate::v1::EgressVerification, self:
     1 Field { words: EgressResult::WORDS, ..Field::new("result") }, &self.result, &mut self.result;
     2 Field::new("seen"), &self.seen, &mut self.seen;
     3 Field::new("detail"), &self.detail, &mut self.detail;
+);
+object!(crate::v1::EgressWorker, self:
+    0 Field::new("name"), &self.name, &mut self.name;
+    1 Field::new("address"), &self.address, &mut self.address;
+    2 Field::new("holder"), &self.holder, &mut self.holder;
+    3 Field::new("problem"), &self.problem, &mut self.problem;
+    4 Field::new("denied_connections"), &self.denied_connections, &mut self.denied_connections;
 );
 object!(crate::v1::EndRunnerGracesRequest, self:
     0 Field { place: Place::Path, ..Field::new("runner") }, &self.runner, &mut self.runner;
@@ -3651,6 +3665,7 @@ object!(crate::v1::ProjectEgress, self:
     3 Field::new("rules"), &self.rules, &mut self.rules;
     4 Field { words: EgressAction::WORDS, ..Field::new("default_action") }, &self.default_action, &mut self.default_action;
     5 Field::new("denied_connections"), &self.denied_connections, &mut self.denied_connections;
+    6 Field::new("workers"), &self.workers, &mut self.workers;
 );
 object!(crate::v1::ProjectStats, self:
     0 Field::new("now_ms"), &self.now_ms, &mut self.now_ms;
@@ -5171,6 +5186,7 @@ pub const SPECS: &[Spec] = &[
     CancelTaskGroupRequest::SPEC,
     RetryTaskGroupRequest::SPEC,
     DeleteTaskGroupRequest::SPEC,
+    TunnelFrame::SPEC,
     ListWorkersRequest::SPEC,
     GetWorkerDemandRequest::SPEC,
     EndWorkerGracesRequest::SPEC,

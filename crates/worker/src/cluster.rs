@@ -21,6 +21,8 @@ pub struct Cluster {
     pub calls: Runner,
     /// The Raft group of the project.
     pub group: u32,
+    /// Whether the project had egress settings when the worker connected.
+    pub has_egress: bool,
     /// Its id.
     pub project: String,
     pub token: String,
@@ -36,7 +38,7 @@ impl Cluster {
         let (session, calls) = (target.session()?, target.grpc_client(0, TIMEOUT)?.runner());
         let (mut session, token) = (session.with_fallback(calls.fallback()), target.token()?);
         let _members = members::follow(&calls, &token);
-        let (group, project) = loop {
+        let ((group, has_egress), project) = loop {
             let error = match calls.worker_group().await {
                 Ok(group) => match session.own_project_id().await {
                     Err(error) if is_unavailable(&error) => error,
@@ -55,7 +57,7 @@ impl Cluster {
         let (session, mut variables) =
             (session.in_project_with_id(&project), target.variables(&project)?);
         variables.push(("BESSEMER_WORKER".into(), "1".into()));
-        Ok(Cluster { session, calls, group, project, token, variables, _members })
+        Ok(Cluster { session, calls, group, has_egress, project, token, variables, _members })
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 
 use bessemer_connection::exit::{Exit, ended};
+use bessemer_runner::process::WorkerEgress;
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 use tokio::process::Command;
 
@@ -54,8 +55,8 @@ pub async fn describe(
     command.stdout(File::create(&output)?).stderr(File::create(&errors)?);
     let running = async {
         match may_stay {
-            true => run_as_parent(command, scratch, must_stay).await,
-            false => run(command).await.map(End::Exited),
+            true => run_as_parent(worker, command, scratch, must_stay).await,
+            false => run(worker, command).await.map(End::Exited),
         }
     };
     let time_max = start_max(worker);
@@ -86,18 +87,24 @@ pub async fn describe(
     ))
 }
 
-async fn run(mut command: Command) -> io::Result<ExitStatus> {
+async fn run(worker: &Worker<'_>, mut command: Command) -> io::Result<ExitStatus> {
     // SAFETY: the call between fork and exec neither allocates nor locks.
     unsafe {
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
-    let mut child = command.stdin(Stdio::null()).spawn()?;
+    command.stdin(Stdio::null());
+    let mut child = worker.egress.spawn(command)?;
     let _group = child.id().and_then(|id| Pid::from_raw(id as i32)).map(ProcessGroup);
     child.wait().await
 }
 
-async fn run_as_parent(keeper: Command, scratch: &Path, must_stay: bool) -> io::Result<End> {
-    let mut parent = Parent::spawn(keeper, scratch, must_stay)?;
+async fn run_as_parent(
+    worker: &Worker<'_>,
+    keeper: Command,
+    scratch: &Path,
+    must_stay: bool,
+) -> io::Result<End> {
+    let mut parent = Parent::spawn(&*worker.egress, keeper, scratch, must_stay)?;
     let Some(status) = parent.next().await? else { return Ok(End::Stays(Box::new(parent))) };
     parent.kill().await;
     Ok(End::Exited(status))

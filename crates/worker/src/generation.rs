@@ -11,8 +11,10 @@ use bessemer_host::systemd;
 use bessemer_model::CodeName;
 use bessemer_remote::{Packages, Remote};
 use bessemer_runner::backend::Backend;
-use bessemer_runner::process::Processes;
+use bessemer_runner::process::{Processes, WorkerEgress};
 use bessemer_runner::{Activity, Leaving};
+use bessemer_seam::runtime::Runtime;
+use bessemer_wire_core::v1::RunnerStart;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -20,6 +22,7 @@ use tokio::time::{sleep, timeout};
 use crate::application::CurrentFile;
 use crate::cluster::members::publish_fallback;
 use crate::cluster::refused;
+use crate::egress::{Egress, StartingLease};
 use crate::health::Health;
 use crate::offer::{inherit_name, ready_line};
 use crate::output::{Printing, status};
@@ -50,6 +53,9 @@ pub struct Generation {
     joins: watch::Receiver<Option<Error>>,
     /// Until it is printed.
     ready_line: Option<String>,
+    egress: Arc<Egress>,
+    /// Until the first join: the lease that admits the tunnel, and the one that replaces it.
+    leases: Option<(StartingLease, RunnerStart)>,
     /// Dropping it stops the runner.
     stop: oneshot::Sender<()>,
     running: JoinSet<()>,
@@ -60,8 +66,28 @@ pub struct Generation {
 }
 
 impl Generation {
-    /// Finds the functions, registers them, starts the processes, and then the runner. Cancel-safe.
+    /// Finds the functions, registers them, starts the processes, and then the runner. An application
+    /// that fails to start because the egress tunnel was lost is started again. Cancel-safe.
     pub(super) async fn start(worker: &Worker<'_>) -> anyhow::Result<Generation> {
+        loop {
+            let mut lease = worker.egress.prepare(&worker.cluster).await?;
+            let began = worker.runtime.elapsed();
+            match Generation::start_once(worker, &mut lease).await {
+                Err(error) if worker.egress.has_lost_tunnel(began).await => {
+                    status(&format!(
+                        "error: {error:#}\nstarting again, because the egress tunnel was lost"
+                    ));
+                }
+                started => return started,
+            }
+        }
+    }
+
+    /// It borrows the lease, which `has_lost_tunnel` still needs after a failure.
+    async fn start_once(
+        worker: &Worker<'_>,
+        lease: &mut StartingLease,
+    ) -> anyhow::Result<Generation> {
         let Worker { args, cluster, .. } = worker;
         let (scratch, mut application) = (Scratch::create()?, args.application.clone());
         application.apply |= args.reload;
@@ -76,14 +102,15 @@ impl Generation {
             None => start_command(worker, &found, &scratch).await?,
         };
         inherit_name(worker, &mut started.offer, &started.registration, &scratch)?;
-        Ok(Generation::join(worker, started, scratch, publishing))
+        Ok(Generation::join(worker, started, scratch, publishing, std::mem::take(lease)))
     }
 
     fn join(
-        Worker { args, cluster, runtime, health, printer, .. }: &Worker<'_>,
+        Worker { args, cluster, runtime, health, printer, egress, .. }: &Worker<'_>,
         Started { offer, registration, processes, parent }: Started,
         scratch: Scratch,
         publishing: JoinSet<()>,
+        lease: StartingLease,
     ) -> Generation {
         let functions = registration.handlers.keys().map(|name| CodeName::new(name.as_str()));
         let (functions, processes) = (Vec::from_iter(functions), Arc::new(processes));
@@ -92,6 +119,7 @@ impl Generation {
         let desk = Remote::new(cluster.calls.clone(), group, offer.runner.clone(), packages)
             .for_worker(functions, &registration.version);
         let joins = desk.join_error();
+        let start = RunnerStart { group, runner: offer.runner.to_string(), boot: offer.boot };
         let watched = Watched { desk, group, heard: health.heard.clone() };
         let dispatcher = Arc::new(Printing::new(watched, printer.clone()));
         let (activity, (stop, stopped)) = (Arc::new(Activity::default()), oneshot::channel::<()>());
@@ -123,6 +151,8 @@ impl Generation {
             dispatcher,
             joins,
             ready_line,
+            egress: egress.clone(),
+            leases: Some((lease, start)),
             stop,
             running,
             _publishing: publishing,
@@ -146,6 +176,9 @@ impl Generation {
             match &*self.joins.borrow_and_update() {
                 None => {
                     health.set_serving(is_fit);
+                    if let Some((_starting, own)) = self.leases.take() {
+                        self.egress.set_worker(own, self.activity.clone());
+                    }
                     if let Some(line) = self.ready_line.take() {
                         status(&line);
                         systemd::ready(&line);
@@ -182,6 +215,7 @@ impl Generation {
             status("stopping the tasks that are still running");
         }
         self.processes.retire_local().await;
+        self.egress.flush().await;
     }
 
     /// Waits for an idle process, if all are being replaced and Celery needs one for its shutdown.

@@ -16,11 +16,14 @@ use hyper::Request;
 use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
 
+use crate::egress;
+
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A worker is ready while it is serving and has a lease.
 pub struct Health {
     pub heard: Arc<Heard>,
+    pub egress: egress::Metrics,
     is_serving: Arc<AtomicBool>,
     _listener: JoinSet<()>,
 }
@@ -32,13 +35,14 @@ impl Health {
     ) -> anyhow::Result<Health> {
         let (mut registry, mut listener) = (Registry::default(), JoinSet::new());
         let heard = Heard::register(&mut registry, runtime);
+        let egress = egress::Metrics::register(&mut registry);
         let is_serving = Arc::new(AtomicBool::new(false));
         if let Some(address) = address {
             let (heard, is_serving) = (heard.clone(), is_serving.clone());
             let is_ready = move || is_serving.load(Ordering::Relaxed) && heard.lately();
             listener = ops::start((address, "--ops-listen"), registry, is_ready)?;
         }
-        Ok(Health { heard, is_serving, _listener: listener })
+        Ok(Health { heard, egress, is_serving, _listener: listener })
     }
 
     pub fn set_serving(&self, is_serving: bool) {

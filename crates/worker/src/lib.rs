@@ -9,6 +9,7 @@ pub mod attach;
 mod celery;
 mod cluster;
 mod describe;
+mod egress;
 mod generation;
 mod health;
 mod hello;
@@ -35,6 +36,7 @@ use bessemer_model::work::grace::GRACE_MAX;
 
 use self::celery::CeleryArgs;
 use self::cluster::Cluster;
+use self::egress::Egress;
 use self::generation::{Failure, Generation};
 use self::health::Health;
 use self::output::{Printer, status};
@@ -112,6 +114,9 @@ pub struct WorkerArgs {
     /// Be the command that stands in for an attached process, which is behind this socket.
     #[arg(long, hide = true, value_name = "PATH")]
     relay: Option<PathBuf>,
+    /// Be the child process with which a worker tests the capture of connections.
+    #[arg(long, hide = true)]
+    probe_capture: bool,
     #[command(flatten)]
     celery_options: CeleryArgs,
     #[command(flatten)]
@@ -125,6 +130,7 @@ struct Worker<'a> {
     runtime: Arc<TokioRuntime>,
     health: Health,
     printer: Printer,
+    egress: Arc<Egress>,
     shim: PathBuf,
 }
 
@@ -134,6 +140,9 @@ pub type FindShim = fn() -> anyhow::Result<PathBuf>;
 pub fn run(args: &WorkerArgs, shim: FindShim) -> anyhow::Result<()> {
     if let Some(socket) = &args.relay {
         return attach::relay(socket);
+    }
+    if args.probe_capture {
+        return egress::answer_probe();
     }
     let format = if args.access.json { LogFormat::Json } else { LogFormat::Text };
     let _logging = telemetry::start(format, "warn,bessemer_remote=info", Path::new(""))?;
@@ -159,11 +168,19 @@ async fn serve(args: &WorkerArgs, shim: FindShim) -> anyhow::Result<()> {
         () = signals.next() => return Ok(()),
     };
     let (printer, shim) = (Printer::start(args.access.json)?, shim()?);
-    let worker = Worker { args, cluster, runtime, health, printer, shim };
+    let (egress, _tasks) = Egress::start(&cluster, runtime.clone(), health.egress.clone())?;
+    let worker = Worker { args, cluster, runtime, health, printer, egress, shim };
     let result = worker.work(&mut signals).await;
     worker.runtime.stop();
     worker.printer.flush().await;
     result
+}
+
+fn announce_stop(drain_secs: Option<u32>) {
+    status("waiting for running tasks; a second signal stops them");
+    // Without --drain-secs, the unit's `TimeoutStopSec` is the only limit.
+    let stop_max = drain_secs.map(|secs| Duration::from_secs(secs.into()) + EXIT_TIME_MAX);
+    systemd::stopping(stop_max.unwrap_or_default());
 }
 
 impl Worker<'_> {
@@ -200,11 +217,15 @@ impl Worker<'_> {
                     status("a file has changed; reloading");
                     (drain_max.min(RELOAD_DRAIN_MAX), None)
                 }
+                () = self.egress.outdated() => {
+                    status(
+                        "the project's egress settings have changed; replacing the processes when \
+                         the running tasks have finished",
+                    );
+                    (Duration::MAX, None)
+                }
                 () = signals.next() => {
-                    status("waiting for running tasks; a second signal stops them");
-                    // Without --drain-secs, the unit's `TimeoutStopSec` is the only limit.
-                    let stop_max = drain_secs.map(|_| drain_max + EXIT_TIME_MAX);
-                    systemd::stopping(stop_max.unwrap_or_default());
+                    announce_stop(*drain_secs);
                     (drain_max, Some(Ok(())))
                 }
             };
@@ -212,7 +233,17 @@ impl Worker<'_> {
             let signal = signals.name();
             tokio::select! {
                 () = generation.drain(wait, signal) => {}
-                () = signals.next() => end = end.or(Some(Ok(()))),
+                () = signals.next() => {
+                    // The first signal during a restart lets the tasks finish, as at any other time.
+                    if end.is_none() && wait == Duration::MAX {
+                        announce_stop(*drain_secs);
+                        tokio::select! {
+                            () = generation.drain(drain_max, signals.name()) => {}
+                            () = signals.next() => {}
+                        }
+                    }
+                    end = end.or(Some(Ok(())));
+                }
             }
             generation.stop().await;
             if let Some(end) = end {

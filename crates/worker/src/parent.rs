@@ -13,6 +13,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use bessemer_connection::exit::{Exit, ended};
+use bessemer_runner::process::WorkerEgress;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::Signal;
 use serde_json::json;
@@ -37,7 +38,12 @@ pub struct Parent {
 impl Parent {
     /// `keeper` is the command `shim keep PROGRAM ...`. Unless `is_required`, the application
     /// decides whether its process stays.
-    pub fn spawn(mut keeper: Command, scratch: &Path, is_required: bool) -> io::Result<Self> {
+    pub fn spawn(
+        egress: &dyn WorkerEgress,
+        mut keeper: Command,
+        scratch: &Path,
+        is_required: bool,
+    ) -> io::Result<Self> {
         let (ours, its) = UnixStream::pair()?;
         let its = its.into_std()?;
         its.set_nonblocking(false)?;
@@ -59,7 +65,7 @@ impl Parent {
         }
         let (reports, orders) = ours.into_split();
         Ok(Parent {
-            keeper: keeper.spawn()?,
+            keeper: egress.spawn(keeper)?,
             orders,
             reports: BufReader::new(reports).lines(),
             exit: None,

@@ -131,6 +131,7 @@ async fn open(
         tasks_max,
         resident_kib_max,
         on_startup_output,
+        egress: worker.egress.clone(),
     };
     let size = (process_count(worker, configured) as usize, start_max(worker));
     Processes::open_local(scratch.path(), worker.shim.clone(), local, size).await

@@ -32,7 +32,9 @@ pub enum EgressCommand {
     /// Assign addresses to a project or a set, or make a project use a set.
     ///
     /// From then on, the project's tasks run only in containers on a runner that holds one of its
-    /// addresses, and wait otherwise.
+    /// addresses, or on workers that connect through a node that holds one. Otherwise they wait.
+    /// Running workers finish their tasks, and then replace their processes. If they could start no
+    /// tasks afterwards, the command names them, and needs --yes.
     #[command(after_help = examples(&[
         "egress assign 203.0.113.7 203.0.113.8 --project shop",
         "egress assign 203.0.113.9 --set shared",
@@ -93,8 +95,8 @@ pub enum EgressCommand {
     Rules(RulesCommand),
     /// Ask the echo server which source address it sees from each holder.
     ///
-    /// Checks all addresses, or those of --project. Exits with 0 only if each was verified to match.
-    /// Requires an operator token, and egress_echo_url on the holders.
+    /// Checks all addresses, or those of --project, and the workers that use them. Exits with 0 only
+    /// if each was verified to match. Requires an operator token, and egress_echo_url on the holders.
     #[command(after_help = examples(&["egress verify", "egress verify --project shop"]))]
     Verify {
         /// Seconds to wait for the holders, at most 120.
@@ -116,7 +118,13 @@ pub async fn run(command: EgressCommand, access: &Access) -> anyhow::Result<()> 
                 target.confirm(&format!("Replace the egress addresses of project {project:?}"))?;
             }
             let (addresses, set) = (texts(&addresses), set.unwrap_or_default());
-            let request = AssignEgressRequest { addresses, set, replace, ..Default::default() };
+            let request = AssignEgressRequest {
+                addresses,
+                set,
+                replace,
+                force: access.yes,
+                ..Default::default()
+            };
             let done = session.call(request.clone()).await?;
             let owner = match (project, &*request.set) {
                 (Some(project), "") => format!("project {project} uses"),
@@ -197,7 +205,14 @@ fn warn(warnings: &[String]) {
 fn report(json: bool, done: &EgressChange, result: Option<String>) {
     let released =
         (!done.released.is_empty()).then(|| format!("released {}", done.released.join(" ")));
-    let lines: Vec<String> = released.iter().chain(&result).map(|line| escaped(line)).collect();
+    let restarting = (!done.restarting_workers.is_empty()).then(|| {
+        let names = done.restarting_workers.join(", ");
+        format!(
+            "these workers finish their running tasks, and then replace their processes: {names}"
+        )
+    });
+    let lines = released.iter().chain(&result).chain(&restarting);
+    let lines: Vec<String> = lines.map(|line| escaped(line)).collect();
     show(json, done, lines.join("\n"));
     warn(&done.warnings);
     if !done.pending_runners.is_empty() {
@@ -244,7 +259,7 @@ async fn verify(mut session: Session, wait_secs: u64, json: bool) -> anyhow::Res
     let why = match found.checks.is_empty() {
         _ if found.verified => return Ok(()),
         true => "there is no egress address to verify; assign one with `bessemer egress assign`",
-        false => "not every address was verified to match",
+        false => "not every address and worker was verified to match",
     };
     Err(ended(Exit::Failure, why))
 }

@@ -22,6 +22,8 @@ const GET_ROUTE: u16 = 26;
 const NEW_RULE: u16 = 32;
 const DELETE_RULE: u16 = 33;
 const CREATE_EXCLUSIVE: u16 = 0x600;
+/// The attribute that has an interface's own address.
+const LOCAL: u16 = 2;
 const MAIN_TABLE: u8 = 254;
 const UNICAST: u8 = 1;
 const PROHIBIT: u8 = 8;
@@ -155,9 +157,17 @@ pub(crate) fn masquerade_sources() -> io::Result<Vec<Ipv4Addr>> {
     Ok(sources(&routes(&mut socket)?, &primaries))
 }
 
+/// The IPv4 addresses of all interfaces.
+pub(crate) fn local_addresses() -> io::Result<Vec<Ipv4Addr>> {
+    let (mut found, header) = (Vec::new(), [INET, 0, 0, 0, 0, 0, 0, 0]);
+    Socket::open(None)?.request(GET_ADDRESS, DUMP, &header, |body| {
+        found.extend(body.get(8..).and_then(|all| fixed::<4>(all, LOCAL)).map(Ipv4Addr::from));
+    })?;
+    Ok(found)
+}
+
 /// The interface and the address, unless that is secondary or not global.
 pub(crate) fn primary_address(body: &[u8]) -> Option<(u32, Ipv4Net)> {
-    const LOCAL: u16 = 2;
     const SECONDARY: u8 = 1;
     let ([INET, prefix, flags, 0, ..], all) = body.split_first_chunk::<8>()? else { return None };
     let address = Ipv4Net::new(fixed::<4>(all, LOCAL)?.into(), *prefix).ok()?;

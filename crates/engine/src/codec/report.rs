@@ -40,6 +40,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
         Event::Lost => writer.u8(8),
         Event::LostBy(LossCause::Lease) => writer.u8(13),
         Event::LostBy(LossCause::Instance) => writer.u8(12),
+        Event::LostBy(LossCause::Tunnel) => writer.u8(14),
         Event::Awaiting(message) => {
             writer.u8(9);
             writer.text(message);
@@ -89,6 +90,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         (8, None) => Event::Lost,
         (13, None) => Event::LostBy(LossCause::Lease),
         (12, None) => Event::LostBy(LossCause::Instance),
+        (14, None) => Event::LostBy(LossCause::Tunnel),
         (number @ 3..=6, result) => {
             let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
             let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());

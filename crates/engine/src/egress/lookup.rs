@@ -6,7 +6,7 @@ use bessemer_model::egress::{
     AddressMove, EgressNeed, EgressReport, EgressRules, EgressSource, Unsuitable,
 };
 use bessemer_model::work::Capabilities;
-use bessemer_model::{ProjectId, Rejection, RunnerId};
+use bessemer_model::{ProjectId, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 use core::net::Ipv4Addr;
 
@@ -36,7 +36,10 @@ impl ProjectEgressView {
         capabilities: Option<&Capabilities>,
     ) -> Result<Option<Ipv4Addr>, Unsuitable> {
         let address = self.need.fit(capabilities)?;
-        let is_moving = self.moves.values().any(|one| one.from == *runner);
+        let is_moving = match capabilities.is_some_and(|it| it.worker.is_some()) {
+            true => address.is_some_and(|address| self.moves.contains_key(&address)),
+            false => self.moves.values().any(|one| one.from == *runner),
+        };
         if is_moving { Err(Unsuitable::Moving) } else { Ok(address) }
     }
 }
@@ -97,14 +100,4 @@ pub(crate) fn read_projects(view: &dyn KvRead) -> Result<Vec<(u64, ProjectEgress
         rows.push(decode(key, value));
     })?;
     rows.into_iter().collect()
-}
-
-/// Refuses the workers of a project whose egress is controlled: `SettingInvalid`.
-pub fn check_egress(view: &dyn KvRead, project: u64) -> Result<Result<(), Rejection>, Fault> {
-    Ok(read_project(view, project)?.map_or(Ok(()), |_| {
-        Err(Rejection::setting(
-            "This project has egress settings, which a worker cannot enforce. Run its functions \
-             with `bessemer deploy`, or ask an operator to remove the settings",
-        ))
-    }))
 }

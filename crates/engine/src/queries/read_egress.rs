@@ -2,7 +2,9 @@
 
 use core::net::Ipv4Addr;
 
-use bessemer_model::egress::{AddressMoves, EgressOwner, EgressPlan, ProjectPlan, Provider};
+use bessemer_model::egress::{
+    AddressMoves, EgressOwner, EgressPlan, EgressReport, ProjectPlan, Provider,
+};
 use bessemer_model::{QueueName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -12,7 +14,7 @@ use crate::egress::lookup::{
 };
 use crate::fault::Fault;
 use crate::paging::{Page, each};
-use crate::queries::read_push;
+use crate::queries::{read_push, read_workers};
 use crate::tables::egress::Registry;
 use crate::tables::queue::StoreOwner;
 use crate::tables::runner::{self, RunnerRow};
@@ -40,7 +42,7 @@ pub struct AssignedAddress {
 /// The work of the projects that use an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AddressUse {
-    /// The given runner has one of their tasks.
+    /// The given runner has one of their tasks, or a worker that uses the address has a task.
     pub has_tasks: bool,
     /// They have a subscriber outside its queue's project.
     pub has_subscribers: bool,
@@ -61,6 +63,11 @@ pub fn add_use(
             continue;
         }
         found.has_tasks |= row.tasks.contains_key(&project.number);
+        for worker in read_workers::of_project(view, project.number)? {
+            let report = worker.capabilities.as_ref().and_then(|known| known.egress.as_ref());
+            found.has_tasks |=
+                worker.used > 0 && report.is_some_and(|it| it.address(address).is_some());
+        }
         let (prefix, mut queues) =
             (push::listed_key(project.number, &QueueName::new("")), Vec::new());
         each(view, Table::Index, &prefix, &Page::first(usize::MAX), &mut |_, value| {
@@ -92,20 +99,25 @@ pub fn projects(view: &dyn KvRead) -> Result<Vec<ProjectEgressView>, Fault> {
     Ok(rows.map(|(number, row)| project_view(&registry, number, row)).collect())
 }
 
-/// The runner's plan, unless its newest report is of the present revision, or it has none.
+/// The runner's plan, unless its newest report is of the present revision, or it has none. A
+/// worker's plan has only its own project.
 pub fn plan(view: &dyn KvRead, runner: &RunnerId) -> Result<Option<EgressPlan>, Fault> {
     let Some(report) = report(view, runner)? else { return Ok(None) };
     let registry = read_registry(view)?;
     if report.revision == registry.revision {
         return Ok(None);
     }
-    let holds = report.addresses.iter().filter(|declared| {
+    let (declared, projects) = match runner.as_worker() {
+        Some((own, _)) => (&[][..], Vec::from_iter(read_project(view, own)?.map(|row| (own, row)))),
+        None => (&report.addresses[..], read_projects(view)?),
+    };
+    let holds = declared.iter().filter(|declared| {
         registry.addresses.get(&declared.public).is_some_and(|entry| {
             entry.owner.is_some()
                 && (declared.provider == Provider::External || entry.is_held_by(runner))
         })
     });
-    let projects = read_projects(view)?.into_iter().map(|(number, row)| {
+    let projects = projects.into_iter().map(|(number, row)| {
         (number, ProjectPlan { addresses: row.addresses(&registry), id: row.id, rules: row.rules })
     });
     Ok(Some(EgressPlan {
@@ -113,6 +125,18 @@ pub fn plan(view: &dyn KvRead, runner: &RunnerId) -> Result<Option<EgressPlan>, 
         holds: holds.map(|declared| declared.public).collect(),
         verify_round: registry.verify_round,
         projects: projects.collect(),
+    }))
+}
+
+/// The report of a live runner, whether it is drained, and whether it is stopping.
+pub fn standing(
+    view: &dyn KvRead,
+    runner: &RunnerId,
+) -> Result<Option<(EgressReport, bool, bool)>, Fault> {
+    let row = read(view, Table::Row, &runner::key(runner), RunnerRow::decode)?;
+    Ok(row.filter(|row| !row.lost).and_then(|row| {
+        let is_stopping = row.is_stopping();
+        Some((row.capabilities?.egress?, row.drained, is_stopping))
     }))
 }
 

@@ -10,14 +10,13 @@ use bessemer_model::{CodeId, CodeName, Millis, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
 pub use crate::code::lookup::function_id;
-pub use crate::egress::lookup::check_egress;
 use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::project::lookup::number_of;
 use crate::queries::read_demand::{self, Demand};
 use crate::queries::read_monitoring::first_waiting;
-use crate::runner::lookup::RunnerView;
-pub use crate::runner::lookup::{has_function, of_project, with_disconnected, with_runners};
+use crate::runner::lookup::{self, RunnerView};
+pub use crate::runner::lookup::{has_function, with_runners};
 use crate::tables::code::{self, CodeRow};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::{number_at, read, task};
@@ -28,6 +27,27 @@ const POOLS_LISTED_MAX: usize = 100;
 /// The number by which workers name a project; `None` if it is missing.
 pub fn project_number(view: &dyn KvRead, project: &ProjectId) -> Result<Option<u64>, Fault> {
     number_of(view, project)
+}
+
+/// The project's workers that hold a lease and have loaded their functions, by ascending id.
+pub fn of_project(view: &dyn KvRead, project: u64) -> Result<Vec<RunnerView>, Fault> {
+    lookup::of_project(view, project).map(without_starting)
+}
+
+/// The same, and those without a lease whose tasks are within a grace.
+pub fn with_disconnected(view: &dyn KvRead, project: u64) -> Result<Vec<RunnerView>, Fault> {
+    lookup::with_disconnected(view, project).map(without_starting)
+}
+
+fn without_starting(mut workers: Vec<RunnerView>) -> Vec<RunnerView> {
+    workers.retain(|it| it.worker().is_some_and(|offer| !offer.is_starting()));
+    workers
+}
+
+/// Whether the worker's start `boot` holds a lease. A grace does not count.
+pub fn has_lease(view: &dyn KvRead, worker: &RunnerId, boot: u64) -> Result<bool, Fault> {
+    let row = read(view, Table::Row, &runner::key(worker), RunnerRow::decode)?;
+    Ok(row.is_some_and(|row| row.boot == boot && !row.lost))
 }
 
 /// The digest of the functions that are stored for the worker.

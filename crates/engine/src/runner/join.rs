@@ -151,7 +151,9 @@ fn change(
         ..known
     };
     state.save_runner(runner, row.clone());
-    if let Some(report) = row.capabilities.as_ref().and_then(|known| known.egress.as_ref()) {
+    // A worker only uses the address that it reports, and must never be elected as its holder.
+    let machine = row.capabilities.as_ref().filter(|known| known.worker.is_none());
+    if let Some(report) = machine.and_then(|known| known.egress.as_ref()) {
         holders::elect(state, runner, report, row.drained || row.is_stopping())?;
     }
     if is_news && row.has_vacancy() {

@@ -182,6 +182,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             };
             let is_stopping = state.find_runner(&report.runner)?.is_some_and(|it| it.is_stopping());
             let reason = match row.state {
+                _ if event == Event::LostBy(LossCause::Tunnel) => LostReason::TunnelLost,
                 _ if is_stopping => LostReason::PlannedStop,
                 _ if excludes(&state.rows, &report.runner, row.project)? => LostReason::Evicted,
                 TaskState::Running if has_lost_instance => LostReason::InstanceLost,

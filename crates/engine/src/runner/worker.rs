@@ -7,11 +7,11 @@ use bessemer_model::limits::CODES_MAX;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
-use bessemer_model::{Rejection, RunnerId};
+use bessemer_model::{ClusterVersion, Rejection, RunnerId};
 use bessemer_seam::kv::Table;
 
 use crate::code::lookup::function_id;
-use crate::egress::lookup::check_egress;
+use crate::egress::lookup::read_project;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::runner::join::Offer;
@@ -19,6 +19,12 @@ use crate::runner::lookup;
 use crate::state::State;
 use crate::tables::code::CodeRow;
 use crate::tables::runner::{self, RunnerRow};
+
+const WORKER_TOO_OLD: &str = "This project has egress settings, which this worker is too old to \
+    enforce. Upgrade the bessemer program on its machine";
+/// The rejection below cluster version 6.
+const CANNOT_ENFORCE: &str = "This project has egress settings, which a worker cannot enforce. Run \
+    its functions with `bessemer deploy`, or ask an operator to remove the settings";
 
 /// Checks the join of any runner, whose row is `known`.
 pub(super) fn check(
@@ -35,11 +41,14 @@ pub(super) fn check(
         return Ok(());
     };
     version.iter().try_for_each(WorkerVersion::check)?;
+    let is_v6 = state.is_at_least(ClusterVersion::V6);
+    let reports_egress = offer.capabilities.as_ref().is_some_and(|it| it.egress.is_some());
     let is_valid =
         id.as_worker().is_some_and(|(_, name)| *id == RunnerId::of_worker(*project, name))
             && functions.len() as u64 <= CODES_MAX
             && functions.is_sorted_by(|a, b| a < b)
-            && offer.capabilities.as_ref().is_some_and(|it| it.egress.is_none() && !it.containers);
+            && offer.capabilities.as_ref().is_some_and(|it| !it.containers)
+            && (is_v6 || !reports_egress);
     if !is_valid {
         return Err(Rejection::setting("The worker's name or capabilities are invalid").into());
     }
@@ -53,8 +62,10 @@ pub(super) fn check(
     if known.is_none() {
         offer.pools.iter().try_for_each(|pool| restriction::check(state, *project, pool))?;
     }
-    if offer.slots > 0 {
-        check_egress(&state.rows, *project)??;
+    // A running worker keeps its lease, so that its tasks can finish.
+    let is_exempt = is_v6 && (reports_egress || known.is_some());
+    if offer.slots > 0 && !is_exempt && read_project(&state.rows, *project)?.is_some() {
+        return Err(Rejection::setting(if is_v6 { WORKER_TOO_OLD } else { CANNOT_ENFORCE }).into());
     }
     Ok(())
 }

@@ -506,6 +506,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::PlannedStop) => 6,
         Some(LostReason::InstanceLost) => 7,
         Some(LostReason::Killed) => 20,
+        Some(LostReason::TunnelLost) => 21,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -529,6 +530,7 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             6 => Some(LostReason::PlannedStop),
             7 => Some(LostReason::InstanceLost),
             20 => Some(LostReason::Killed),
+            21 => Some(LostReason::TunnelLost),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,

@@ -7,7 +7,7 @@
 //! offer a[#boot] [rev=2] [processes] [broken] [denied=5] 1:ready 2:standby:external
 //!                                   a join with a report, of the newest revision unless `rev` is given
 //! address-moves VERSION 1:a:b:tasks|pushes|due[:drain|path]     address, source, target, stage
-//! addresses   settings   egress-plan a   held a   sources t1
+//! addresses   settings   egress-plan a   held a   sources t1   address-use 1
 //! ```
 
 use std::net::Ipv4Addr;
@@ -106,18 +106,22 @@ fn rule(word: &str) -> EgressRule {
     }
 }
 
-fn offer(world: &World, runner: &str, words: &[&str]) -> Option<WorkCommand> {
+pub fn report(world: &World, words: &[&str]) -> EgressReport {
     let value = |name| words.iter().find_map(|word| word.strip_prefix(name)).map(number);
     let newest = read_egress::assignments(&world.engine.kv().view()).unwrap().revision;
     let enforces = !words.contains(&"broken");
     let declared = words.iter().filter_map(|word| word.split_once(':'));
-    let report = EgressReport {
+    EgressReport {
         revision: value("rev=").unwrap_or(newest),
         enforces,
         problem: if enforces { "" } else { "nft is missing" }.into(),
         addresses: declared.flat_map(address_reports).collect(),
         denied: value("denied=").map(|count| (1, count)).into_iter().collect(),
-    };
+    }
+}
+
+fn offer(world: &World, runner: &str, words: &[&str]) -> Option<WorkCommand> {
+    let report = report(world, words);
     let mut join = work_words::command(world, &["join", runner, "9"])?;
     if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {
         let containers = !words.contains(&"processes");
@@ -210,6 +214,12 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             let held = read_work::held(&view, &RunnerId::new(*runner)).unwrap();
             let evicted = |is| if is { " evicted" } else { "" };
             held.iter().map(|one| world.name_of('t', one.task.0) + evicted(one.evicted)).collect()
+        }
+        ["address-use", address] => {
+            let (mut found, address) =
+                (read_egress::AddressUse::default(), addresses(&[address])[0]);
+            read_egress::add_use(&view, address, &RunnerId::new("a"), &mut found).unwrap();
+            vec![if found.has_tasks { "tasks" } else { "no tasks" }.into()]
         }
         ["sources", task] => {
             let task = read_work::task(&view, &world.project, TaskId(world.number_of(task)));

@@ -348,6 +348,7 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
         "running" => Event::Running(took(rest)),
         "lost" => Event::Lost,
         "lost-lease" => Event::LostBy(bessemer_model::work::LossCause::Lease),
+        "lost-tunnel" => Event::LostBy(bessemer_model::work::LossCause::Tunnel),
         "lost-instance" => Event::LostBy(bessemer_model::work::LossCause::Instance),
         "logged" => Event::Logged { from: number(rest[0]), bytes: long(rest[1]).into_bytes() },
         "complete" => ended(End::Complete),

@@ -4,6 +4,7 @@
 //! worker a#1 2 f,g [POOL]    joins as worker/N/a with 2 slots and these functions
 //! worker a#1 2 =f,g          the same with only their digest
 //! worker a#1 2 f version=shop/v1
+//! worker a#1 2 f egress=1:ready[,rev=2][,broken]     with a report, in the words of `offer`
 //! ```
 
 use std::collections::BTreeSet;
@@ -24,7 +25,14 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     let version = given(words, "version=")
         .and_then(|id| VersionId::parse(&id))
         .map(|id| WorkerVersion { id, git_commit: "3fa9c1e".into() });
-    let words = Vec::from_iter(words.iter().copied().filter(|it| !it.starts_with("version=")));
+    let egress = given(words, "egress=")
+        .map(|report| crate::egress_words::report(world, &Vec::from_iter(report.split(','))));
+    let words = Vec::from_iter(
+        words
+            .iter()
+            .copied()
+            .filter(|it| !it.starts_with("version=") && !it.starts_with("egress=")),
+    );
     let ["worker", name, slots, list, pools @ ..] = &words[..] else { return None };
     let project = read_workers::project_number(world.engine.kv(), &world.project).unwrap()?;
     let runner = RunnerId::of_worker(project, name);
@@ -40,7 +48,8 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             functions: Vec::from_iter(ids),
             version,
         }));
-        *capabilities = Some(Capabilities { handlers: true, worker, ..Capabilities::default() });
+        *capabilities =
+            Some(Capabilities { handlers: true, worker, egress, ..Capabilities::default() });
     }
     Some(join)
 }

@@ -27,7 +27,9 @@ mod serve;
 mod status;
 mod streamed;
 pub(crate) mod successor;
+mod tunnel;
 mod upload;
 
 pub(crate) use door::Door;
 pub(crate) use rpcs::OPEN;
+pub use tunnel::Tunnels;

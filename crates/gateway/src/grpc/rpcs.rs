@@ -55,6 +55,7 @@ static RPCS: LazyLock<HashMap<&str, Rpc>> = LazyLock::new(|| {
         rpc::<FollowLogRequest>(serve::streamed::<FollowLogRequest>),
         rpc::<RunnerHeldRequest>(serve::streamed::<RunnerHeldRequest>),
         rpc::<RunnerPackageRequest>(serve::streamed::<RunnerPackageRequest>),
+        rpc::<TunnelFrame>(serve::tunnel),
     ];
     let open = OPEN.map(|(path, verb)| Rpc { path, verb, kind: Kind::Open, operation: None });
     let all = bessemer_wire_core::with_operations!(unary).into_iter().chain(streams).chain(open);

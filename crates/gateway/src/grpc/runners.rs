@@ -52,11 +52,19 @@ fn desk(cx: &Context, start: Option<Start>) -> Result<RunnerDesk, Refusal> {
 
 impl Handler for GetGroupsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let worker_group = cx.service.worker_group(&cx.caller)?.map(|group| group as u32);
+        let worker = cx.service.worker_group(&cx.caller)?;
+        let worker_group = worker.map(|(group, _)| group as u32);
+        let worker_has_egress = worker.is_some_and(|(_, has_egress)| has_egress);
         let leads_worker_group = worker_group.is_some_and(|it| cx.service.leads_group(it as usize));
         let groups = cx.service.group_count() as u32;
         let unhealthy = cx.service.statuses().any(|status| !status.health.is_healthy());
-        Ok(GetGroupsResponse { groups, worker_group, leads_worker_group, unhealthy })
+        Ok(GetGroupsResponse {
+            groups,
+            worker_group,
+            leads_worker_group,
+            unhealthy,
+            worker_has_egress,
+        })
     }
 }
 
@@ -97,7 +105,8 @@ impl Handler for RunnerJoinRequest {
             .then(|| VersionId::new(&functions.application, &functions.version));
         let git_commit = functions.git_commit.into();
         let version = id.transpose()?.map(|id| WorkerVersion { id, git_commit });
-        let functions = WorkerFunctions { digest: functions.digest.to_vec(), names, version };
+        let (digest, is_starting) = (functions.digest.to_vec(), functions.starting);
+        let functions = WorkerFunctions { digest, names, version, is_starting };
         Ok(match desk.join_worker(offer, again, functions).await? {
             WorkerJoin::NeedsFunctions => {
                 RunnerJoinResponse { needs_functions: true, ..Default::default() }

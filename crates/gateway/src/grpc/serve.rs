@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 
 use bessemer_seam::BoxFuture;
+use bessemer_tunnel::{FRAME_BYTES_MAX, Frame};
 use bessemer_wire_core::Codec;
 use bessemer_wire_core::operation::{Operation, ServerStreaming};
 use bessemer_wire_core::v1::{ConsumeRequest, ProduceRequest, UploadCodeRequest};
@@ -19,7 +20,7 @@ use super::consume::Consuming;
 use super::entered::{Entered, by};
 use super::keep_alive::KeptAlive;
 use super::produce::Producing;
-use super::upload;
+use super::{tunnel, upload};
 use crate::handlers::Handler;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -121,6 +122,13 @@ pub(super) fn upload(entered: Arc<Entered>, call: http::Request<Body>, bytes_max
     let run = move |parts| async move { in_time(&entered, upload::upload(&entered, parts)).await };
     let mut grpc = grpc::<UploadCodeRequest>(bytes_max);
     Box::pin(async move { grpc.client_streaming(Method(Some(run)), call).await })
+}
+
+pub(super) fn tunnel(entered: Arc<Entered>, call: http::Request<Body>, _: usize) -> Served {
+    let run =
+        move |frames| async move { in_time(&entered, tunnel::open(entered.clone(), frames)).await };
+    let mut grpc = grpc::<Frame>(FRAME_BYTES_MAX);
+    Box::pin(async move { grpc.streaming(Method(Some(run)), call).await })
 }
 
 pub(super) fn produce(

@@ -27,6 +27,7 @@ impl Handler for AssignEgressRequest {
             set: given(self.set).map(Into::into),
             addresses: addresses(&self.addresses)?,
             replace: self.replace,
+            force: self.force,
         };
         Ok(shown::change(cx.service.assign_egress(&cx.caller, asked).await?))
     }

@@ -75,7 +75,8 @@ async fn a_worker_gets_what_its_token_covers_until_that_is_revoked() {
     assert!(calls.join(with(&own, join(&[]))).await.expect("asked").get_ref().needs_functions);
     let joined =
         calls.join(with(&own, join(&["mail", "payroll"]))).await.expect("joined").into_inner();
-    assert_eq!((joined.uncovered_functions, joined.egress), (vec!["payroll".to_owned()], None));
+    assert_eq!(joined.uncovered_functions, ["payroll"]);
+    assert!(joined.egress.is_some_and(|plan| plan.holds.is_empty() && plan.projects.is_empty()));
     assert_eq!(calls.join(with(&own, join(&[]))).await.expect("renewed").get_ref().incarnation, 1);
     let narrower = with(&token(&server, "p", &["work:else"]).await, join(&[]));
     assert!(calls.join(narrower).await.expect("asked").get_ref().needs_functions);

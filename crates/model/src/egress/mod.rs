@@ -4,6 +4,7 @@
 //! Invariant: an address has one owner, and at most one holder unless it is a NAT gateway's.
 
 mod moves;
+mod ranges;
 mod report;
 mod rules;
 
@@ -13,11 +14,12 @@ use std::fmt;
 
 pub use ipnet::Ipv4Net;
 pub use moves::{AddressMove, AddressMoves, MoveCause, MoveStage};
+pub use ranges::Restricted;
 pub use report::{
     AddressReport, AddressState, EgressNeed, EgressReport, Provider, Unsuitable, Verdict,
     Verification,
 };
-pub use rules::{Action, EgressRule, EgressRules, Protocol};
+pub use rules::{Action, EgressRule, EgressRules, Protocol, Route};
 
 use crate::ids::ProjectId;
 use crate::limits::EGRESS_SET_NAME_BYTES_MAX;

@@ -7,6 +7,11 @@ use crate::units::Millis;
 use crate::work::Capabilities;
 
 /// Part of each join of a runner that has any egress setting.
+///
+/// From cluster version 6, workers send one too. It `enforces` while the worker captures its
+/// processes' connections, and has at most the one address that they leave from. That is `Ready`, or
+/// `Claiming` while the worker waits to change its tunnel. Its `detail` names the tunnel's holder,
+/// and is empty for a worker that connects directly.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EgressReport {
     /// Of this group's plan that the rest of the report reflects; 0 before the first.
@@ -180,10 +185,12 @@ impl EgressNeed {
         if self.addresses.is_some() && declared.is_empty() {
             return Err(Unsuitable::NoAddress);
         }
-        if !runner.is_some_and(|runner| runner.containers) {
+        let is_worker = runner.is_some_and(|runner| runner.worker.is_some());
+        if !is_worker && !runner.is_some_and(|runner| runner.containers) {
             return Err(Unsuitable::NoContainers);
         }
-        let translates = declared.iter().any(|address| address.provider != Provider::External);
+        let translates =
+            is_worker || declared.iter().any(|address| address.provider != Provider::External);
         let report = report.filter(|report| report.enforces || !(translates || self.has_rules));
         if report.ok_or(Unsuitable::NotEnforcing)?.revision < self.revision {
             return Err(Unsuitable::Outdated);
@@ -202,6 +209,8 @@ impl EgressNeed {
     pub fn evicts(&self, runner: Option<&Capabilities>, revision: u64) -> bool {
         let report = runner.and_then(|runner| runner.egress.as_ref());
         let is_current = report.is_none_or(|report| report.revision >= revision);
-        is_current && self.fit(runner).is_err_and(|why| why < Unsuitable::Claiming)
+        // A worker finishes its tasks, and reports those as lost that fail for lack of a tunnel.
+        let is_worker = runner.is_some_and(|runner| runner.worker.is_some());
+        is_current && !is_worker && self.fit(runner).is_err_and(|why| why < Unsuitable::Claiming)
     }
 }

@@ -1,9 +1,10 @@
 //! A project's destination rules, and what they decide for one connection.
 
-use core::net::Ipv4Addr;
+use core::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
 
+use super::ranges::{Restricted, private_range};
 use crate::limits::EGRESS_RULES_MAX;
 use crate::rejection::Rejection;
 
@@ -38,6 +39,16 @@ pub struct EgressRules {
     pub rules: Vec<EgressRule>,
     /// For connections that match no rule.
     pub default: Action,
+}
+
+/// How a worker's TCP connection leaves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Route {
+    /// From the worker's own address.
+    Direct,
+    /// From the project's egress address, if it has one.
+    Outside,
+    Denied,
 }
 
 impl EgressRule {
@@ -96,6 +107,25 @@ impl EgressRules {
             None => private.is_none() && self.default == Action::Allow,
         }
     }
+
+    /// A private destination stays direct unless a rule that `applies_in` its range matches, so an
+    /// application's own database needs no rule.
+    pub fn route(&self, to: SocketAddrV4) -> Route {
+        use Restricted::{LinkLocal, Loopback, Multicast, Unspecified};
+        let (address, range) = (*to.ip(), private_range(*to.ip()));
+        if let Some(Loopback | Unspecified | LinkLocal | Multicast) = Restricted::of(address.into())
+        {
+            return Route::Direct;
+        }
+        let mut rules =
+            self.rules.iter().filter(|rule| range.is_none_or(|it| rule.applies_in(&it)));
+        let first = rules.find(|rule| rule.matches(address, Protocol::Tcp, to.port()));
+        match first.map(|rule| rule.action).or(range.is_none().then_some(self.default)) {
+            Some(Action::Allow) => Route::Outside,
+            Some(Action::Deny) => Route::Denied,
+            None => Route::Direct,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -141,6 +171,28 @@ mod tests {
             "10.8.0.1",
             443
         ));
+    }
+
+    #[test]
+    fn a_worker_reaches_a_private_address_directly_unless_a_rule_names_it() {
+        let rules = vec![
+            rule(Action::Allow, "10.8.0.0/24", None),
+            rule(Action::Deny, "192.168.0.0/16", None),
+            rule(Action::Deny, "0.0.0.0/0", Some((25, 25))),
+            rule(Action::Allow, "0.0.0.0/0", Some((443, 443))),
+        ];
+        let rules = EgressRules { rules, default: Action::Deny };
+        for (expected, all) in [
+            (Route::Direct, "127.0.0.1:25 0.0.0.0:80 169.254.0.1:25 10.0.0.5:5432 10.0.0.5:443"),
+            (Route::Direct, "172.31.0.1:443 100.64.0.1:443"),
+            (Route::Outside, "10.8.0.7:5432 198.51.100.1:443 11.0.0.1:443 172.32.0.1:443"),
+            (Route::Denied, "192.168.1.1:443 10.0.0.5:25 198.51.100.1:80"),
+        ] {
+            for to in all.split(' ') {
+                assert_eq!(rules.route(to.parse().unwrap()), expected, "{to}");
+            }
+        }
+        assert_eq!(EgressRules::default().route("11.0.0.1:80".parse().unwrap()), Route::Outside);
     }
 
     #[test]

@@ -207,6 +207,11 @@ impl WorkCommand {
                 ClusterVersion::V6
             }
             WorkCommand::ReportAttempts { reports }
+                if reports.iter().any(|it| it.event == Event::LostBy(super::LossCause::Tunnel)) =>
+            {
+                ClusterVersion::V6
+            }
+            WorkCommand::ReportAttempts { reports }
                 if reports.iter().any(|report| report.event.start_clock().is_some()) =>
             {
                 ClusterVersion::V6

@@ -238,6 +238,8 @@ pub enum Event {
 pub enum LossCause {
     Lease,
     Instance,
+    /// It failed after its worker had lost the egress tunnel. Needs cluster version 6.
+    Tunnel,
 }
 
 impl Event {

@@ -193,6 +193,8 @@ pub enum LostReason {
     InstanceLost,
     /// Its process ended with `Cause::Killed`. From cluster version 6.
     Killed,
+    /// As `LossCause::Tunnel`.
+    TunnelLost,
 }
 
 impl LostReason {
@@ -210,6 +212,9 @@ impl LostReason {
             LostReason::Killed => Some(
                 "Its process was killed by signal 9, either manually or by the kernel's OOM killer \
                  (check `journalctl -k` on that machine)",
+            ),
+            LostReason::TunnelLost => Some(
+                "It failed after its worker had lost the tunnel to the project's egress address",
             ),
             LostReason::Returned => Some("The runner could not start the task"),
             LostReason::Evicted => {

@@ -13,6 +13,7 @@ use crate::work::worker_version::WorkerVersion;
 pub const WORKER_AGE: Millis = Millis::from_secs(600);
 
 const PREFIX: &str = "worker/";
+const STARTING: [u8; 16] = [0xff; 16];
 
 /// A hash of a code package's name.
 pub type FunctionId = [u8; 16];
@@ -29,6 +30,18 @@ pub struct WorkerOffer {
     pub functions: Vec<FunctionId>,
     /// Needs cluster version 5.
     pub version: Option<WorkerVersion>,
+}
+
+impl WorkerOffer {
+    /// Of a worker that has not loaded its functions yet, and needs a lease for its egress tunnel.
+    /// Its one function is the hash of no name.
+    pub fn starting(project: u64) -> WorkerOffer {
+        WorkerOffer { project, digest: STARTING, functions: vec![STARTING], version: None }
+    }
+
+    pub fn is_starting(&self) -> bool {
+        self.digest == STARTING
+    }
 }
 
 impl RunnerId {

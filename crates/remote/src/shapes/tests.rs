@@ -142,6 +142,7 @@ fn reports_read_back_as_they_were() {
         Event::Lost,
         Event::LostBy(LossCause::Lease),
         Event::LostBy(LossCause::Instance),
+        Event::LostBy(LossCause::Tunnel),
     ];
     let of =
         |event| Report { task: TaskId(1), attempt: 2, runner: runner(), incarnation: 3, event };

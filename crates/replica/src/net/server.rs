@@ -101,6 +101,7 @@ async fn serve<W: World>(
         Channel::Control => serve_control(shared, link, from).await,
         Channel::Snapshot => crate::snapshots::snapshot_receive::serve(shared, link).await,
         Channel::Forward => crate::proposals::forward::serve(shared, link, from).await,
+        Channel::Tunnel => Err(io::Error::other("a replica serves no tunnel")),
     }
 }
 

@@ -461,8 +461,9 @@ fn passwd_file(home: &Path) -> PathBuf {
 /// A guard that has met the first process of the container whose `/mnt` is `home`.
 async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
     let (program, alive, place) = (inner.program.clone(), inner.alive.clone(), home.to_owned());
-    let begun =
-        blocking(move || Shim::start(&program, &alive, |guard| guard.arg("--box").arg(place)));
+    let begun = blocking(move || {
+        Shim::start(&program, &alive, None, |guard| guard.arg("--box").arg(place))
+    });
     let mut shim = begun.await?;
     match shim.said().await {
         Some(Said::Met) => Ok(shim),

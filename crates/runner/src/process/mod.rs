@@ -47,7 +47,7 @@ pub use egress::AddressHolder;
 pub use files::is_abandoned;
 pub use package::{PACKAGE_CACHE_BYTES_MAX, PackageCache, PackageCounts};
 pub use stacks::Stacks;
-pub use warm::{Local, LocalProgram, WarmCounts, WarmSettings};
+pub use warm::{Local, LocalProgram, WarmCounts, WarmSettings, WorkerEgress};
 
 use crate::backend::{Backend, Found, NoPlace, Package, Place};
 use crate::containers::{self, Containers};
@@ -189,7 +189,12 @@ impl Processes {
         package: Option<Package<'_>>,
     ) -> Result<Box<dyn Place>, NoPlace> {
         let (task, project) = (job.task, job.project);
-        let place = if job.program.warm || self.sandboxes.local.is_some() {
+        // A worker waits first, so that it takes no process that has lost its connections.
+        if let Some(egress) = self.worker_egress() {
+            egress.admit().await.map_err(NoPlace::Machine)?;
+            return self.warm_place(attempt, job, package).await;
+        }
+        let place = if job.program.warm {
             self.warm_place(attempt, job, package).await?
         } else {
             let (name, environment) = (format!("{task}-{attempt}"), self.environment(&job).await?);
@@ -206,8 +211,15 @@ impl Processes {
         Ok(place)
     }
 
+    fn worker_egress(&self) -> Option<&dyn WorkerEgress> {
+        self.sandboxes.local.as_ref().map(|local| &*local.egress)
+    }
+
     /// Waits until the project's connections leave from the right address.
     async fn admit(&self, task: TaskId, project: u64) -> Result<(), NoPlace> {
+        if let Some(egress) = self.worker_egress() {
+            return egress.admit().await.map_err(NoPlace::Machine);
+        }
         match self.egress.as_ref().filter(|_| self.containers.is_some()) {
             Some(gate) => gate.admit(task, project).await.map_err(NoPlace::Machine),
             None => Ok(()),
@@ -275,7 +287,7 @@ impl Backend for Processes {
         Capabilities {
             containers: self.containers.is_some(),
             stacks,
-            egress,
+            egress: egress.or_else(|| self.worker_egress().map(WorkerEgress::report)),
             ..Capabilities::default()
         }
     }
@@ -283,6 +295,8 @@ impl Backend for Processes {
     fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
         if let Some(gate) = &self.egress {
             gate.group.lease_renewed(until, plan);
+        } else if let Some((egress, plan)) = self.worker_egress().zip(plan) {
+            egress.follow(plan);
         }
         if self.sandboxes.local.is_none() {
             self.instances.renew(until);
@@ -318,6 +332,17 @@ impl Backend for Processes {
     fn leases_egress(&self) -> bool {
         let gate = self.egress.as_ref().filter(|_| self.containers.is_some());
         gate.is_some_and(|gate| gate.group.subnets().is_some())
+    }
+
+    fn follows_egress(&self) -> bool {
+        self.egress.is_some() || self.worker_egress().is_some_and(|it| it.report().enforces)
+    }
+
+    fn has_lost_tunnel(&self, since: Duration) -> BoxFuture<'_, bool> {
+        match self.worker_egress() {
+            Some(egress) => egress.has_lost_tunnel(since),
+            None => Box::pin(async { false }),
+        }
     }
 
     fn is_fit(&self) -> BoxFuture<'_, bool> {

@@ -19,9 +19,9 @@ use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::Local;
 use super::cgroups::{Cgroups, Group};
 use super::files::blocking;
+use super::{Local, WorkerEgress};
 
 /// Shims that wait for a task, once there was one.
 const WAITING: usize = 2;
@@ -48,6 +48,8 @@ struct Inner {
     is_local: bool,
     /// As `Local::parent`.
     parent: Option<PathBuf>,
+    /// As `Local::egress`.
+    egress: Option<Arc<dyn WorkerEgress>>,
 }
 
 /// A guard, and through it a worker. Dropped, it ends with all of that, unless the worker lasts.
@@ -79,6 +81,7 @@ impl Shims {
             ended,
             is_local: local.is_some(),
             parent: local.and_then(|local| local.parent.clone()),
+            egress: local.map(|local| local.egress.clone()),
         }))
     }
 
@@ -154,12 +157,14 @@ impl Inner {
             }
             created => created?,
         };
-        let shim = Shim::start(&self.program, &self.alive, |guard| match &self.parent {
-            Some(dir) => guard.arg("--forked").arg(dir),
-            None if self.is_local => {
-                guard.arg("--local").envs(std::env::vars_os()).env_remove("NOTIFY_SOCKET")
+        let shim = Shim::start(&self.program, &self.alive, self.egress.as_deref(), |guard| {
+            match &self.parent {
+                Some(dir) => guard.arg("--forked").arg(dir),
+                None if self.is_local => {
+                    guard.arg("--local").envs(std::env::vars_os()).env_remove("NOTIFY_SOCKET")
+                }
+                None => guard.args(group.dirs()),
             }
-            None => guard.args(group.dirs()),
         })?;
         Ok((shim, group))
     }
@@ -170,14 +175,18 @@ impl Shim {
     pub fn start(
         program: &Path,
         alive: &Path,
+        egress: Option<&dyn WorkerEgress>,
         place: impl FnOnce(&mut Command) -> &mut Command,
     ) -> io::Result<Shim> {
         let (ours, its) = Socket::pair()?;
         let mut guard = Command::new(program);
-        let guard = place(guard.args(["shim", "guard"]).arg(alive).env_clear())
+        place(guard.args(["shim", "guard"]).arg(alive).env_clear())
             .stdin(Stdio::from(OwnedFd::from(its)))
-            .stdout(Stdio::null())
-            .spawn()?;
+            .stdout(Stdio::null());
+        let guard = match egress {
+            Some(egress) => egress.spawn(guard)?,
+            None => guard.spawn()?,
+        };
         Shim::new(Some(guard), ours)
     }
 

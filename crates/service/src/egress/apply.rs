@@ -32,6 +32,8 @@ pub struct EgressChanged {
     pub pending: BTreeSet<RunnerId>,
     /// For the operator.
     pub warnings: Vec<String>,
+    /// The names of the running workers that replace their processes.
+    pub restarting: Vec<String>,
 }
 
 /// A command for the group with this number.

@@ -18,6 +18,7 @@ use super::hints::blocked_reason;
 use super::listed;
 use super::snapshot::Snapshot;
 use super::views::without_address;
+use super::workers::Affected;
 use crate::audit::{Change, cluster};
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -33,6 +34,8 @@ pub struct AssignEgress {
     pub addresses: BTreeSet<Ipv4Addr>,
     /// The project leaves its set, and its other addresses are released.
     pub replace: bool,
+    /// The project gets its first addresses even if its running workers could not use them.
+    pub force: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +54,7 @@ struct Plan {
     undo: Option<Step>,
     released: Vec<Ipv4Addr>,
     warnings: Vec<String>,
+    affected: Affected,
 }
 
 impl Service {
@@ -79,6 +83,7 @@ impl Service {
 
         let (after, pending) = self.await_runners().await?;
         let (addresses, mut warnings) = (after[0].addresses_of(&owner), plan.warnings);
+        warnings.extend(plan.affected.warning());
         let is_undeclared = |address: &&Ipv4Addr| after[0].declaring(**address).next().is_none();
         let undeclared: Vec<&Ipv4Addr> = addresses.iter().filter(is_undeclared).collect();
         if !undeclared.is_empty() {
@@ -91,7 +96,8 @@ impl Service {
         if undeclared.len() < addresses.len() {
             warnings.extend(blocked_reason(&after[self.group_number(&project)], &project));
         }
-        Ok(EgressChanged { addresses, released: plan.released, pending, warnings })
+        let (released, restarting) = (plan.released, plan.affected.restarting);
+        Ok(EgressChanged { addresses, released, pending, warnings, restarting })
     }
 
     /// A machine applies each group's plan separately. While one of them is outdated, it may still
@@ -154,6 +160,13 @@ impl Service {
         if !replace {
             old.check_change(&source)?;
         }
+        if old == EgressSource::Host {
+            plan.affected = self.affected_workers(project)?;
+            let all = groups[0].addresses_of(&owner).into_iter().chain(asked.addresses.clone());
+            if !asked.force {
+                plan.affected.check(&groups[0], &all.collect())?;
+            }
+        }
         let mut others = own_addresses(groups, project);
         others.retain(|address| !asked.addresses.contains(address));
         if source != old {
@@ -211,7 +224,7 @@ impl Service {
             released.iter().any(|one| before[0].owner_of(*one) == Some(owner))
         };
         let warnings = Vec::from_iter(without_address(&after, has_lost));
-        Ok(EgressChanged { addresses: Vec::new(), released, pending, warnings })
+        Ok(EgressChanged { released, pending, warnings, ..EgressChanged::default() })
     }
 
     fn plan_release(
@@ -265,13 +278,18 @@ impl Service {
         project: &ProjectId,
         rules: EgressRules,
     ) -> Result<EgressChanged, ServiceError> {
+        let has_rules = !rules.is_empty();
         let command = Command::Egress(EgressCommand::SetRules { rules });
         if !matches!(self.propose(caller, project, command, None).await?, Outcome::Done) {
             mismatched("SetRules");
         }
+        let affected =
+            if has_rules { self.affected_workers(project)? } else { Affected::default() };
         let (after, pending) = self.await_runners().await?;
-        let warnings = Vec::from_iter(blocked_reason(&after[self.group_number(project)], project));
-        Ok(EgressChanged { pending, warnings, ..EgressChanged::default() })
+        let blocked = blocked_reason(&after[self.group_number(project)], project);
+        let warnings = blocked.into_iter().chain(affected.warning()).collect();
+        let restarting = affected.restarting;
+        Ok(EgressChanged { pending, warnings, restarting, ..EgressChanged::default() })
     }
 }
 

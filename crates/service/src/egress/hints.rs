@@ -88,7 +88,15 @@ pub(super) fn blocked_reason(group: &Snapshot, project: &ProjectId) -> Option<St
     let runners: Vec<RunnerView> =
         group.runners.iter().filter(|runner| takes_tasks(settings, runner)).cloned().collect();
     let (why, reason) = closest_miss(settings, &runners, "")?;
-    (why < Unsuitable::Claiming).then(|| format!("Tasks of project {project} wait. {reason}"))
+    // Workers need no runner, unless the project has no address that a node could hold.
+    let mut declaring =
+        settings.need.addresses.iter().flatten().flat_map(|it| group.declaring(*it));
+    let serves_workers =
+        settings.need.addresses.is_none() || declaring.any(|(runner, _)| runner.is_of_node());
+    (why < Unsuitable::Claiming).then(|| match serves_workers {
+        true => format!("Tasks of project {project} wait, except on workers. {reason}"),
+        false => format!("Tasks of project {project} wait. {reason}"),
+    })
 }
 
 /// Whether the runner has task slots, or withholds them because its firewall has a problem.

@@ -8,16 +8,21 @@ mod change;
 mod hints;
 mod moves;
 mod snapshot;
+mod tunnels;
 mod verify;
 mod views;
+mod workers;
 
 pub use apply::EgressChanged;
 pub use change::{AssignEgress, ReleaseEgress};
 pub use moves::{EgressMoved, MoveEgress};
 pub(crate) use snapshot::assigned_addresses;
 pub use snapshot::{EgressAddressView, EgressStatus};
+pub use tunnels::{TunnelHolder, TunnelProject};
 pub use verify::EgressCheck;
 pub use views::{ClusterEgress, EgressProblem, EgressProjectSummary, EgressSetView, ProjectEgress};
+pub use workers::EgressWorker;
+pub(crate) use workers::blocked_workers;
 
 /// The first few of `items`, for a sentence.
 fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

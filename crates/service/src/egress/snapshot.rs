@@ -1,16 +1,18 @@
 //! One group's egress state at one moment, and what its runners' reports say about an address.
 
 use core::net::Ipv4Addr;
+use std::collections::BTreeMap;
 
-use bessemer_engine::Fault;
 use bessemer_engine::read_egress::{self, AssignedAddress, Assignments, ProjectEgressView};
 use bessemer_engine::read_work::{self, RunnerView};
+use bessemer_engine::{Fault, read_workers};
 use bessemer_model::egress::{
     AddressReport, AddressState, EgressOwner, EgressReport, Provider, Verdict, Verification,
 };
 use bessemer_model::{ProjectId, RunnerId};
 use bessemer_seam::kv::KvRead;
 
+use super::workers::EgressWorker;
 use crate::failure::ServiceError;
 use crate::groups::group_of;
 use crate::service::{Freshness, Service};
@@ -67,6 +69,8 @@ pub(super) struct Snapshot {
     pub projects: Vec<ProjectEgressView>,
     /// The live ones, by name.
     pub runners: Vec<RunnerView>,
+    /// The live workers of each of `projects`, by its number.
+    workers: BTreeMap<u64, Vec<EgressWorker>>,
 }
 
 impl Snapshot {
@@ -75,7 +79,18 @@ impl Snapshot {
         runners.retain(|runner| !runner.lost);
         let (assignments, projects) =
             (read_egress::assignments(rows)?, read_egress::projects(rows)?);
-        Ok(Snapshot { assignments, projects, runners })
+        let mut workers = BTreeMap::new();
+        for project in &projects {
+            let own = read_workers::of_project(rows, project.number)?;
+            let staying = own.iter().filter(|it| it.slots > 0 || it.used > 0 || !is_stopping(it));
+            workers.insert(project.number, staying.map(EgressWorker::of).collect());
+        }
+        Ok(Snapshot { assignments, projects, runners, workers })
+    }
+
+    /// The live workers of one of this group's projects, by name.
+    pub fn workers(&self, project: &ProjectEgressView) -> &[EgressWorker] {
+        self.workers.get(&project.number).map_or(&[], Vec::as_slice)
     }
 
     /// `None` for a project without egress settings.
@@ -104,11 +119,12 @@ impl Snapshot {
         self.reports().filter_map(move |(runner, report)| Some((runner, report.address(address)?)))
     }
 
-    /// Connections of one of this group's projects that live runners have denied.
+    /// Connections of one of this group's projects that live runners and workers have denied.
     pub fn denied(&self, project: &ProjectEgressView) -> u64 {
         let counts = self.reports().flat_map(|(_, report)| &report.denied);
         let own = counts.filter(|(number, _)| *number == project.number);
-        own.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+        let workers = self.workers(project).iter().map(|worker| worker.denied);
+        own.map(|(_, count)| *count).chain(workers).fold(0, u64::saturating_add)
     }
 
     /// Call it on group 0, which alone chooses holders.
@@ -161,6 +177,10 @@ pub(crate) fn assigned_addresses(rows: &dyn KvRead) -> Result<Vec<EgressAddressV
     }
     let snapshot = Snapshot::read(rows)?;
     Ok(snapshot.assignments.addresses.iter().map(|one| snapshot.address_view(one)).collect())
+}
+
+fn is_stopping(worker: &RunnerView) -> bool {
+    worker.capabilities.as_ref().is_some_and(|known| known.stopping)
 }
 
 pub(super) fn holds(assigned: &AssignedAddress, (runner, report): &Declared) -> bool {

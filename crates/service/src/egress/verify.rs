@@ -11,6 +11,7 @@ use bessemer_model::{AuditClass, EgressCommand, Millis, ProjectId, RunnerId};
 
 use super::apply::{POLL_PERIOD, Step};
 use super::snapshot::{Snapshot, fault, holds};
+use super::workers::EgressWorker;
 use crate::audit::{Change, cluster};
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -19,10 +20,11 @@ use crate::service::{Freshness, Service};
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// The verification of one address on one runner.
+/// The verification of one address on one runner or worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EgressCheck {
-    pub address: Ipv4Addr,
+    /// `None` for a worker that has no address.
+    pub address: Option<Ipv4Addr>,
     /// `None` if the address has no holder.
     pub runner: Option<RunnerId>,
     /// By the runner's clock; `None` if no verification ran.
@@ -39,8 +41,8 @@ struct Round {
 }
 
 impl Service {
-    /// Returns the checks of `project`'s addresses, or of all, by address. A holder that does not
-    /// report within `wait` is inconclusive. For operators. Refuses: `WaitOutOfRange`,
+    /// Returns the checks of `project`'s addresses, or of all, by address, and then those of the
+    /// workers that use them. A result that does not arrive within `wait` is inconclusive. For operators. Refuses: `WaitOutOfRange`,
     /// `ProjectMissing`.
     pub async fn verify_egress(
         &self,
@@ -73,6 +75,12 @@ impl Service {
                     round.add(&first, assigned);
                 }
             }
+            for group in self.egress_snapshots(Freshness::Stale).await? {
+                let wanted = group.projects.iter().filter(|settings| {
+                    settings.need.addresses.is_some() && project.is_none_or(|id| *id == settings.id)
+                });
+                wanted.flat_map(|it| group.workers(it)).for_each(|worker| round.add_worker(worker));
+            }
             if !round.is_open || self.runtime.elapsed() >= until || self.shutting_down() {
                 return Ok(round.checks);
             }
@@ -101,14 +109,35 @@ impl Round {
                     (None, inconclusive("The runner did not report a result in time".into()))
                 }
             };
-            self.checks.push(EgressCheck { address, runner: Some(runner.clone()), at, verdict });
+            let (address, runner) = (Some(address), Some(runner.clone()));
+            self.checks.push(EgressCheck { address, runner, at, verdict });
         }
         if !has_holder {
             let view = first.address_view(assigned);
             self.is_open |= !view.standbys.is_empty();
             let verdict = inconclusive(format!("It has no holder. {}", view.detail));
-            self.checks.push(EgressCheck { address, runner: None, at: None, verdict });
+            self.checks.push(EgressCheck {
+                address: Some(address),
+                runner: None,
+                at: None,
+                verdict,
+            });
         }
+    }
+
+    /// A worker reports the result that its holder has sent through the tunnel, or its own.
+    fn add_worker(&mut self, worker: &EgressWorker) {
+        let result = worker.verification.as_ref().filter(|it| it.round >= self.number);
+        let (at, verdict) = match (result, &worker.problem) {
+            (_, Some(problem)) => (None, inconclusive(problem.clone())),
+            (Some(Verification { at, verdict, .. }), None) => (Some(*at), verdict.clone()),
+            (None, None) => {
+                self.is_open = true;
+                (None, inconclusive("The worker did not report a result in time".into()))
+            }
+        };
+        let (address, runner) = (worker.address, Some(worker.id.clone()));
+        self.checks.push(EgressCheck { address, runner, at, verdict });
     }
 
     fn result_of<'a>(&self, report: &'a AddressReport) -> Option<&'a Verification> {

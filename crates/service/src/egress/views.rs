@@ -10,6 +10,7 @@ use bessemer_model::{ProjectId, RunnerId};
 
 use super::listed;
 use super::snapshot::{EgressAddressView, Snapshot, fault, is_broken};
+use super::workers::EgressWorker;
 use crate::caller::Caller;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
@@ -23,8 +24,10 @@ pub struct ProjectEgress {
     /// Ascending.
     pub addresses: Vec<EgressAddressView>,
     pub rules: EgressRules,
-    /// Connections that the live runners have denied since each started.
+    /// Connections that the live runners and workers have denied since each started.
     pub denied: u64,
+    /// By name.
+    pub workers: Vec<EgressWorker>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,7 +63,7 @@ pub struct EgressProjectSummary {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct EgressProblem {
     pub runner: RunnerId,
-    /// `None` for a problem with the runner's firewall.
+    /// `None` for a problem with the runner's firewall, or of a worker.
     pub address: Option<Ipv4Addr>,
     pub detail: String,
 }
@@ -88,7 +91,8 @@ impl Service {
             addresses.iter_mut().for_each(EgressAddressView::hide_runner_text);
         }
         let (source, rules) = (settings.source.clone(), settings.rules.clone());
-        Ok(ProjectEgress { source, addresses, rules, denied: own.denied(settings) })
+        let (denied, workers) = (own.denied(settings), own.workers(settings).to_vec());
+        Ok(ProjectEgress { source, addresses, rules, denied, workers })
     }
 
     /// For operators.
@@ -195,6 +199,13 @@ fn problems(groups: &[Snapshot]) -> Vec<EgressProblem> {
             runner: runner.clone(),
             address: Some(declared.public),
             detail: fault(declared),
+        }));
+    }
+    for group in groups {
+        let workers = group.projects.iter().flat_map(|project| group.workers(project));
+        all.extend(workers.filter_map(|worker| {
+            let detail = worker.problem.clone()?;
+            Some(EgressProblem { runner: worker.id.clone(), address: None, detail })
         }));
     }
     all.into_iter().take(PROBLEMS_MAX).collect()

@@ -109,7 +109,7 @@ impl RunnerDesk {
     }
 
     /// `join` for a worker. Also refuses: `Forbidden` if the token covers none of its functions,
-    /// `OverQuota`, `PoolRestricted`, and `SettingInvalid` under egress settings.
+    /// `OverQuota`, `PoolRestricted`, and `SettingInvalid` if it cannot follow the egress settings.
     pub async fn join_worker(
         &self,
         mut offer: Offer,
@@ -118,7 +118,8 @@ impl RunnerDesk {
     ) -> Result<WorkerJoin, ServiceError> {
         let worker = self.worker.as_ref().ok_or(ServiceError::Forbidden(Denial::RunnerScope))?;
         let stored = self.group.find(|rows| read_workers::digest(rows, self.runner()))?;
-        if functions.names.is_empty() && stored != Some(worker.digest(&functions)) {
+        let is_known = functions.is_starting || stored == Some(worker.digest(&functions));
+        if functions.names.is_empty() && !is_known {
             return Ok(WorkerJoin::NeedsFunctions);
         }
         let uncovered = worker.confine(&mut offer, functions)?;

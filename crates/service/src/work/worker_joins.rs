@@ -4,14 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_engine::read_workers;
+use bessemer_engine::{read_egress, read_workers};
+use bessemer_model::egress::EgressReport;
 use bessemer_model::limits::{CODES_MAX, POOL_NAME_BYTES_MAX, RUN_TIME_CEILING};
 use bessemer_model::rejection::{Named, Quotum};
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{Capabilities, Event, Grant, Offer, Ran, Report};
 use bessemer_model::{
-    CodeName, NotDone, Permission, Permissions, Rejection, RunnerId, ScopedAction, TokenId,
+    ClusterVersion, CodeName, NotDone, Permission, Permissions, Rejection, RunnerId, ScopedAction,
+    TokenId,
 };
 
 use crate::caller::{Caller, Denial, Principal};
@@ -31,6 +33,8 @@ pub struct WorkerFunctions {
     pub names: Vec<CodeName>,
     /// `None` if the worker names none.
     pub version: Option<WorkerVersion>,
+    /// It has not loaded any yet, and only needs a lease for its egress tunnel.
+    pub is_starting: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,24 +46,33 @@ pub enum WorkerJoin {
 }
 
 /// The bearer of a token with the permission `work`.
-pub(super) struct Worker {
-    project: u64,
-    group: usize,
+pub(crate) struct Worker {
+    pub project: u64,
+    pub group: usize,
     token: TokenId,
     allow: Permissions,
 }
 
 impl Service {
-    /// The only group that the caller may join; `None` for one of the cluster's runners.
-    /// Refuses: `Forbidden`, and `SettingInvalid` under egress settings.
-    pub fn worker_group(&self, caller: &Caller) -> Result<Option<usize>, ServiceError> {
+    /// The only group that the caller may join, and whether its project has egress settings; `None`
+    /// for one of the cluster's runners. Refuses: `Forbidden`, and `SettingInvalid` under egress
+    /// settings below cluster version 6.
+    pub fn worker_group(&self, caller: &Caller) -> Result<Option<(usize, bool)>, ServiceError> {
         let Some(project) = caller.project() else { return Ok(None) };
         let worker = self.worker(caller)?;
-        self.look(project, |rows| read_workers::check_egress(rows, worker.project))??;
-        Ok(Some(worker.group))
+        let has_egress =
+            self.look(project, |rows| read_egress::project(rows, worker.project))?.is_some();
+        if has_egress
+            && self.groups.of_project(project).consensus.cluster().version < ClusterVersion::V6
+        {
+            let why = "This project has egress settings, which workers can follow only in an \
+                       upgraded cluster. Ask an operator to run `bessemer cluster upgrade`";
+            return Err(Rejection::setting(why).into());
+        }
+        Ok(Some((worker.group, has_egress)))
     }
 
-    pub(super) fn worker(&self, caller: &Caller) -> Result<Worker, ServiceError> {
+    pub(crate) fn worker(&self, caller: &Caller) -> Result<Worker, ServiceError> {
         let (Principal::Token { project, id, allow, .. }, true) =
             (&caller.principal, caller.is_worker())
         else {
@@ -129,17 +142,20 @@ impl Worker {
             return Err(ServiceError::Forbidden(denial));
         }
         let ids: BTreeSet<_> = covered.iter().map(read_workers::function_id).collect();
-        let worker = WorkerOffer {
-            project: self.project,
-            digest,
-            functions: Vec::from_iter(ids),
-            version: functions.version,
+        let (project, version) = (self.project, functions.version);
+        let worker = match functions.is_starting {
+            true => WorkerOffer::starting(project),
+            false => WorkerOffer { project, digest, functions: Vec::from_iter(ids), version },
         };
+        if functions.is_starting {
+            offer.slots = 0;
+        }
         // Every worker runs handlers. Without these two, the engine would refuse its tasks forever.
         let given = offer.capabilities.take().unwrap_or_default();
         offer.capabilities = Some(Capabilities {
             version: given.version,
             architecture: given.architecture,
+            egress: given.egress.map(|report| self.bound_egress(report)),
             stopping: given.stopping,
             handlers: true,
             lambda_compat: true,
@@ -153,6 +169,14 @@ impl Worker {
             ..Capabilities::default()
         });
         Ok(uncovered)
+    }
+
+    /// A worker has one address, and counts only for its own project.
+    fn bound_egress(&self, mut report: EgressReport) -> EgressReport {
+        report.addresses.truncate(1);
+        report.denied =
+            Vec::from_iter(report.denied.first().map(|(_, count)| (self.project, *count)));
+        report
     }
 }
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_engine::Fault;
 use bessemer_engine::read_demand::{self, Demand};
 use bessemer_engine::read_versions::{self, Coverage};
 use bessemer_engine::read_work::RunnerView;
 use bessemer_engine::read_workers::{self, WorkerPool};
+use bessemer_engine::{Fault, read_egress};
 use bessemer_model::work::worker_version::VersionId;
 use bessemer_model::{CodeId, CodeName, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::KvRead;
 
 use super::worker_versions::VersionSummary;
 use crate::caller::Caller;
+use crate::egress::blocked_workers;
 use crate::failure::ServiceError;
 use crate::fleet::RunnerSummary;
 use crate::service::{Freshness, Service, project_missing};
@@ -120,12 +121,16 @@ pub(crate) fn supply(
     pool: &PoolName,
 ) -> Result<Option<WorkerSupply>, Fault> {
     let Some(function) = read_workers::function(rows, code)? else { return Ok(None) };
-    if let Err(why) = read_workers::check_egress(rows, function.project)? {
-        return Ok(Some(WorkerSupply::Missing(why.to_string())));
-    }
     let all = read_workers::of_project(rows, function.project)?;
     let (having, name) = (function.workers(rows, &all)?, &function.name);
-    let serving: Vec<_> = having.iter().filter(|worker| worker.pools.contains(pool)).collect();
+    let serving: Vec<_> = having.iter().copied().filter(|it| it.pools.contains(pool)).collect();
+    // A worker that is about to replace its processes offers no slots.
+    let restarting = all.iter().filter(|it| it.slots == 0 && it.pools.contains(pool));
+    let candidates = if serving.is_empty() { restarting.collect() } else { serving.clone() };
+    let egress = read_egress::project(rows, function.project)?;
+    if let Some(why) = egress.and_then(|settings| blocked_workers(&settings, &candidates)) {
+        return Ok(Some(WorkerSupply::Missing(why)));
+    }
     let paused = if serving.is_empty() { paused_version(rows, &all, name, pool)? } else { None };
     Ok(Some(if let Some(version) = paused {
         let (application, version) = (version.application(), version.name());

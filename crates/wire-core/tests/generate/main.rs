@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use protox::prost::Message;
 
 /// The services whose tonic client the workspace uses.
-const CLIENTS: [&str; 10] = [
+const CLIENTS: [&str; 11] = [
     "Cluster", "Code", "Pool", "Project", "Queue", "Runner", "Schedule", "Stream", "Task", "Token",
+    "Tunnel",
 ];
 
 fn repository(path: &str) -> PathBuf {

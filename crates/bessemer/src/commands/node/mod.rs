@@ -21,6 +21,7 @@ mod runners;
 mod signals;
 mod stop;
 mod tls;
+mod tunnels;
 
 pub use runners::{MACHINE_LABEL, Machine, Runners, settings_of};
 pub use signals::{Signals, signaled};
@@ -49,6 +50,7 @@ use tokio::sync::watch;
 
 use self::open::Opened;
 use self::otlp::SpanExport;
+use self::tunnels::Tunnels;
 use super::doctor::NodeExaminer;
 use crate::config::{self, NodeConfig, NodeFlags};
 use crate::exit::{Exit, ended};
@@ -157,6 +159,7 @@ struct Running {
     beanstalkd: Option<tokio::task::JoinHandle<()>>,
     ops: tokio::task::JoinHandle<()>,
     runners: Runners,
+    tunnels: Arc<Tunnels>,
     spans: SpanExport,
     /// The directory is this process's until here.
     _boot: bessemer_storage::Boot,
@@ -191,7 +194,7 @@ impl Running {
             log_failure.send_replace(Some(error.to_string()));
         })
         .context("cannot start the Raft log threads")?;
-        let world = RealWorld::new(runtime.clone(), net);
+        let world = RealWorld::new(runtime.clone(), net.clone());
         let options = options(config, &boot);
         let current = states.iter().map(bessemer_storage::RocksStore::current).collect();
         let node = Node::start(world, options, log.clone(), states)
@@ -215,6 +218,13 @@ impl Running {
         );
         let (machine, desks) = runners::of_node(config, &node, &runtime)?;
         machine.register(&mut registry);
+        let tunnels = Tunnels::start(
+            (bessemer_model::NodeId(config.node_id), node.service().clone()),
+            net,
+            machine.egress.clone(),
+            files.tunnel_files_max,
+            &mut registry,
+        );
         let examiner = Some(examiner.with_machine(&machine));
         let (http_stop, http_stopped) = watch::channel(false);
         let (ops_stop, ops_stopped) = watch::channel(false);
@@ -229,7 +239,7 @@ impl Running {
             http_listener,
             node.service().clone(),
             doors.clone(),
-            HttpOptions { tls: tls.api, examiner, ..options },
+            HttpOptions { tls: tls.api, examiner, tunnels: Some(tunnels.clone()), ..options },
             until_true(http_stopped),
         ));
         let handles = OpsHandles {
@@ -259,6 +269,7 @@ impl Running {
             beanstalkd,
             ops,
             runners,
+            tunnels,
             spans,
             _boot: boot,
         })

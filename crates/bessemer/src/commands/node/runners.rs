@@ -342,8 +342,14 @@ impl Runners {
     }
 
     /// The first step of a stop, unless the tasks are kept: `drain` for at most `drain_on_stop_ms`,
-    /// and then `interrupt`. A signal ends either wait.
-    pub async fn end_tasks(&self, drain_on_stop_ms: u64, signals: &mut Signals) {
+    /// and then `interrupt`. A signal ends either wait. The drain also waits for `others`, which are
+    /// tasks elsewhere that depend on this machine.
+    pub async fn end_tasks(
+        &self,
+        drain_on_stop_ms: u64,
+        others: impl Future<Output = ()>,
+        signals: &mut Signals,
+    ) {
         if self.leaving == Leaving::Keep {
             return;
         }
@@ -356,8 +362,9 @@ impl Runners {
                         "waiting for running tasks; a second signal stops them"
                     );
                 }
+                let drained = async { tokio::join!(self.drain(), others) };
                 tokio::select! {
-                    _ = timeout(Duration::from_millis(drain_on_stop_ms), self.drain()) => {}
+                    _ = timeout(Duration::from_millis(drain_on_stop_ms), drained) => {}
                     _ = signals.next() => {}
                 }
             }

@@ -24,7 +24,8 @@ pub const REPLICA_STOP_MS: u64 = 2_500;
 pub async fn drain(running: Running, config: &NodeConfig, mut signals: Signals) {
     let tasks = async {
         running.node.step_down().await;
-        running.runners.end_tasks(config.drain_on_stop_ms, &mut signals).await;
+        let tunnels = running.tunnels.drain();
+        running.runners.end_tasks(config.drain_on_stop_ms, tunnels, &mut signals).await;
     };
     tokio::select! {
         () = tasks => {}

@@ -120,7 +120,7 @@ async fn serve(config: &RunnerConfig, mut registry: Registry) -> anyhow::Result<
         () = idle, if config.idle_exit_ms > 0 => {}
         name = signals.next() => {
             tracing::info!(signal = name, "stopping");
-            runners.end_tasks(config.drain_on_stop_ms, &mut signals).await;
+            runners.end_tasks(config.drain_on_stop_ms, async {}, &mut signals).await;
         }
     }
     systemd::stopping(STOP_TIME_MAX);

@@ -23,7 +23,15 @@ pub(super) fn project(found: &ProjectEgress) -> String {
         _ if found.addresses.is_empty() => "The project has no address, so its tasks wait.".into(),
         _ => addresses(&found.addresses),
     };
-    format!("{addresses}\n\n{summary}")
+    if found.workers.is_empty() {
+        return format!("{addresses}\n\n{summary}");
+    }
+    let workers = found.workers.iter().map(|one| {
+        let (address, holder) = (or_dash(one.address.as_ref()), or_dash(one.holder.as_ref()));
+        row![one.name, address, holder, one.denied_connections, dash_if_empty(&one.problem)]
+    });
+    let workers = table(["worker", "address", "holder", "denied", "problem"], workers);
+    format!("{addresses}\n\n{workers}\n\n{summary}")
 }
 
 /// The addresses, and each other table that has rows.
@@ -41,10 +49,10 @@ pub(super) fn cluster(found: &ListEgressResponse) -> String {
         ]
     });
     let unassigned = found.unassigned.iter().map(|one| row![one.address, list(&one.runners)]);
-    let problems = found
-        .problems
-        .iter()
-        .map(|one| row![one.runner, one.address.as_deref().unwrap_or("firewall"), one.detail]);
+    let problems = found.problems.iter().map(|one| {
+        let part = if one.runner.starts_with("worker/") { "tunnel" } else { "firewall" };
+        row![one.runner, one.address.as_deref().unwrap_or(part), one.detail]
+    });
     let others = [
         table(["set", "addresses", "projects"], sets),
         table(["project", "source", "addresses", "rules", "default", "denied"], projects),
@@ -64,7 +72,8 @@ pub(super) fn checks(checks: &[EgressCheck]) -> String {
     let rows = checks.iter().map(|check| {
         let found = check.verification.clone().unwrap_or_default();
         let (runner, seen) = (or_dash(check.runner.as_ref()), or_dash(found.seen.as_ref()));
-        row![check.address, runner, found.result().word(), seen, dash_if_empty(&found.detail)]
+        let address = dash_if_empty(&check.address);
+        row![address, runner, found.result().word(), seen, dash_if_empty(&found.detail)]
     });
     table(["address", "runner", "result", "seen", "detail"], rows)
 }

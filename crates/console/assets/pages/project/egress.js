@@ -22,8 +22,10 @@ import {
  * @typedef {{address: string, state: string, holders: string[], standbys: string[], detail: string,
  *   verification?: Verification}} Address
  * @typedef {{action: string, network: string, protocol?: string, first_port?: number, last_port?: number}} Rule
+ * @typedef {{name: string, address?: string, holder?: string, problem: string,
+ *   denied_connections: number}} Worker
  * @typedef {{addresses: Address[], source: string, set?: string, rules: Rule[], default_action: string,
- *   denied_connections: number}} ProjectEgress
+ *   denied_connections: number, workers: Worker[]}} ProjectEgress
  */
 
 /** Label and tone by address state. @type {Record<string, [string, string] | undefined>} */
@@ -70,6 +72,19 @@ const ADDRESS_COLUMNS = [
     label: "Detail",
     wide: true,
     cell: ({ detail }) => detail && h(Text, { value: detail, max: 400 }),
+  },
+];
+
+/** @type {import("../../kit.js").Column[]} */
+const WORKER_COLUMNS = [
+  { label: "Worker", cell: ({ name }) => h(Text, { value: name }) },
+  { label: "Address", cell: ({ address }) => address && h("span", { className: "mono" }, address) },
+  { label: "Tunnel to", cell: ({ holder }) => names(holder ? [holder] : []) },
+  { label: "Denied", cell: ({ denied_connections: denied }) => plural(denied, "connection") },
+  {
+    label: "Problem",
+    wide: true,
+    cell: ({ problem }) => problem && h(Text, { value: problem, max: 400 }),
   },
 ];
 
@@ -151,6 +166,21 @@ function Addresses({ egress: { addresses, source, set } }) {
 }
 
 /** @param {{egress: ProjectEgress}} props */
+function Workers({ egress: { workers } }) {
+  if (workers.length === 0) return null;
+  return h(
+    Card,
+    { title: "Workers", description: "A worker with a problem starts no tasks.", flush: true },
+    h(Table, {
+      label: "Egress of workers",
+      rows: workers,
+      rowKey: (one) => one.name,
+      columns: WORKER_COLUMNS,
+    }),
+  );
+}
+
+/** @param {{egress: ProjectEgress}} props */
 function Rules({ egress: { rules, default_action: action, denied_connections: denied } }) {
   const restricted = rules.length > 0 || action === "deny";
   const empty = h(
@@ -164,7 +194,7 @@ function Rules({ egress: { rules, default_action: action, denied_connections: de
       title: "Destination rules",
       description:
         restricted &&
-        `The first match decides. ${plural(denied, "connection")} denied since the runners started.`,
+        `The first match decides. ${plural(denied, "connection")} denied since the runners and workers started.`,
       flush: true,
     },
     h(Table, {
@@ -180,6 +210,7 @@ function Rules({ egress: { rules, default_action: action, denied_connections: de
 export function Egress({ project }) {
   return h(Panel, {
     of: useGet(path`/v1/projects/${project}/egress`),
-    render: (egress) => h(Fragment, null, h(Addresses, { egress }), h(Rules, { egress })),
+    render: (egress) =>
+      h(Fragment, null, h(Addresses, { egress }), h(Workers, { egress }), h(Rules, { egress })),
   });
 }

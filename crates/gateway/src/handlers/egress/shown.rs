@@ -6,7 +6,7 @@ use bessemer_model::egress::{
 };
 use bessemer_service::{
     ClusterEgress, EgressAddressView, EgressChanged, EgressCheck, EgressProjectSummary,
-    EgressStatus, ProjectEgress,
+    EgressStatus, EgressWorker, ProjectEgress,
 };
 use bessemer_wire_core::v1;
 
@@ -20,6 +20,7 @@ pub(super) fn change(changed: EgressChanged) -> v1::EgressChange {
         released: texts(changed.released),
         pending_runners: texts(changed.pending),
         warnings: changed.warnings,
+        restarting_workers: changed.restarting,
     }
 }
 
@@ -32,6 +33,17 @@ pub(super) fn project(found: ProjectEgress) -> v1::ProjectEgress {
         rules: found.rules.rules.iter().map(rule).collect(),
         default_action: action(found.rules.default).into(),
         denied_connections: found.denied,
+        workers: found.workers.into_iter().map(worker).collect(),
+    }
+}
+
+fn worker(worker: EgressWorker) -> v1::EgressWorker {
+    v1::EgressWorker {
+        name: worker.name().to_owned(),
+        address: worker.address.map(|address| address.to_string()),
+        holder: worker.holder,
+        problem: worker.problem.unwrap_or_default(),
+        denied_connections: worker.denied,
     }
 }
 
@@ -61,7 +73,7 @@ pub(super) fn cluster(found: ClusterEgress) -> v1::ListEgressResponse {
 
 pub(super) fn check(check: EgressCheck) -> v1::EgressCheck {
     v1::EgressCheck {
-        address: check.address.to_string(),
+        address: check.address.map(|address| address.to_string()).unwrap_or_default(),
         runner: check.runner.map(|runner| runner.to_string()),
         verification: Some(verification(check.at, check.verdict)),
     }

@@ -74,7 +74,7 @@ impl Identity {
             ("sign-in", kind) => *kind != Kind::Runner && !self.is_task(),
             ("runner", kind) => *kind == Kind::Runner,
             ("scale", kind) => matches!(kind, Kind::Runner | Kind::Operator),
-            (_, Kind::Runner) | ("own-task", _) => false,
+            (_, Kind::Runner) | ("own-task" | "worker", _) => false,
             // Only `/2` has this rule, and a person's cookie does not reach it.
             ("identify-any", kind) if self.is_person() => *kind == Kind::Operator,
             (_, Kind::Operator) | ("identify-any", _) => true,

@@ -422,6 +422,10 @@ impl Objects {
             "runner_warm_plan" => {
                 GetWarmPlanRequest { start: start(RUNNER), versions: Vec::new() }.encode_to_vec()
             }
+            "runner_tunnel" => {
+                let kind = start(RUNNER).map(tunnel_frame::Kind::Worker);
+                TunnelFrame { stream: 0, kind }.encode_to_vec()
+            }
             "runner_package" => {
                 RunnerPackageRequest { start: start(RUNNER), package, skip: 0 }.encode_to_vec()
             }

@@ -16,9 +16,9 @@ use bessemer_shim::Invocation;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
-use super::Instance;
 use super::identity::Identity;
 use super::pool::{Claim, WarmSettings};
+use super::{Instance, WorkerEgress};
 use crate::backend::{NoPlace, Place};
 use crate::process::environment::Environment;
 use crate::process::files::{HEADERS, Home};
@@ -67,6 +67,7 @@ pub struct Local {
     pub resident_kib_max: Option<u64>,
     /// Gets what an instance wrote before it was ready.
     pub on_startup_output: fn(&[u8]),
+    pub egress: Arc<dyn WorkerEgress>,
 }
 
 impl Local {
@@ -148,6 +149,7 @@ impl Processes {
                 tasks_max: local.tasks_max.unwrap_or(u64::MAX),
                 resident_kib_max: local.resident_kib_max,
                 start_max,
+                egress: Some(local.egress.clone()),
                 ..WarmSettings::default()
             },
             packages: Arc::new(PackageCache::new(0)),

@@ -4,6 +4,7 @@
 //! Invariant: nothing of an attempt, above all its token, is in an instance's environment.
 
 mod call;
+mod egress;
 mod identity;
 mod loader;
 mod local;
@@ -27,6 +28,7 @@ use super::results::{ATTRIBUTES, attributes_json};
 use super::worker::{Worker, ms};
 use crate::backend::{NoPlace, Package, Place};
 use call::{Call, invocation};
+pub use egress::WorkerEgress;
 use identity::Identity;
 use loader::Loader;
 pub use local::{Local, LocalProgram};

@@ -17,8 +17,8 @@ use bessemer_model::work::{Job, WarmPlan, WarmVersion};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::Instance;
 use super::identity::Identity;
+use super::{Instance, WorkerEgress};
 use crate::backend::Place;
 use crate::process::Api;
 
@@ -45,6 +45,8 @@ pub struct WarmSettings {
     pub resident_kib_max: Option<u64>,
     /// Until an instance asks for its first event.
     pub start_max: Duration,
+    /// For a fixed pool: it says which instances are stale.
+    pub egress: Option<Arc<dyn WorkerEgress>>,
     /// Of all runners with clones of these settings.
     pub counts: Arc<WarmCounts>,
 }
@@ -59,6 +61,7 @@ impl Default for WarmSettings {
             tasks_max: 10_000,
             resident_kib_max: None,
             start_max: Duration::from_secs(60),
+            egress: None,
             counts: Arc::default(),
         }
     }
@@ -197,7 +200,13 @@ impl Pool {
             && instance.tasks < self.settings.tasks_max
             && instance.started_at.elapsed() < self.settings.age_max
             && instance.endpoint == self.api.current()
+            && !self.is_stale(instance.started_at)
             && instance.worker.shim.is_alive()
+    }
+
+    /// As `WorkerEgress::is_stale`.
+    pub(super) fn is_stale(&self, started_at: Instant) -> bool {
+        self.settings.egress.as_ref().is_some_and(|egress| egress.is_stale(started_at))
     }
 
     /// Counts an instance that is about to start for a task.

@@ -58,6 +58,8 @@ struct Holding {
 struct Current {
     group: Arc<Group>,
     identity: Arc<Identity>,
+    /// Of its instance.
+    started_at: Instant,
 }
 
 impl Drop for Current {
@@ -105,6 +107,7 @@ impl Processes {
         }
         let current = holding.current.as_ref();
         let current = current.filter(|it| is_local || it.identity.serves(&Identity::of(&job)));
+        let current = current.filter(|it| !self.instances.is_stale(it.started_at));
         let joined = current.and_then(|it| Member::join(&it.group, &invocation.assigned));
         let mut member = match joined {
             Some(member) => member,
@@ -116,9 +119,10 @@ impl Processes {
                     holding.failure = Some((Instant::now(), why.clone()));
                 }
                 let (instance, claim) = acquired?;
-                let identity = claim.identity.clone();
+                let (identity, started_at) = (claim.identity.clone(), instance.started_at);
                 let member = self.start_group(instance, claim, &invocation.assigned);
-                holding.current = Some(Current { group: member.group.clone(), identity });
+                holding.current =
+                    Some(Current { group: member.group.clone(), identity, started_at });
                 member
             }
         };
