@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 54] = [
+pub const OF_FLOW: [&str; 55] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -129,6 +129,7 @@ pub const OF_FLOW: [&str; 54] = [
     "tasks started on workers",
     "tasks kept from a wrong runner",
     "tasks kept from a paused version",
+    "tasks started on capturing workers",
     "deploys locked out",
     "deploys that lost their lock",
     "groups without a callback",

@@ -8,6 +8,7 @@ pub mod architectures;
 pub mod check;
 mod clients;
 pub mod deploys;
+mod egress;
 mod expiry;
 pub mod group_retries;
 mod groups;
@@ -161,6 +162,7 @@ impl Client {
         let clients = join(clients, self.fork().retry_groups(until));
         let deploys = join_all((0..CLIENTS).map(|_| self.fork().deploy(until)));
         let deploys = join(deploys, self.fork().revise(until));
+        let functions = join(functions, self.fork().toggle_rules(until));
         let restrictions = join(self.fork().restrict(until), self.fork().use_policies(until));
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let finished = async {
@@ -261,6 +263,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         architectures::check(log, &ran, &mut findings);
         let number = read_workers::project_number(rows, &project())?.unwrap_or_default();
         workers::check(log, number, &codes, &mut findings);
+        egress::check(log, &codes, &mut findings);
         references::check(&history, (rows, number), &mut findings)?;
         references::check_log(log, &history, &mut findings);
         Ok(findings)

@@ -187,7 +187,8 @@ impl<'a> Replay<'a> {
                 Outcome::Work(WorkOutcome::Reported { accepted }),
             ) => {
                 for (report, _) in reports.iter().zip(accepted).filter(|(_, accepted)| **accepted) {
-                    let has_stopped = matches!(report.event, Event::Ended(_) | Event::Lost);
+                    let has_stopped =
+                        matches!(report.event, Event::Ended(_) | Event::Lost | Event::LostBy(_));
                     let was_running = has_stopped && self.running.remove(&report.task).is_some();
                     let has_failed = matches!(&report.event, Event::Ended(ran) if ran.end == End::Error && !matches!(ran.cause, Some(Cause::Throttled | Cause::Killed)));
                     let delay = report.event.retry_hint().and_then(|hint| hint.delay());

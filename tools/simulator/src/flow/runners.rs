@@ -7,8 +7,8 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
 use bessemer_model::work::{
-    Capabilities, Cause, End, Event, HeldTask, Ran, Report, RetryHint, RunnerMemory, TaskResult,
-    Took,
+    Capabilities, Cause, End, Event, HeldTask, LossCause, Ran, Report, RetryHint, RunnerMemory,
+    TaskResult, Took,
 };
 use bessemer_model::{
     AttemptId, Command, Millis, PoolName, ProjectId, Request, RunnerId, WorkCommand,
@@ -76,7 +76,7 @@ impl Client {
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
         let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
-        let join = WorkCommand::JoinRunner {
+        let join = |egress| WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
             seen: boot - 1,
@@ -95,10 +95,15 @@ impl Client {
                 stopping,
                 transient: true,
                 worker: super::workers::offer(runner, boot),
+                egress,
                 ..Capabilities::default()
             }),
         };
-        self.send_as_runner(join).await;
+        // Below cluster version 6, a worker's report is rejected.
+        let report = super::egress::report(runner, boot);
+        if report.is_none() || !self.send_as_runner(join(report)).await {
+            self.send_as_runner(join(None)).await;
+        }
     }
 
     /// False if it was rejected.
@@ -162,7 +167,12 @@ impl Client {
                 return;
             }
         }
-        self.send_as_runner(reports(end)).await;
+        // So is this.
+        let tunnel_lost = reports(Event::LostBy(LossCause::Tunnel));
+        let has_tunnel = end == Event::Lost && runner.as_worker().is_some();
+        if !has_tunnel || !self.send_as_runner(tunnel_lost).await {
+            self.send_as_runner(reports(end)).await;
+        }
     }
 }
 
