@@ -2,9 +2,11 @@
 # ./dev egress, and its forms in ./dev test --all and ./dev nightly. Sourced by ./dev.
 
 egress() {
+  local python=python3
   mkdir -p "$WORK"
+  if [[ " $*" == *[\ =]workers* ]]; then python=$VENV/bin/python3; fi
   # With --foreground, Ctrl-C reaches the lab.
-  timeout --foreground --kill-after=30 1800 python3 "$ROOT/jepsen/egress.py" \
+  timeout --foreground --kill-after=30 1800 "$python" "$ROOT/jepsen/egress.py" \
     --binary "$BINARY" --dir "$WORK/egress" "$@"
 }
 
@@ -27,10 +29,19 @@ egress_long() {
   egress_control
 }
 
+egress_workers_long() {
+  must_step "optimized small worker" 120 cargo build --release --workspace --locked --bin bessemer-worker
+  egress --only workers
+  egress --only workers --bench --result "$FIGURES/egress-tunnel.json"
+}
+
 # Has no summary of steps: the lab's last line and exit status are the result.
 cmd_egress() {
   case " $*" in
     *" --help"* | *" -h"*) ;;
+    *[\ =]workers*)
+      setup test
+      if [[ " $*" != *" --binary"* ]]; then claim_target; must_step "build" 440 build_programs bessemer bessemer-worker; fi ;;
     *" --binary"*) setup egress ;;
     *) setup egress; setup build; build_binary ;;
   esac

@@ -43,6 +43,7 @@ corrupt-one      2800 optimized damage_long
 corrupt-all      1100 optimized run_jepsen 3600 ruin --trials 50
 containers        240 optimized container_suite
 egress           1000 optimized egress_long
+egress-workers    500 optimized egress_workers_long
 packages          300 dist      deploy_long packages
 systemd           600 dist      deploy_long systemd
 compose           300 dist      deploy_long compose

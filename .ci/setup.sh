@@ -102,6 +102,8 @@ missing_for_egress() {
   have pgrep || echo procps
   have iptables || echo iptables
   have nsenter && have setpriv && have prlimit || echo util-linux
+  have openssl || echo openssl
+  have curl || echo curl
   have conntrack || echo conntrack
   have arping || echo iputils-arping
   have wireguard-go || echo wireguard-go

@@ -2,6 +2,7 @@
 
 Three nodes with their own Docker engines, a router and an echo server run in network namespaces
 with no link to the outside. The last line gives the connections made and the wrong sources.
+`--only workers` checks `bessemer worker` instead, on other nodes, and also takes --short or --bench.
 Exit status: 0 all checks passed, 1 a violation, 2 the harness failed, 77 skipped.
 """
 
@@ -33,7 +34,7 @@ from testkit import engine as containers
 from testkit import skips
 
 CONNECTIONS_MIN = 2000
-PROGRAMS = ("nft", "iptables", "conntrack", "arping", "ss", "wg", "wireguard-go")
+PROGRAMS = ("nft", "iptables", "conntrack", "arping", "ss", "wg", "wireguard-go", "openssl", "curl")
 SHOWN_MAX = 10
 
 
@@ -182,6 +183,13 @@ def run(options, cgroup):
     return 2 if failures else 0
 
 
+def run_workers(options, cgroup):
+    # It needs the packages of tests/requirements.txt, unlike the other scenarios.
+    from egress_lab.workers import scenarios
+
+    return scenarios.run(options, cgroup)
+
+
 def lacking():
     """What this machine lacks for the lab, or an empty text."""
     absent = [name for name in PROGRAMS if not shutil.which(name)]
@@ -212,22 +220,24 @@ def main():
     form.add_argument(
         "--without-snat", action="store_true", help="disable the translation: the run must fail"
     )
-    form.add_argument(
-        "--only", action="append", choices=UNDER_LOAD | WITHOUT_LOAD, help="run these scenarios"
-    )
-    form.add_argument(
-        "--bench", action="store_true", help="compare warm starts with and without egress"
-    )
+    form.add_argument("--bench", action="store_true", help="compare speeds with and without egress")
+    scenarios = [*UNDER_LOAD, *WITHOUT_LOAD, "workers"]
+    parser.add_argument("--only", action="append", choices=scenarios, help="run these scenarios")
     options = parser.parse_args()
     options.binary, options.dir = options.binary.absolute(), options.dir.absolute()
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is not an executable file")
     if options.only and len(set(options.only)) < len(options.only):
         parser.error("--only names a scenario twice")
+    is_of_workers = "workers" in (options.only or [])
+    if is_of_workers and len(options.only) > 1:
+        parser.error("--only workers excludes other scenarios")
+    if options.only and (options.without_snat or (options.bench and not is_of_workers)):
+        parser.error("--only excludes --without-snat, and --bench unless it names workers")
     if reason := lacking():
         skips.stop("egress", reason)
     try:
-        status = isolation.run(functools.partial(run, options))
+        status = isolation.run(functools.partial(run_workers if is_of_workers else run, options))
     except isolation.Unavailable as reason:
         skips.stop("egress", reason)
     # Each runner lists its own cgroups.

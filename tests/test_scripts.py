@@ -91,6 +91,11 @@ def test_egress_without_snat_finds_wrong_sources() -> None:
     assert re.search(r", [1-9]\d* wrong sources$", output, re.M)
 
 
+@mark.docker
+def test_egress_of_workers() -> None:
+    assert "jobs are complete" in run("jepsen/egress.py", "--only", "workers", "--short")
+
+
 @mark.serial
 def test_chaos() -> None:
     chosen = [f"--workload={name}" for name in workloads.kinds() if name != "beanstalkd"]

@@ -190,6 +190,7 @@ class Site(lab.Lab):
             "BESSEMER_URL": ",".join(self.live_urls()),
             "BESSEMER_TOKEN": self.info["admin_token"],
             "XDG_CONFIG_HOME": "/run/config",
+            **({"BESSEMER_CA_FILE": self.info["ca_file"]} if self.tls else {}),
         }
         done = subprocess.run(
             [self.binary, *words], env=environment, capture_output=True, text=True, timeout=WAIT_S

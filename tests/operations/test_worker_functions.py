@@ -1,6 +1,8 @@
 """Functions that wait for a project's workers, and the permission for a whole application."""
 
+import errno
 import json
+import socket
 
 import pytest
 
@@ -80,8 +82,23 @@ class Functions(WorkerTest):
         self.assertEqual(self.result(self.result(waiting)), 69)
         self.assertEqual(self.code("first")["allow"], ["invoke@shop", "read@shop"])
 
-    def test_egress_rules_refuse_a_worker_before_it_registers(self) -> None:
-        self.cli("egress", "rules", "set", "--project", self.project, "deny 0.0.0.0/0:25", status=0)
-        worker = self.start("tasks").prints("egress settings, which a worker cannot enforce")
-        self.assertNotEqual(worker.process.wait(60), 0)
-        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes"))["codes"], [])
+    def test_take_over_alone_deploys_the_functions_of_a_worker_without_a_manifest(self) -> None:
+        (self.work / "tasks.py").write_text("import bessemer\n@bessemer.task\ndef f(): return 7\n")
+        self.start("tasks").ready().stop()
+        self.write_manifest()
+        self.bessemer("deploy", "--take-over")
+        self.assertEqual(self.result(self.submit("f")), 7)
+        self.assertRegex(self.output("app", "info", "shop"), r"code +f")
+
+    def test_a_worker_follows_destination_rules_without_a_holder(self) -> None:
+        # The socket is bound to loopback, so no packet leaves even if the capture fails.
+        source = "import bessemer, socket\n@bessemer.task\n"
+        source += "def connect(*to):\n    own = socket.socket()\n    own.bind(('127.0.0.1', 0))\n"
+        source += "    return own.connect_ex(to)\n"
+        (self.work / "tasks.py").write_text(source)
+        self.cli("egress", "rules", "set", "--project", self.project, "--default=deny", status=0)
+        worker = self.start("tasks").ready()
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            self.assertEqual(self.result(self.submit("connect", *server.getsockname())), 0)
+        self.assertEqual(self.result(self.submit("connect", "192.0.2.1", 25)), errno.ECONNREFUSED)
+        worker.prints("a connection was denied")

@@ -1,0 +1,1 @@
+"""`./dev egress --only workers`: unchanged applications on `bessemer worker`."""
