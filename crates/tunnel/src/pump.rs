@@ -13,6 +13,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::streams::CREDIT_BYTES_MIN;
 use crate::{DATA_BYTES_MAX, Failure, Kind, Reset, Stream, WINDOW_BYTES};
 
 /// How long the data that precedes a reset is still passed on, such as a server's error message.
@@ -26,7 +27,8 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 
 impl Stream {
     /// Copies in both directions until both have finished, or until either side fails. The socket
-    /// is reset after a failure, and also if this future is dropped or the process is killed.
+    /// is reset after a failure, and also if this future is dropped or the process is killed, unless
+    /// all of the stream's data has been written to it.
     pub async fn carry(self, mut socket: TcpStream) {
         if self.copy(&mut socket).await.is_err() {
             drop(socket);
@@ -48,10 +50,9 @@ impl Stream {
         };
         tokio::select! {
             biased;
-            () = failed => return Err(reset()),
-            copied = self.copy_both_ways(socket) => copied?,
+            () = failed => Err(reset()),
+            copied = self.copy_both_ways(socket) => copied,
         }
-        SockRef::from(&*socket).set_linger(None)
     }
 
     async fn copy_both_ways(&self, socket: &mut TcpStream) -> io::Result<()> {
@@ -64,11 +65,17 @@ impl Stream {
             if has_write_failed.load(Ordering::Relaxed) {
                 return Err(reset());
             }
+            self.inbox.send_modify(|inbox| inbox.has_sent_all = true);
             self.send(Kind::Finish(TunnelSignal {})).await;
-            has_read_all.notify_one();
+            let finished = async {
+                // The stream stays open until the other end has written its data.
+                self.wait_for(|inbox| inbox.in_flight == 0).await;
+                has_read_all.notify_one();
+                has_written_all.notified().await;
+            };
             tokio::select! {
                 biased;
-                () = has_written_all.notified() => Ok(()),
+                () = finished => Ok(()),
                 _ = reader.ready(Interest::ERROR) => Err(reset()),
             }
         };
@@ -120,18 +127,26 @@ impl Stream {
                 false
             });
             if data.is_empty() {
-                return if is_finished {
-                    writer.shutdown().await.map(|()| true)
-                } else {
-                    Ok(false)
-                };
+                if is_finished {
+                    // From here on, the kernel delivers the rest even if the tunnel ends.
+                    SockRef::from(writer.as_ref()).set_linger(None)?;
+                    writer.shutdown().await?;
+                    self.credit(written).await;
+                }
+                return Ok(is_finished);
             }
             writer.write_all(&data).await?;
             written += data.len();
-            if written >= WINDOW_BYTES / 4 {
-                self.inbox.send_modify(|inbox| inbox.owed -= written);
-                self.send(Kind::Credit(std::mem::take(&mut written) as u32)).await;
+            if written >= CREDIT_BYTES_MIN {
+                self.credit(std::mem::take(&mut written)).await;
             }
+        }
+    }
+
+    async fn credit(&self, bytes: usize) {
+        if bytes > 0 {
+            self.inbox.send_modify(|inbox| inbox.owed -= bytes);
+            self.send(Kind::Credit(bytes as u32)).await;
         }
     }
 }

@@ -12,6 +12,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{DATA_BYTES_MAX, Frame, Kind, Reset, WINDOW_BYTES};
 
+/// Written data is credited once it amounts to this, or when the stream's data has ended.
+pub(crate) const CREDIT_BYTES_MIN: usize = WINDOW_BYTES / 4;
+
 /// The other end has broken the protocol, so the tunnel must end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Violation(pub &'static str);
@@ -47,6 +50,8 @@ pub(crate) struct Inbox {
     pub owed: usize,
     /// Bytes that were sent and were not credited yet. At most `WINDOW_BYTES`.
     pub in_flight: usize,
+    /// This end has sent its `Finish`.
+    pub has_sent_all: bool,
     pub is_opened: bool,
     pub is_finished: bool,
     pub failure: Option<Failure>,
@@ -84,6 +89,15 @@ impl Streams {
     /// The number of open streams.
     pub fn count(&self) -> usize {
         self.table().inboxes.len()
+    }
+
+    /// Whether a stream has data that the other end cannot write yet, because its receiver is slow.
+    /// It is also briefly true for any stream that sends much data or has just finished.
+    pub fn is_delivering(&self) -> bool {
+        self.table().inboxes.values().any(|inbox| {
+            let Inbox { in_flight, has_sent_all, .. } = *inbox.borrow();
+            in_flight >= CREDIT_BYTES_MIN || (has_sent_all && in_flight > 0)
+        })
     }
 
     /// Waits until the transport takes the frame. If that has ended, its owner calls `end`.

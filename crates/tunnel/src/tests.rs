@@ -11,8 +11,12 @@ use tokio::sync::watch;
 
 use super::*;
 
-/// A worker's end of a tunnel whose holder connects to loopback, which `Policy` never allows.
 fn tunnel() -> Arc<Streams> {
+    ends().0
+}
+
+/// The worker's and the holder's end of a tunnel to loopback, which `Policy` never allows.
+fn ends() -> (Arc<Streams>, Arc<Streams>) {
     let (worker, holder) = Link::pair();
     let serve = |Link { outgoing, mut incoming }| {
         let streams = Streams::new(outgoing);
@@ -32,8 +36,7 @@ fn tunnel() -> Arc<Streams> {
         });
         streams
     };
-    serve(holder);
-    serve(worker)
+    (serve(worker), serve(holder))
 }
 
 async fn listen() -> (TcpListener, SocketAddrV4) {
@@ -74,6 +77,30 @@ async fn a_large_response_follows_a_half_close_although_other_streams_are_stalle
     application.write_all(&sent).await.unwrap();
     application.shutdown().await.unwrap();
     assert!(read_all(&mut application).await == (sent, None));
+}
+
+#[tokio::test]
+async fn data_that_is_no_longer_being_delivered_survives_the_end_of_the_tunnel() {
+    const BYTES: usize = 16 << 20;
+    let ((worker, holder), (server, to), (local, at)) = (ends(), listen().await, listen().await);
+    let (stream, mut application) =
+        (worker.open(to).await.unwrap(), TcpStream::connect(at).await.unwrap());
+    let (inbox, mut server) = (stream.inbox.subscribe(), server.accept().await.unwrap().0);
+    tokio::spawn(stream.carry(local.accept().await.unwrap().0));
+    SockRef::from(&server).set_recv_buffer_size(64 << 10).unwrap();
+    tokio::spawn(async move { application.write_all(&vec![0; BYTES]).await });
+    let (mut received, mut block) = (0, vec![0; 16 << 10]);
+    while !worker.is_delivering() {
+        tokio::task::yield_now().await;
+    }
+    // The server is slow, so the holder's socket still has data when the stream is done.
+    while !inbox.borrow().has_sent_all || worker.is_delivering() {
+        received += server.read(&mut block).await.unwrap();
+        tokio::task::yield_now().await;
+    }
+    [worker, holder].iter().for_each(|end| end.end());
+    let (rest, error) = read_all(&mut server).await;
+    assert_eq!((received + rest.len(), error), (BYTES, None));
 }
 
 #[tokio::test]

@@ -23,8 +23,10 @@ use crate::output::status;
 
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long data that the application has written may take to leave before a tunnel is closed.
-const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
+/// Before a tunnel is closed, its connections get this long to end while none has data to deliver.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long the data that the application has written may then take to reach slow servers.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 /// While no tunnel opens, the reason is printed this often.
 const REPORT_PERIOD: Duration = Duration::from_secs(30);
@@ -159,10 +161,18 @@ impl Egress {
     }
 }
 
-/// Waits briefly until the connections of processes that have exited are closed in order.
+/// Waits until the connections of processes that have exited have delivered their data.
 pub async fn flush(streams: &Streams) {
-    let started = Instant::now();
-    while streams.count() > 0 && started.elapsed() < FLUSH_TIME_MAX {
+    let (started, mut delivering_at) = (Instant::now(), Instant::now());
+    while streams.count() > 0 && delivering_at.elapsed() < CLOSE_TIME_MAX {
+        if streams.is_delivering() {
+            if started.elapsed() >= FLUSH_TIME_MAX {
+                return status(
+                    "resetting connections whose servers have not read their data in time",
+                );
+            }
+            delivering_at = Instant::now();
+        }
         sleep(POLL_PERIOD).await;
     }
 }
