@@ -5,12 +5,12 @@
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bessemer_egress::Exit;
 use bessemer_model::egress::{Verdict, Verification};
 use bessemer_remote::egress::verification_of;
-use bessemer_service::TunnelProject;
+use bessemer_service::{ServiceError, TunnelProject};
 use bessemer_tunnel::{Frame, Holder, Kind, Link, Policy, SILENCE_MAX, control};
 use bessemer_wire_core::v1::{RunnerStart, TunnelStatus};
 use tokio::sync::{mpsc, watch};
@@ -20,6 +20,10 @@ use super::{Tunnels, Worker, refusal};
 
 /// Between two checks of the address and the rules.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
+/// A heartbeat's check may wait this long for a leader, which leaves time for the response.
+const ADMIT_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long a tunnel continues while no leader confirms its worker, so that it survives an election.
+const UNCONFIRMED_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Tunnels {
     pub(super) fn exit(&self, project: TunnelProject, address: Ipv4Addr) -> Option<Exit> {
@@ -89,11 +93,19 @@ impl Tunnels {
         token: &str,
         mut heartbeats: watch::Receiver<RunnerStart>,
     ) -> Result<Infallible, String> {
+        let mut admitted_at = Instant::now();
         loop {
             let round = async {
                 let start = heartbeats.borrow_and_update().clone();
-                if self.admit(token, &start).await? != project {
-                    return Err("The worker's project was deleted".to_owned());
+                match timeout(ADMIT_TIME_MAX, self.admit(token, &start)).await {
+                    Ok(Ok(own)) if own == project => admitted_at = Instant::now(),
+                    Ok(Ok(_)) => return Err("The worker's project was deleted".to_owned()),
+                    Ok(Err(ServiceError::NotDone(_))) | Err(_) => {
+                        if admitted_at.elapsed() > UNCONFIRMED_TIME_MAX {
+                            return Err(format!("Node {} cannot reach a leader", self.me.0));
+                        }
+                    }
+                    Ok(Err(error)) => return Err(refusal(error)),
                 }
                 let status = control(Kind::Status(self.status(project, address)?));
                 // The end of the link also ends the frames that are being served.

@@ -110,10 +110,14 @@ impl Tunnels {
     }
 
     /// Checks the worker's token and lease.
-    async fn admit(&self, token: &str, start: &v1::RunnerStart) -> Result<TunnelProject, String> {
+    async fn admit(
+        &self,
+        token: &str,
+        start: &v1::RunnerStart,
+    ) -> Result<TunnelProject, ServiceError> {
         let start = RunnerStart { runner: RunnerId::new(start.runner.as_str()), boot: start.boot };
-        let caller = self.service.authenticate(Some(token)).await.map_err(refusal)?;
-        self.service.admit_tunnel(&caller, start).await.map_err(refusal)
+        let caller = self.service.authenticate(Some(token)).await?;
+        self.service.admit_tunnel(&caller, start).await
     }
 
     /// Serves a tunnel until it ends, and then tells the worker why. Only a tunnel that comes from

@@ -99,7 +99,7 @@ impl Tunnels {
         let worker = Worker { token: String::from_utf8(token).ok()?, start };
         let (mut outer, inner) = Link::pair();
         let serving = async {
-            match self.admit(&worker.token, &worker.start).await {
+            match self.admit(&worker.token, &worker.start).await.map_err(super::refusal) {
                 Ok(project) => self.serve(inner, project, worker, false).await,
                 Err(why) => close(inner, why).await,
             }
