@@ -20,7 +20,7 @@ use crate::egress;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A worker is ready while it is serving and has a lease.
+/// A worker is ready while it is serving, has a lease, and has its egress tunnel if it needs one.
 pub struct Health {
     pub heard: Arc<Heard>,
     pub egress: egress::Metrics,
@@ -39,7 +39,9 @@ impl Health {
         let is_serving = Arc::new(AtomicBool::new(false));
         if let Some(address) = address {
             let (heard, is_serving) = (heard.clone(), is_serving.clone());
-            let is_ready = move || is_serving.load(Ordering::Relaxed) && heard.lately();
+            let blocked = egress.blocked.clone();
+            let is_ready =
+                move || is_serving.load(Ordering::Relaxed) && heard.lately() && blocked.get() == 0;
             listener = ops::start((address, "--ops-listen"), registry, is_ready)?;
         }
         Ok(Health { heard, egress, is_serving, _listener: listener })

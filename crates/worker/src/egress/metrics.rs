@@ -11,6 +11,7 @@ use prometheus_client::registry::Registry;
 #[derive(Clone, Default)]
 pub struct Metrics {
     address: Family<[(&'static str, String); 1], Gauge>,
+    pub blocked: Gauge,
     pub connections: Counter,
     pub denied: Counter,
     pub tunnels_ended: Counter,
@@ -23,6 +24,11 @@ impl Metrics {
             "bessemer_worker_egress_address",
             "1 for the egress address that this worker's connections leave from; absent without one",
             metrics.address.clone(),
+        );
+        registry.register(
+            "bessemer_worker_egress_blocked",
+            "1 while this worker starts no tasks because it has no egress tunnel",
+            metrics.blocked.clone(),
         );
         registry.register(
             "bessemer_worker_egress_connections",

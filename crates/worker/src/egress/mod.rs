@@ -96,6 +96,7 @@ impl Egress {
             if was_direct && state.depends_on_tunnel() {
                 state.stale_at = Some(Instant::now());
             }
+            self.metrics.blocked.set((state.depends_on_tunnel() && state.tunnel.is_none()).into());
             if public(state) != address {
                 self.metrics.set_address(public(state));
             }
