@@ -93,8 +93,10 @@ pub(super) fn blocked_reason(group: &Snapshot, project: &ProjectId) -> Option<St
         settings.need.addresses.iter().flatten().flat_map(|it| group.declaring(*it));
     let serves_workers =
         settings.need.addresses.is_none() || declaring.any(|(runner, _)| runner.is_of_node());
-    (why < Unsuitable::Claiming).then(|| match serves_workers {
-        true => format!("Tasks of project {project} wait, except on workers. {reason}"),
+    // A cluster without task slots is meant for workers.
+    let is_unexpected = why < Unsuitable::Claiming && !(serves_workers && runners.is_empty());
+    is_unexpected.then(|| match serves_workers {
+        true => format!("Only workers can run the tasks of project {project}. {reason}"),
         false => format!("Tasks of project {project} wait. {reason}"),
     })
 }
