@@ -12,6 +12,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import time
 from collections.abc import Callable, Sequence
 
 import psycopg
@@ -21,14 +22,15 @@ from egress_lab.isolation import LIBC, NEW_NETWORK
 from testkit import databases
 
 NAMES = ("db.partner.test", "api.partner.test")
-SOURCE_PORT, COUNT_PORT, SEND_PORT = 70, 71, 72
+SOURCE_PORT, COUNT_PORT, SEND_PORT, SLOW_PORT = 70, 71, 72, 75
 # The echo server at port 80 is left out, because a worker may ask it for its own address.
+SLOW_S = 6
 RULES = """
 table ip partner {
     set sources { type ipv4_addr; flags dynamic; }
     chain input {
         type filter hook input priority 0;
-        iifname "eth0" tcp dport { 70-74, 443, 5432 } tcp flags syn add @sources { ip saddr }
+        iifname "eth0" tcp dport { 70-75, 443, 5432 } tcp flags syn add @sources { ip saddr }
         tcp dport 74 drop
     }
 }
@@ -92,6 +94,8 @@ class Partner:
 
     def __init__(self, files: pathlib.Path, allowed: Sequence[str]) -> None:
         self.allowed = allowed
+        # The lengths of the complete uploads to `SLOW_PORT`.
+        self.uploads: list[int] = []
         names = ",".join(f"DNS:{name}" for name in NAMES)
         request = "openssl req -x509 -newkey rsa:2048 -nodes -keyout server.key -out server.crt"
         words = [*request.split(), "-subj", "/CN=partner", "-addext", f"subjectAltName={names}"]
@@ -103,6 +107,7 @@ class Partner:
         serve("internet", SOURCE_PORT, send_source)
         serve("internet", COUNT_PORT, count_bytes)
         serve("internet", SEND_PORT, send_bytes)
+        serve("internet", SLOW_PORT, self.read_late)
         # PostgreSQL ends with the thread that started it, so this one stays.
         self.thread = concurrent.futures.ThreadPoolExecutor(1)
         with open("/run/netns/internet") as namespace:
@@ -116,6 +121,11 @@ class Partner:
             secure.recv(4096)
             head = f"HTTP/1.1 {status}\r\nContent-Length: {len(source)}\r\nConnection: close"
             secure.sendall(f"{head}\r\n\r\n{source}".encode())
+
+    def read_late(self, connection: socket.socket, _: str) -> None:
+        time.sleep(SLOW_S)
+        with contextlib.suppress(ConnectionError), connection.makefile("rb") as file:
+            self.uploads.append(len(file.read()))
 
     def take_sources(self) -> set[str]:
         """The sources of all connection attempts since the last call."""

@@ -22,6 +22,7 @@ FAULTS = [
     faults.no_holder,
     faults.revoked_token,
 ]
+OTHERS = [usage.interruptions, usage.kinds_of_workers, usage.without_capture, usage.nat_gateway]
 ROUNDS, CONNECTIONS, MEGABYTES = 5, 500, 300
 
 
@@ -41,7 +42,7 @@ def check(site: WorkerSite, is_short: bool) -> None:
         step(fault, shop)
     shop.finish()
     if not is_short:
-        for scenario in (usage.kinds_of_workers, usage.without_capture, usage.nat_gateway):
+        for scenario in OTHERS:
             step(scenario, site)
 
 

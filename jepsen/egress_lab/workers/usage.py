@@ -1,8 +1,11 @@
 """What an application and an operator see while nothing fails."""
 
 import json
+import os
 import pathlib
+import signal
 import sys
+import time
 
 import lab
 from egress_lab import echo, network
@@ -12,6 +15,8 @@ from egress_lab.workers.site import FILES, WorkerSite
 
 GATEWAY = "203.0.113.61"
 OPS_PORT = 9100
+# Long enough for a leader to step down, and well within a lease.
+NO_QUORUM_S = 3.5
 
 
 def expect_equal(found: object, expected: object, what: str) -> None:
@@ -65,6 +70,8 @@ def assignment_and_sockets(site: WorkerSite) -> None:
     wait("a connection", (FILES / "connected").exists)
     site.cli("egress", "release", SPARE)
     expect_equal(site.result(project, receiving), "ECONNRESET", "the end of a cut connection")
+    ready = ["curl", "-s", f"http://{site.host.address}:{OPS_PORT}/readyz"]
+    expect("not ready" in site.host.run(*ready), "a worker without a tunnel is ready")
     worker.stop()
     site.expect_sources(SPARE)
 
@@ -81,6 +88,27 @@ def destinations(site: WorkerSite, project: str) -> None:
     for host, at in [(network.OTHER_ECHO, port), *((one, lab.OPS) for one in machines)]:
         expect_equal(site.invoke(project, "source", host, at), "ECONNREFUSED", f"{host}:{at}")
     wait("4 denials", lambda: site.call(project, "GET", "/egress")["denied_connections"] == 4)
+
+
+def interruptions(site: WorkerSite) -> None:
+    """A connection survives an election, and a worker's stop waits for a slow server."""
+    project, marker, size = "steady", FILES / "steady", 2_000_000
+    site.add_project(project)
+    site.cli("egress", "assign", SPARE, "--project", project)
+    url = site.machines[1].entry()["http"]
+    worker = site.start_worker(site.token(project), "probes", url=url).ready()
+    job = site.start_job(project, "receive", str(marker))
+    wait("a connection", marker.exists)
+    for number in (signal.SIGSTOP, signal.SIGCONT):
+        for node in (2, 3):
+            os.kill(site.machines[node].pid, number)
+        time.sleep(NO_QUORUM_S)
+    expect_equal(site.task(project, job)["state"], "running", "the job's state after the outage")
+    site.cli("task", "cancel", job, "--project", project)
+    site.invoke(project, "upload", partner.SLOW_PORT, size)
+    worker.stop()
+    wait("the upload", lambda: site.partner.uploads == [size])
+    site.expect_sources(SPARE)
 
 
 def kinds_of_workers(site: WorkerSite) -> None:

@@ -180,6 +180,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.TaskGroupService",
         "bessemer.v1.TaskService",
         "bessemer.v1.TokenService",
+        "bessemer.v1.TunnelService",
         "bessemer.v1.WorkerService",
         "grpc.health.v1.Health",
         "grpc.reflection.v1.ServerReflection",

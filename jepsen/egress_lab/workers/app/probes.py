@@ -49,6 +49,12 @@ def receive(marker: str) -> object:
 
 
 @bessemer.task
+def upload(port: int, size: int) -> None:
+    with socket.create_connection((SERVER, port)) as connection:
+        connection.sendall(bytes(size))
+
+
+@bessemer.task
 def wait_for(path: str) -> int:
     while not os.path.exists(path):
         time.sleep(0.05)
