@@ -179,7 +179,7 @@ class PythonClients(ClientCases, ProjectTest):
             path += f"{'&' if '?' in path else '?'}oauth={token}"
             return fetch(self.node.url, method, f"/r/{self.project}/api{path}", body, headers)
 
-        token = self.new_token(allow=["invoke:app"])
+        token = self.ok(self.call("POST", f"{self.v1}/tokens", {"allow": ["invoke:app"]}))["token"]
         self.deploy(WEB, LOADER)
         self.bessemer(*"route add ANY /api/* --code app --wait-ms 60000".split())
         headers = {"Content-Type": "application/json", "Origin": "https://shop.test"}

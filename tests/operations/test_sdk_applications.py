@@ -49,11 +49,11 @@ class Applications(BuildTest):
                 tasks = self.ok(self.call("GET", f"{self.v1}/tasks?label={name}"))["tasks"]
                 self.assertEqual(len(tasks), 1)
 
-    def test_a_missing_permission_points_to_the_manifest(self):
+    def test_a_missing_permission_names_its_remedy(self):
         for module in SOURCES:
             self.deploy(module)
             error = self.bessemer("code", "invoke", "report", "undeclared", status=1).stderr
-            self.assertIn("bessemer.app.toml", error)
+            self.assertIn("add `invoke:undeclared` to the setting `allow`", error)
             self.assertEqual("export" in error, module.endswith("mjs"))
 
     def test_info_is_logged_unless_logging_is_configured(self):
