@@ -2,7 +2,7 @@
 
 Three nodes with their own Docker engines, a router and an echo server run in network namespaces
 with no link to the outside. The last line gives the connections made and the wrong sources.
-`--only workers` checks `bessemer worker` instead, on other nodes, and also takes --short or --bench.
+`--only workers` checks `bessemer worker` instead, on other nodes. It takes --short or --bench.
 Exit status: 0 all checks passed, 1 a violation, 2 the harness failed, 77 skipped.
 """
 

@@ -1,3 +1,5 @@
+//! Tests of the tunnel's two ends, on loopback.
+
 use std::io::ErrorKind;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;

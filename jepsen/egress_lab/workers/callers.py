@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import grpc
-
 import lab
 from egress_lab import network
 from egress_lab.site import SET_1, expect

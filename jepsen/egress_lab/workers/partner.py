@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable, Sequence
 
 import psycopg
-
 from egress_lab import echo, network
 from egress_lab.isolation import LIBC, NEW_NETWORK
 from testkit import databases

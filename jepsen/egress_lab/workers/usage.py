@@ -145,7 +145,7 @@ def without_capture(site: WorkerSite) -> None:
 
 
 def nat_gateway(site: WorkerSite) -> None:
-    """A worker uses the tunnel until it is behind the project's gateway, and then needs no holder."""
+    """A worker uses the tunnel until it is behind the project's gateway, which needs no holder."""
     project, node = "gated", site.machines[3]
     site.router.add_gateway(GATEWAY, [node.address])
     settings = {"egress_provider": "external", "egress_addresses": GATEWAY, "runner_slots": 0}

@@ -2,9 +2,8 @@
 
 import socket
 
-from celery import Celery
-
 import bessemer.celery
+from celery import Celery
 
 app = Celery("shop")
 bessemer.celery.install(app)

@@ -3,10 +3,10 @@
 import os
 import time
 
-import psycopg
 import requests
 
 import bessemer
+import psycopg
 
 CA = os.environ["PARTNER_CA"]
 database = psycopg.connect(
