@@ -475,7 +475,10 @@ newer_engine() {
     for name in iptables ip6tables; do ln -sf "$name-nft" "$root.new/usr/sbin/$name"; done
     mv "$root.new" "$root"
   fi
-  BESSEMER_TEST_ENGINE_USR=$root/usr container_suite
+  export BESSEMER_TEST_ENGINE_USR=$root/usr
+  container_suite
+  # Only this engine supports the Container Device Interface.
+  run_pytest 600 "$ROOT/tests/operations/test_container_resources.py" -k "cdi or unmounted or granted or device"
 }
 
 starts_long() {

@@ -20,7 +20,8 @@ REGION = re.compile(r"(<!-- generated (keys|key names) of (\S+) -->\n).*?(<!-- e
 GUIDES = {
     "[Retries](../jobs/retries.md)": "retries retry_delay retry_delay_max retry_on at_most_once "
     "on_abort",
-    "[Timeouts](../jobs/timeouts.md)": "timeout soft_timeout memory_mib",
+    "[Timeouts](../jobs/timeouts.md)": "timeout soft_timeout",
+    "[Resources](../code/resources.md)": "memory_mib cpus disk_mib shm_mib volumes devices",
     "[Priorities](../jobs/priorities.md)": "priority",
     "[Limits](../jobs/limits.md)": "max_concurrency key_concurrency rate burst key_rate "
     "key_burst limit max_unfinished",
@@ -175,6 +176,8 @@ def value(schema: Schema) -> str:
         return alternatives(schema["enum"])
     match schema.get("type"):
         case "integer":
+            return count_range(schema["minimum"], schema["maximum"])
+        case "number":
             return count_range(schema["minimum"], schema["maximum"])
         case ["string", "number"]:
             return "duration"

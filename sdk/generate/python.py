@@ -25,7 +25,7 @@ from __future__ import annotations
 from . import _schemas as schemas
 from ._request import Request, segment
 '''
-SCALARS = {"string": "str", "integer": "int", "boolean": "bool"}
+SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool"}
 POSTED_READS = {"ReadReferences"}
 # Writes that need no idempotency key, because repeating one is harmless.
 REPEATABLE = {"Redrive", "ReportOutbox", "SendOutboxRows"}

@@ -19,6 +19,7 @@ PYTHON_DURATION = 'Seconds, a timedelta, or text such as "30s".'
 PYTHON_TYPES = {
     "flag": "bool",
     "count": "int",
+    "number": "float",
     "duration": "Duration",
     "text": "str",
     "rate": "str",
@@ -28,6 +29,7 @@ PYTHON_TYPES = {
 NODE_TYPES = {
     "flag": ("boolean", "FLAG"),
     "count": ("number", "COUNT"),
+    "number": ("number", "NUMBER"),
     "duration": ("number", "DURATION"),
     "text": ("string", "NAME"),
     "rate": ("string", "NAME"),
@@ -36,6 +38,7 @@ NODE_TYPES = {
 INPUT_TYPES = {
     "flag": "checkbox",
     "count": "number",
+    "number": "number",
     "duration": "duration",
     "text": "text",
     "rate": "text",
@@ -172,6 +175,8 @@ def console_input(setting: Setting) -> str:
             props["min"] = low
         if setting.kind == "count" and high <= INPUT_COUNT_MAX:
             props["max"] = high
+    if setting.kind == "number":
+        props |= {"min": 0, "step": "any"}
     if setting.words:
         props["options"] = setting.words
     if setting.placeholder:
@@ -195,7 +200,8 @@ def console_module(api: Api) -> str:
 /**
  * @typedef {{import("../tasks/common.js").Destination}} TaskDestination
  * @typedef {{{{label: string, type: string, min?: number, max?: number, options?: string[],
- *   placeholder?: string}}}} Input The props of a `Field`. The first option is the default.
+ *   step?: string, placeholder?: string}}}} Input The props of a `Field`. The first option is
+ *   the default.
  */
 
 /**

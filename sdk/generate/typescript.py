@@ -10,7 +10,7 @@ IMPORTS = """/** @import * as schemas from "./schemas.js" */
 /** @import { Request } from "./client.js" */
 /** @import { Response } from "./http.js" */
 """
-SCALARS = {"string": "string", "integer": "number", "boolean": "boolean"}
+SCALARS = {"string": "string", "integer": "number", "number": "number", "boolean": "boolean"}
 
 
 def annotation(schema: Schema) -> str:

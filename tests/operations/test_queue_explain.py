@@ -193,7 +193,7 @@ class Capacity(QueueTest):
 
     def test_memory_that_no_runner_has_or_has_free(self) -> None:
         self.feed_worker(memory_mib=2001)
-        self.wait_for("no_runner", "2001 MiB fits no runner")
+        self.wait_for("no_runner", "2001 MiB of memory fits no runner")
         self.put_code("w", "sleep 600", memory_mib=1500)
         self.wait_for("runners_busy", "waits for 1500 MiB of memory")
         self.bessemer("code", "pause", "w")

@@ -27,8 +27,20 @@ use super::triggers::backoff;
 use crate::packing::has_shebang;
 
 /// Settings of the process or container that a runner creates for a function.
-const SANDBOX_KEYS: [&str; 7] =
-    ["image", "lambda_compat", "memory_mib", "reuse", "stack", "warm_min", "writable_root"];
+const SANDBOX_KEYS: [&str; 12] = [
+    "cpus",
+    "devices",
+    "disk_mib",
+    "image",
+    "lambda_compat",
+    "memory_mib",
+    "reuse",
+    "shm_mib",
+    "stack",
+    "volumes",
+    "warm_min",
+    "writable_root",
+];
 
 pub struct Package {
     pub at: String,
@@ -504,6 +516,11 @@ fn resource(
         pool: node.text("pool"),
         timeout_ms: node.ms("timeout"),
         memory_mib: node.count("memory_mib"),
+        cpus: node.get("cpus").value.as_f64(),
+        disk_mib: node.count("disk_mib"),
+        shm_mib: node.count("shm_mib"),
+        devices: canonical::<work::DeviceRequest>(node.list("devices")),
+        volumes: canonical::<work::Mount>(node.list("volumes")),
     };
     check_lists(&node, &settings, problems);
     let limits = Some(v1::CodeLimits {
@@ -518,6 +535,13 @@ fn resource(
     let code =
         v1::Code { settings: Some(settings), limits, package_checksum, ..Default::default() };
     Resource { node, spec: Spec::Code(Box::new(code)), references }
+}
+
+/// Valid texts in the spelling and the order that the API returns, so that they compare equal.
+fn canonical<T: std::str::FromStr + Ord + ToString>(texts: Vec<String>) -> Vec<String> {
+    let mut values: Vec<T> = texts.iter().filter_map(|text| text.parse().ok()).collect();
+    values.sort();
+    values.iter().map(T::to_string).collect()
 }
 
 /// The limits on starts, which a function and a shared limit have alike.

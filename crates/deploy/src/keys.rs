@@ -10,6 +10,7 @@ use bessemer_model::route::RouteKey;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::schedule::check_name;
 use bessemer_model::work::warm::{HANDLER_BYTES_MAX, WARM_MIN_MAX};
+use bessemer_model::work::{DeviceRequest, Mount};
 use bessemer_model::{Millis, Permission};
 use hyper::Uri;
 use serde_json::Value;
@@ -17,7 +18,8 @@ use serde_json::Value;
 use super::build::{check_platform, check_python_version};
 use super::notifications;
 use super::schema::Type::{
-    Count, Duration, Flag, List, Map, Name, OneOf, Parsed, Payload, Rate, Scalar, Table, Text,
+    Cores, Count, Duration, Flag, List, Map, Name, OneOf, Parsed, Payload, Rate, Scalar, Table,
+    Text,
 };
 use super::schema::{Key, Type};
 use super::setting::{Setting, keys_of};
@@ -155,6 +157,32 @@ const SETTING_ROWS: &[Setting] = &[
     .api("memory_mib")
     .sdk("Default: the limit of the pool or runner.")
     .console("Memory in MiB", "Runner's limit"),
+    Key("cpus", Cores, "CPU cores per task, such as 2 or 0.5.")
+        .api("cpus")
+        .sdk("Default: it shares the runner's cores.")
+        .console("CPU cores", "Shared"),
+    Key("disk_mib", Count(1, limits::TASK_MIB_MAX), "Disk per task, in MiB.")
+        .api("disk_mib")
+        .sdk("Default: the limit of the pool or runner.")
+        .console("Disk in MiB", "Runner's limit"),
+    Key("shm_mib", Count(1, limits::TASK_MIB_MAX), "Size of a container's /dev/shm, in MiB.")
+        .api("shm_mib")
+        .sdk("Default: 64.")
+        .console("Shared memory in MiB", "64"),
+    Key(
+        "volumes",
+        List(&Parsed(|text| text.parse::<Mount>().map(drop))),
+        "Volumes of the runner to mount, such as \"media:/data\" or \"models:/models:ro\".",
+    )
+    .api("volumes")
+    .sdk("Default: none."),
+    Key(
+        "devices",
+        List(&Parsed(|text| text.parse::<DeviceRequest>().map(drop))),
+        "Devices that each task has to itself, such as \"gpu=1\".",
+    )
+    .api("devices")
+    .sdk("Default: none."),
     Key("max_concurrency", POSITIVE, "Tasks that run at once.")
         .api("concurrency_max")
         .sdk("They are counted across the cluster. Default: unlimited.")

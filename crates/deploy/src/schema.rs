@@ -3,7 +3,9 @@
 //! Not here: rules that concern several keys (`codes.rs`, `triggers.rs`).
 
 use bessemer_model::Millis;
-use bessemer_model::work::Rate;
+use bessemer_model::limits::TASK_CPUS_MAX;
+use bessemer_model::work::{Cpus, Rate};
+use bessemer_wire_core::cores;
 pub use bessemer_wire_core::diff::duration;
 use bessemer_wire_core::reflect::Word;
 use jiff::{Span, SpanRelativeTo};
@@ -20,6 +22,8 @@ pub enum Type {
     Flag,
     /// Minimum and maximum.
     Count(u32, u32),
+    /// CPU cores, with a fraction. They are rounded to thousandths.
+    Cores,
     /// Minimum and maximum. Becomes milliseconds.
     Duration(Millis, Millis),
     /// Up to so many bytes.
@@ -93,6 +97,12 @@ impl Type {
                 let why = || format!("expected a whole number from {min} to {max}, not {value}");
                 count.map(|count| (count as u32).into()).ok_or_else(why)
             }
+            Type::Cores => value
+                .as_f64()
+                .unwrap_or_default()
+                .to_string()
+                .parse()
+                .map(|Cpus(it)| cores(it).into()),
             Type::Duration(min, max) => {
                 let ms = milliseconds(value).filter(|ms| (min.0..=max.0).contains(ms));
                 let (min, max) = (duration(min.0), duration(max.0));
@@ -131,6 +141,9 @@ impl Type {
         match self {
             Type::Flag => json!({"type": "boolean"}),
             Type::Count(min, max) => json!({"type": "integer", "minimum": min, "maximum": max}),
+            Type::Cores => {
+                json!({"type": "number", "minimum": cores(Cpus::MIN.0), "maximum": TASK_CPUS_MAX})
+            }
             Type::Duration(..) => json!({"type": ["string", "number"]}),
             Type::Text(max) => json!({"type": "string", "maxLength": max}),
             Type::Name(max) => json!({"type": "string", "minLength": 1, "maxLength": max}),

@@ -61,6 +61,7 @@ fn kind_name(kind: Type) -> &'static str {
     match kind {
         Type::Flag => "flag",
         Type::Count(..) => "count",
+        Type::Cores => "number",
         Type::Duration(..) => "duration",
         Type::Text(_) | Type::Name(_) | Type::Parsed(_) => "text",
         Type::Rate => "rate",

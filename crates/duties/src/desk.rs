@@ -139,6 +139,8 @@ impl Dispatcher for Desk {
             let capabilities = capabilities.map(Capabilities::bounded).map(|known| Capabilities {
                 grace_request: known.grace_request.filter(|_| !drops_request),
                 egress: known.egress.filter(|_| is_v6 || known.worker.is_none()),
+                resources: known.resources.map(|it| if is_v6 { it } else { it.only_memory() }),
+                volumes: known.volumes.filter(|_| is_v6),
                 threads: if known.worker.is_some() { known.threads } else { 0 },
                 ..known
             });

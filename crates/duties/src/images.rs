@@ -1,4 +1,4 @@
-//! Which runners may take a task, by its code's image and architecture.
+//! Which runners may take a task, by its code's image, architecture and volumes.
 //!
 //! Not here: free slots. A task with an image waits for a runner that has containers, or a stack
 //! with the image's name.
@@ -24,13 +24,14 @@ impl ImagePolicy {
         ImagePolicy { runners }
     }
 
-    /// Whether requirements can keep a task from any runner. If not, only an architecture matters,
-    /// which all of the runners have or none.
+    /// Whether requirements can keep a task from any runner. If not, only an architecture and
+    /// volumes matter, which all of the runners have or none.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
         let lacks = |it: &Capabilities| !it.handlers || !it.lambda_compat || !it.containers;
-        let first = Architecture::of(all().next().flatten());
-        all().any(|known| known.is_none_or(lacks) || Architecture::of(known) != first)
+        let kinds = all().map(|it| (Architecture::of(it), it.and_then(|it| it.volumes.as_ref())));
+        let first = kinds.clone().next();
+        all().any(|known| known.is_none_or(lacks)) || kinds.into_iter().any(|it| Some(it) != first)
     }
 
     /// The runners of `pool` that may take such a task.
@@ -47,7 +48,10 @@ impl ImagePolicy {
     /// The same as placement takes it: `None` for any runner.
     pub(crate) fn only(&self, pool: &PoolName, needs: &Requirements) -> Option<Arc<[RunnerId]>> {
         let eligible = || self.eligible(pool, needs).into_iter().cloned().collect();
-        let excludes = |it: &RunnerView| !needs.match_architecture_of(it.capabilities.as_ref());
+        let excludes = |it: &RunnerView| {
+            let known = it.capabilities.as_ref();
+            !needs.match_architecture_of(known) || !needs.mounts.are_met_by(known)
+        };
         let is_restricted = || self.restricts() || self.runners.iter().any(excludes);
         (*needs != Requirements::default() && is_restricted()).then(eligible)
     }

@@ -131,7 +131,7 @@ mod tests {
             slots: 1,
             used: 1,
             shared: Default::default(),
-            memory_used_mib: 0,
+            requested: Default::default(),
             pools: Vec::new(),
             drained: false,
             capabilities: None,

@@ -33,7 +33,7 @@ impl Messages {
                 room: queue.room,
                 tasks: Vec::new(),
                 warm_on: Vec::new(),
-                lacks_memory: false,
+                lacks_resources: false,
             });
             let only = images.only(&queue.pool, &queue.requirements);
             for (index, id) in numbers.by_ref().take(queue.ready).enumerate() {
@@ -54,7 +54,7 @@ impl Messages {
                     in_line_since,
                     before: None,
                     only: only.clone(),
-                    memory_mib: queue.memory_mib,
+                    resources: queue.resources.clone(),
                     sharing: queue.sharing.clone(),
                 });
                 messages.insert(id, (queue.project.clone(), queue.queue.clone()));

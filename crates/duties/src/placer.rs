@@ -13,7 +13,7 @@ use bessemer_engine::read_waiting::{Competitor, Startable, WaitingTask, startabl
 use bessemer_engine::read_work::{self, RunnerView};
 use bessemer_engine::{read_pools, read_queues, read_smoke, read_waiting, read_workers};
 use bessemer_model::limits::PLACES_COUNT_MAX;
-use bessemer_model::work::{Assignment, Capabilities, MessageSlot, MessageTask};
+use bessemer_model::work::{Assignment, Capabilities, MessageSlot, MessageTask, Resources};
 use bessemer_model::{
     CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId, WorkCommand,
     WorkOutcome,
@@ -30,8 +30,8 @@ use crate::affinity::Affinity;
 use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
 use crate::liveness::{Expiry, Liveness};
-use crate::memory::{self, Claims};
 use crate::messages::Messages;
+use crate::resources::{self, Claims};
 use crate::workers;
 
 /// How often it looks when it hears nothing: hints may be lost.
@@ -287,7 +287,7 @@ impl Placer {
             .clone()
             .map(|runner| Runner {
                 free: if full { runner.slots } else { runner.slots.saturating_sub(runner.used) },
-                memory_free_mib: memory::free_mib(runner),
+                resources: runner.free(),
                 id: runner.id.clone(),
                 incarnation: runner.incarnation,
                 pools: runner.pools.clone(),
@@ -306,8 +306,8 @@ impl Placer {
         let (first, tasks_max) = (self.first, wanted.min(PLACES_COUNT_MAX));
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
         let codes = self.group.find(|rows| {
-            let is_blocked = |code, revision, pool: &_, mib| {
-                if mib > 0 && memory::fitting(rows, views, pool, mib)?.is_empty() {
+            let is_blocked = |code, revision, pool: &_, wanted: &Resources| {
+                if !wanted.is_empty() && resources::fitting(rows, views, pool, wanted)?.is_empty() {
                     return Ok(true);
                 }
                 let needs = read_work::requirements(rows, code, revision)?;
@@ -334,7 +334,7 @@ impl Placer {
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
         self.group.find(|rows| crate::shared_limits::take_turns(rows, &mut codes))?;
         runners.extend(self.group.find(|rows| workers::restrict(rows, free_workers, &mut codes))?);
-        self.group.find(|rows| memory::restrict(rows, views, &mut codes))?;
+        self.group.find(|rows| resources::restrict(rows, views, &mut codes))?;
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
             false if codes.is_empty() => BTreeMap::new(),
@@ -386,7 +386,7 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
     let Startable { code, project, room, tasks } = startable;
     let (mut waiting, mut eligible) = (Vec::with_capacity(tasks.len()), BTreeMap::new());
     for task in tasks {
-        let WaitingTask { id, revision, priority, pool, in_line_since, before, memory_mib, .. } =
+        let WaitingTask { id, revision, priority, pool, in_line_since, before, resources, .. } =
             task;
         let only = match eligible.entry((revision, pool.clone())) {
             Entry::Occupied(known) => Option::clone(known.get()),
@@ -403,7 +403,7 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
             in_line_since,
             before,
             only,
-            memory_mib,
+            resources,
             sharing,
         });
     }
@@ -412,6 +412,6 @@ fn code(rows: &dyn KvRead, startable: Startable, images: &ImagePolicy) -> Result
         room,
         tasks: waiting,
         warm_on: Vec::new(),
-        lacks_memory: false,
+        lacks_resources: false,
     })
 }

@@ -34,14 +34,14 @@ pub(crate) fn restrict(
         code.tasks.retain(|task| workers.iter().any(|worker| worker.pools.contains(&task.pool)));
         for task in &mut code.tasks {
             task.pool = scoped(function.project, &task.pool);
-            (task.only, task.memory_mib) = (Some(only.clone()), 0);
+            (task.only, task.resources) = (Some(only.clone()), Default::default());
         }
         for worker in workers {
             takers.entry(&worker.id).or_insert_with(|| Runner {
                 id: worker.id.clone(),
                 incarnation: worker.incarnation,
                 free: worker.slots - worker.used,
-                memory_free_mib: 0,
+                resources: Default::default(),
                 shared: worker.shared.clone(),
                 threads: worker.threads(),
                 mixes: Capabilities::mixes(worker.capabilities.as_ref()),

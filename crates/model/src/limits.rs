@@ -448,8 +448,20 @@ pub const START_WITHIN_MAX: Millis = Millis::from_secs(86_400);
 ///
 /// An interpreter does not start with less.
 pub const TASK_MEMORY_MIB_MIN: u32 = 16;
-/// Maximum memory or disk limit that a pool can set per task.
+/// Maximum memory or disk limit that a pool or a function can set per task.
 pub const TASK_MIB_MAX: u32 = 1 << 26;
+/// Maximum CPU cores that a task can request.
+pub const TASK_CPUS_MAX: u32 = 4096;
+/// Maximum volumes that a task mounts.
+pub const CODE_VOLUMES_MAX: usize = 16;
+/// Maximum kinds of devices that a task requests.
+pub const CODE_DEVICE_KINDS_MAX: usize = 8;
+/// Maximum entries of a machine's `task_devices`.
+pub const RUNNER_DEVICES_MAX: u32 = 64;
+/// Maximum entries of a machine's `task_volumes`.
+pub const RUNNER_VOLUMES_MAX: usize = 256;
+/// Maximum size of the files under an image's `VOLUME`s, which each container gets a copy of.
+pub const IMAGE_VOLUME_BYTES_MAX: u64 = 1 << 30;
 /// Maximum weight of a project when projects compete for slots.
 ///
 /// The same range as systemd's `CPUWeight`.

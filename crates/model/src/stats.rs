@@ -133,6 +133,40 @@ pub struct TaskTotals {
     pub run: Histogram,
     /// Failures that an automatic retry or a redelivery followed, from cluster version 4.
     pub retried: u64,
+    pub used: UsageTotals,
+}
+
+/// The sum of the attempts whose memory and CPU time were measured, from cluster version 6.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct UsageTotals {
+    pub attempts: u64,
+    /// The sum and the maximum of their peaks.
+    pub memory_kib: u64,
+    pub memory_kib_max: u64,
+    pub cpu_ms: u64,
+    pub run_ms: u64,
+}
+
+impl UsageTotals {
+    /// Of one attempt; nothing unless both were measured.
+    pub fn of(took: &crate::work::Took) -> UsageTotals {
+        let measured = took.usage.peak_memory_kib.map(u64::from).zip(took.usage.cpu_ms);
+        measured.map_or_else(UsageTotals::default, |(memory_kib, cpu_ms)| UsageTotals {
+            attempts: 1,
+            memory_kib,
+            memory_kib_max: memory_kib,
+            cpu_ms,
+            run_ms: took.run.0,
+        })
+    }
+
+    pub fn merge(&mut self, other: &UsageTotals) {
+        self.attempts += other.attempts;
+        self.memory_kib = self.memory_kib.saturating_add(other.memory_kib);
+        self.memory_kib_max = self.memory_kib_max.max(other.memory_kib_max);
+        self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
+        self.run_ms = self.run_ms.saturating_add(other.run_ms);
+    }
 }
 
 impl TaskTotals {
@@ -148,6 +182,7 @@ impl TaskTotals {
         self.wait.merge(&other.wait);
         self.run.merge(&other.run);
         self.retried += other.retried;
+        self.used.merge(&other.used);
     }
 }
 

@@ -10,18 +10,18 @@
 //! others do not take its processors. A runner that probably has a warm instance for the task is preferred
 //! to an emptier one. Tasks that share an instance use one slot (`shared.rs`).
 
-mod memory;
+mod resources;
 mod shared;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bessemer_model::work::{Assignment, Priority, SharedSlots, Sharing, Standing};
+use bessemer_model::work::{Assignment, Priority, Resources, SharedSlots, Sharing, Standing};
 use bessemer_model::{Millis, PoolName, RunnerId, TaskId};
 
-pub use memory::Claim;
-use memory::Memory;
+pub use resources::Claim;
+use resources::Stock;
 
 /// How long a task waits before it counts as one of the next higher priority.
 pub const PROMOTED_AFTER: Millis = Millis::from_secs(300);
@@ -62,8 +62,8 @@ pub struct Code {
     pub tasks: Vec<Waiting>,
     /// Runners that probably have a warm instance of it, in ascending order.
     pub warm_on: Vec<RunnerId>,
-    /// Its waiting tasks declare memory, and none of its tasks runs.
-    pub lacks_memory: bool,
+    /// Its waiting tasks request resources, and none of its tasks runs.
+    pub lacks_resources: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,8 +76,8 @@ pub struct Waiting {
     pub before: Option<RunnerId>,
     /// The only runners that may take it; `None` for all that serve its pool.
     pub only: Option<Arc<[RunnerId]>>,
-    /// What it declares; 0 for nothing. `only` must exclude the runners that it can never fit.
-    pub memory_mib: u32,
+    /// What it requests. `only` must exclude the runners that it can never fit.
+    pub resources: Resources,
     /// `None` if it runs alone.
     pub sharing: Option<Sharing>,
 }
@@ -94,7 +94,8 @@ pub struct Runner {
     pub incarnation: u64,
     /// Free slots.
     pub free: u32,
-    pub memory_free_mib: u32,
+    /// Free ones.
+    pub resources: Resources,
     /// Whose tasks it takes.
     pub pools: Vec<PoolName>,
     pub shared: SharedSlots,
@@ -141,7 +142,7 @@ struct Board<'a> {
     /// With those tasks that were placed.
     projects: BTreeMap<u64, Project>,
     runners: Vec<(&'a Runner, u32)>,
-    memory: Memory<'a>,
+    stock: Stock<'a>,
     /// In the order of `runners`.
     shared: Vec<SharedSlots>,
     /// Those of the view, then the new ones.
@@ -154,12 +155,12 @@ struct Line<'a> {
     room: u64,
     tasks: Vec<&'a Waiting>,
     warm_on: &'a [RunnerId],
-    lacks_memory: bool,
+    lacks_resources: bool,
     has_claimed_slots: bool,
 }
 
 /// Up to `count_max` assignments, in the order in which they are to be made. None is left out for which
-/// there is a slot and memory, unless there are more. Also gives the claims of tasks that lack either.
+/// there is a slot and resources, unless there are more. Also gives the claims of tasks that lack either.
 pub fn place(view: &View, count_max: usize) -> (Vec<Assignment>, Vec<Claim>) {
     let mut board = Board::new(view);
     let mut placed = Vec::new();
@@ -168,10 +169,10 @@ pub fn place(view: &View, count_max: usize) -> (Vec<Assignment>, Vec<Claim>) {
     {
         let task = board.codes[line].tasks.swap_remove(place);
         board.codes[line].room -= 1;
-        board.codes[line].lacks_memory = false;
+        board.codes[line].lacks_resources = false;
         match step {
             Step::Start(slot) => placed.push(board.start(board.codes[line].project, task, slot)),
-            Step::Claim(slot) => board.claims.push(board.memory.claim(slot, rank)),
+            Step::Claim(slot) => board.claims.push(board.stock.claim(slot, task, rank)),
             Step::Join(index, number) => placed.push(board.join(task, index, number)),
             Step::ClaimSlots(claims) => {
                 board.codes[line].has_claimed_slots = true;
@@ -189,7 +190,7 @@ impl<'a> Board<'a> {
             room: code.room.unwrap_or(u64::MAX),
             tasks: code.tasks.iter().collect(),
             warm_on: &code.warm_on,
-            lacks_memory: code.lacks_memory,
+            lacks_resources: code.lacks_resources,
             has_claimed_slots: false,
         };
         // A task may have ended after the runners were looked at: its slot is not to be taken on another one.
@@ -203,7 +204,7 @@ impl<'a> Board<'a> {
             codes: view.codes.iter().map(line).collect(),
             projects: view.projects.clone(),
             runners: view.runners.iter().map(|runner| (runner, runner.free)).collect(),
-            memory: Memory::new(view),
+            stock: Stock::new(view),
             shared: view.runners.iter().map(|runner| runner.shared.clone()).collect(),
             claims: view.claims.clone(),
             pools,
@@ -223,7 +224,7 @@ impl<'a> Board<'a> {
         for (line, place, project, task) in waiting {
             let priority = Reverse(priority_of(task, self.now));
             let code = &self.codes[line];
-            let is_starved = code.lacks_memory && memory::is_overdue(task, self.now);
+            let is_starved = code.lacks_resources && resources::is_overdue(task, self.now);
             let load = if is_starved { 0 } else { self.projects[&project].load() };
             let rank = (priority, load, task.in_line_since, task.id);
             // Finding a slot reads every runner, so only a task that would go first gets one.
@@ -266,26 +267,28 @@ impl<'a> Board<'a> {
     fn free_slot_for(&self, task: &Waiting, line: &Line, rank: Rank) -> Option<Step> {
         let open = || {
             self.slots_for(task, line).filter(move |(.., Reverse(slot))| {
-                self.memory.is_open(*slot, task, rank) && !self.would_join(*slot, task, rank)
+                self.stock.is_open(*slot, task, rank) && !self.would_join(*slot, task, rank)
             })
         };
-        let free_mib = |(.., Reverse(slot)): &Preference| self.memory.free_mib(*slot);
-        match open().filter(|slot| free_mib(slot) >= task.memory_mib).max() {
+        match open().filter(|(.., Reverse(slot))| self.stock.has(*slot, task, rank)).max() {
             Some((.., Reverse(slot))) => Some(Step::Start(slot)),
-            None if task.memory_mib == 0 => None,
-            None => open().max_by_key(free_mib).map(|(.., Reverse(slot))| Step::Claim(slot)),
+            None if task.resources.is_empty() => None,
+            None => {
+                let slots = open().map(|(.., Reverse(slot))| slot);
+                slots.max_by_key(|slot| self.stock.closeness(*slot, task, rank)).map(Step::Claim)
+            }
         }
     }
 
     fn start(&mut self, project: u64, task: &Waiting, slot: usize) -> Assignment {
-        self.memory.take(slot, task);
+        self.stock.take(slot, task);
         let (runner, free) = &mut self.runners[slot];
         *free -= 1;
         if let Some(sharing) = &task.sharing {
             self.shared[slot].open(
                 sharing,
                 (runner.threads, runner.mixes),
-                task.memory_mib,
+                task.resources.clone(),
                 self.now,
             );
         }
@@ -361,13 +364,13 @@ mod tests {
             in_line_since: Millis(since),
             before: None,
             only: None,
-            memory_mib: 0,
+            resources: Resources::default(),
             sharing: None,
         }
     }
 
     pub(crate) fn code(project: u64, tasks: Vec<Waiting>) -> Code {
-        Code { project, room: None, tasks, warm_on: Vec::new(), lacks_memory: false }
+        Code { project, room: None, tasks, warm_on: Vec::new(), lacks_resources: false }
     }
 
     /// Each runs so many tasks, and may run any number.
@@ -383,7 +386,7 @@ mod tests {
             id,
             incarnation: 1,
             free,
-            memory_free_mib: 0,
+            resources: Resources::default(),
             pools,
             shared,
             threads: 0,

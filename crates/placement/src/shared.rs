@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::Millis;
-use bessemer_model::work::Standing;
 use bessemer_model::work::shared::OpenSlot;
+use bessemer_model::work::{Resources, Standing};
 
 use crate::{Board, Claim, Project, Rank, Runner, Waiting};
 
@@ -75,7 +75,7 @@ impl Board<'_> {
                 (false, false) => (claim.rank.0, claim.rank.1) < (rank.0, load),
             }
         };
-        (is_new || self.memory.is_open(index, task, rank)) && !self.claims.iter().any(yields_to)
+        (is_new || self.stock.is_open(index, task, rank)) && !self.claims.iter().any(yields_to)
     }
 
     /// The claims of a task of `project` that has no slot.
@@ -94,7 +94,12 @@ impl Board<'_> {
         let claims = kinds.values().filter_map(|slots| {
             let &(_, runner, number) = slots.iter().min()?;
             let slot = SlotClaim { number, project, is_by_age: own == 0 || own + 1 < slots.len() };
-            Some(Claim { runner: runner.clone(), rank, slot: Some(slot) })
+            Some(Claim {
+                runner: runner.clone(),
+                rank,
+                slot: Some(slot),
+                resources: Resources::default(),
+            })
         });
         claims.collect()
     }
@@ -130,7 +135,8 @@ mod tests {
     fn view_of(slots: &[u32]) -> View {
         let mut a = Runner { threads: 1, ..runner("a", 0) };
         for tasks in slots {
-            let number = a.shared.open(&sharing(1), (1, false), 0, Millis::ZERO).unwrap();
+            let number =
+                a.shared.open(&sharing(1), (1, false), Resources::default(), Millis::ZERO).unwrap();
             (1..*tasks).for_each(|_| _ = a.shared.join(number, &sharing(1), 1));
         }
         let tasks = (5..10).map(|id| Waiting { sharing: Some(sharing(1)), ..waiting(id, LOW, id) });
@@ -201,7 +207,8 @@ mod tests {
         for (slots, expected) in [(&[2, 2][..], "5a 6a"), (&[2, 2, 3], "5a")] {
             let mut view = view_of(slots);
             let shared = &mut view.runners[0].shared;
-            let number = shared.open(&sharing(2), (1, false), 0, Millis::ZERO).unwrap();
+            let number =
+                shared.open(&sharing(2), (1, false), Resources::default(), Millis::ZERO).unwrap();
             (0..2).for_each(|_| _ = shared.join(number, &sharing(2), 1));
             let older = Waiting { sharing: Some(sharing(2)), ..waiting(1, LOW, 0) };
             view.codes.push(code(1, vec![older]));
@@ -217,9 +224,12 @@ mod tests {
         assert_eq!(placed(&view), "");
         view.pools.clear();
         view.runners[0].free = 1;
-        view.codes[0].tasks.iter_mut().for_each(|task| task.memory_mib = 64);
+        view.codes[0].tasks.iter_mut().for_each(|task| task.resources = Resources::memory(64));
         assert_eq!(placed(&view), "5a 6a");
-        view.codes.push(code(1, vec![Waiting { memory_mib: 64, ..waiting(1, LOW, 0) }]));
+        view.codes.push(code(
+            1,
+            vec![Waiting { resources: Resources::memory(64), ..waiting(1, LOW, 0) }],
+        ));
         assert_eq!(placed(&view), "");
     }
 }

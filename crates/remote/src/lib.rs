@@ -10,6 +10,7 @@ pub mod egress;
 mod members;
 #[cfg(feature = "calls")]
 mod packages;
+mod resources;
 pub mod shapes;
 pub mod warm;
 

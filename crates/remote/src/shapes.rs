@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, WORKER_POOLS_MAX};
 use bessemer_model::work::{
-    Architecture, Capabilities, Cause, End, Event, GraceDefaults, GraceRequest, Grant,
-    GrantedGrace, HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report,
-    RetryHint, RunnerMemory, Sensitive, SharedSlot, SuccessorRequest, TaskCredential, TaskLimits,
-    TaskResult, Terms, Took,
+    Architecture, AttemptUsage, Capabilities, Cause, Cpus, End, Event, GraceDefaults, GraceRequest,
+    Grant, GrantedGrace, HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report,
+    RetryHint, Sensitive, SharedSlot, SuccessorRequest, TaskCredential, TaskLimits, TaskResult,
+    Terms, Took, Volumes,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -20,7 +20,7 @@ use bessemer_model::{
 use bessemer_wire_core::v1;
 use bessemer_wire_core::v1::attempt_report;
 
-use crate::{egress, warm};
+use crate::{egress, resources, warm};
 
 /// The other end is of another version, or something else: what it says cannot be read. Names the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,8 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             egress,
             version,
             handlers,
-            memory,
+            resources: offered,
+            volumes,
             stopping,
             transient,
             lambda_compat,
@@ -66,8 +67,11 @@ pub fn join_of(offer: Offer, start: v1::RunnerStart, again: bool) -> v1::RunnerJ
             program_version: version.into(),
             architecture: architecture.map(|it| it.to_string()).unwrap_or_default(),
             handlers,
-            memory_mib: memory.map(|memory| memory.total_mib),
-            task_memory_mib_max: memory.and_then(|memory| memory.task_mib_max),
+            memory_mib: offered.as_ref().map(|it| it.total.memory_mib()),
+            task_memory_mib_max: offered.as_ref().and_then(|it| it.task_max.memory_mib),
+            resources: offered.as_ref().map(|it| resources::amounts_of(&it.total)),
+            task_resources_max: offered.as_ref().map(resources::task_max_of),
+            volumes: volumes.map(resources::grants_of),
             stopping,
             transient,
             lambda_compat,
@@ -120,7 +124,10 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             architecture,
             handlers,
             memory_mib,
-            task_memory_mib_max: task_mib_max,
+            task_memory_mib_max,
+            resources: total,
+            task_resources_max,
+            volumes,
             stopping,
             transient,
             lambda_compat,
@@ -132,7 +139,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
         } = given;
         let stacks = stacks.into_iter().map(Into::into).collect();
         let egress = egress.map(egress::report).transpose()?;
-        let memory = memory_mib.map(|total_mib| RunnerMemory { total_mib, task_mib_max });
+        let task_max = (task_memory_mib_max, task_resources_max.unwrap_or_default());
+        let total = memory_mib.map(|mib| (mib, total.unwrap_or_default()));
         Ok(Capabilities {
             containers,
             stacks,
@@ -141,7 +149,8 @@ pub fn offer(runner: RunnerId, join: v1::RunnerJoinRequest) -> Result<Offer, Unr
             architecture: Architecture::reported(&architecture),
             worker: None,
             handlers,
-            memory,
+            resources: total.map(|total| resources::offered(total, task_max)),
+            volumes: volumes.map(resources::grants),
             stopping,
             transient,
             lambda_compat,
@@ -399,6 +408,7 @@ fn permission_of(one: &Permission) -> String {
 }
 
 fn settings_of(program: Program) -> v1::JobSettings {
+    let requested = program.has_newer_resources().then(|| program.resources());
     // The job has the values of the secrets.
     let Program {
         image,
@@ -418,6 +428,11 @@ fn settings_of(program: Program) -> v1::JobSettings {
         on_workers,
         instance_concurrency,
         memory_mib,
+        cpus: _,
+        disk_mib: _,
+        devices: _,
+        shm_mib,
+        volumes,
         allow,
         secrets: _,
     } = program;
@@ -439,6 +454,10 @@ fn settings_of(program: Program) -> v1::JobSettings {
         on_workers,
         instance_concurrency,
         memory_mib,
+        resources: requested.as_ref().map(resources::amounts_of),
+        shm_mib,
+        volumes: volumes.iter().flat_map(|it| &it.mounts).map(ToString::to_string).collect(),
+        volumes_project: volumes.map(|it| it.project.to_string()).unwrap_or_default(),
         allow: allow.iter().filter(|_| warm).map(permission_of).collect(),
         ..Default::default()
     }
@@ -463,9 +482,15 @@ fn program(settings: v1::JobSettings) -> Result<Program, Unreadable> {
         on_workers,
         instance_concurrency,
         memory_mib,
+        resources: requested,
+        shm_mib,
+        volumes,
+        volumes_project,
         allow,
         ..
     } = settings;
+    let requested = requested.unwrap_or_default();
+    let mounts = volumes.iter().map(|text| text.parse().map_err(|_| Unreadable("volumes")));
     let allow = allow.iter().map(|text| text.parse().map_err(|_| Unreadable("allow")));
     Ok(Program {
         image: image.into(),
@@ -485,6 +510,11 @@ fn program(settings: v1::JobSettings) -> Result<Program, Unreadable> {
         on_workers,
         instance_concurrency,
         memory_mib,
+        cpus: requested.millicpus.map(Cpus),
+        disk_mib: requested.disk_mib,
+        devices: resources::devices(requested),
+        shm_mib,
+        volumes: Volumes::new(ProjectId::new(volumes_project), mounts.collect::<Result<_, _>>()?),
         allow: allow.collect::<Result<_, _>>()?,
         secrets: Vec::new(),
     })
@@ -523,6 +553,7 @@ fn report_of(report: Report) -> v1::AttemptReport {
                 End::TimedOut => v1::AttemptEnd::TimedOut,
                 End::Cancelled => v1::AttemptEnd::Cancelled,
             };
+            let AttemptUsage { exit_code, peak_memory_kib, cpu_ms } = took.usage;
             let (message, took) = (message.into(), Some(steps_of(took)));
             let (end, result) = (end.into(), result.map(|result| result_of(*result)));
             attempt_report::Event::Ended(v1::AttemptEnded {
@@ -531,6 +562,9 @@ fn report_of(report: Report) -> v1::AttemptReport {
                 took,
                 result,
                 cause: cause_of(cause),
+                exit_code,
+                peak_memory_kib,
+                cpu_ms,
                 successor,
                 no_retry: retry == Some(RetryHint::Never),
                 retry_after_ms: retry.and_then(RetryHint::delay).map(|delay| delay.0),
@@ -551,7 +585,7 @@ pub fn cause_of(cause: Option<Cause>) -> i32 {
 }
 
 fn steps_of(took: Took) -> v1::AttemptSteps {
-    let Took { code, create, release, run, is_cold_start: cold_start, clock } = took;
+    let Took { code, create, release, run, is_cold_start: cold_start, clock, usage: _ } = took;
     v1::AttemptSteps {
         code_ms: code.0,
         create_ms: create.0,
@@ -574,6 +608,7 @@ fn steps(steps: Option<v1::AttemptSteps>) -> Took {
         run: Millis(run_ms),
         is_cold_start: cold_start,
         clock: clock_ms.map(Millis),
+        usage: AttemptUsage::default(),
     }
 }
 
@@ -617,7 +652,11 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 retry_after_ms,
                 cause,
                 successor,
+                exit_code,
+                peak_memory_kib,
+                cpu_ms,
             } = ended;
+            let usage = AttemptUsage { exit_code, peak_memory_kib, cpu_ms };
             let after = retry_after_ms.map(Millis).map(RetryHint::After);
             let retry = no_retry.then_some(RetryHint::Never).or(after);
             let successor_request = successor.map(|v1::AttemptSuccessor { token, request }| {
@@ -635,7 +674,7 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
             Event::Ended(Ran {
                 end,
                 message: message.into(),
-                took: steps(took),
+                took: Took { usage, ..steps(took) },
                 result,
                 retry,
                 cause,

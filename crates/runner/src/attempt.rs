@@ -279,10 +279,10 @@ impl Attempt {
         // The lease may have ended, and been renewed before anybody noticed: then it is given back.
         if finish.is_some() || self.orders.newest().wish != Wish::Gone {
             let (told, log) = (live.end().await, place.log().await);
-            let Times { release, run, .. } = place.times();
+            let Times { release, run, usage, .. } = place.times();
             // Rounded up: 0 means unmeasured, and the estimate for that includes a cold start.
             let run = Millis(run.as_nanos().div_ceil(1_000_000) as u64);
-            let took = Took { release: ms(release), run, ..took };
+            let took = Took { release: ms(release), run, usage, ..took };
             let last = match finish {
                 Some(finish) => {
                     let (mut finish, mut result) = finish.with_result(&mut *place).await;

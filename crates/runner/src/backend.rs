@@ -9,7 +9,8 @@ use std::time::Duration;
 use bessemer_model::TaskId;
 use bessemer_model::egress::EgressPlan;
 use bessemer_model::work::{
-    Capabilities, Cause, End, Job, RetryHint, TaskResult, WarmPlan, WarmVersion,
+    AttemptUsage, Capabilities, Cause, End, Job, RetryHint, RunnerResources, TaskResult, WarmPlan,
+    WarmVersion,
 };
 use bessemer_package::Start;
 use bessemer_seam::BoxFuture;
@@ -41,6 +42,11 @@ pub trait Backend: Send + Sync + 'static {
     /// What it provides to tasks; reported with each join.
     fn capabilities(&self) -> Capabilities {
         Capabilities::default()
+    }
+
+    /// What it can provide and enforce of the resources that its machine is configured to offer.
+    fn resources(&self, configured: RunnerResources) -> RunnerResources {
+        configured
     }
 
     /// Called after each successful join, before any task starts under it, and must not block. The
@@ -256,6 +262,8 @@ pub struct Times {
     pub run: Duration,
     /// An instance was started for the attempt. `release` then lasts until it was ready.
     pub is_cold_start: bool,
+    /// Once it has ended.
+    pub usage: AttemptUsage,
 }
 
 /// A part of what a worker wrote.

@@ -66,7 +66,7 @@ impl Shared {
     /// What a join reports that is sent at `sent`.
     fn capabilities(&self, stopping: bool, sent: Duration) -> Capabilities {
         let version = env!("CARGO_PKG_VERSION").into();
-        let memory = self.offer.capabilities.as_ref().and_then(|offered| offered.memory);
+        let resources = self.offer.capabilities.as_ref().and_then(|it| it.resources.clone());
         let transient = self.offer.capabilities.as_ref().is_some_and(|offered| offered.transient);
         let grace = self.offer.capabilities.as_ref().and_then(|it| it.grace_request?.grace);
         let request = GraceRequest { clock: clock(sent), grace };
@@ -80,7 +80,7 @@ impl Shared {
             architecture: Architecture::reported(std::env::consts::ARCH),
             concurrent_instances: true,
             threads: self.offer.capabilities.as_ref().map_or(0, |offered| offered.threads),
-            memory,
+            resources: resources.map(|configured| self.backend.resources(configured)),
             stopping,
             transient,
             ..self.backend.capabilities()

@@ -189,8 +189,10 @@ mutants! {
         "A task counts towards the limit of its code only when its worker has begun." "";
     ProjectLimitOffByOne "project-limit-off-by-one" "engine/tables/usage.rs"
         "One more task of a project runs than may." "";
-    MemoryNotCounted "memory-not-counted" "engine/runner/memory.rs, duties/memory.rs"
-        "The memory that a runner's tasks declare counts as free." "";
+    MemoryNotCounted "memory-not-counted" "engine/runner/resources.rs"
+        "The memory that a runner's tasks request counts as free." "";
+    OnlyMemoryCounted "only-memory-counted" "engine/runner/resources.rs"
+        "The CPUs, disk and devices that a runner's tasks request count as free." "";
     LostTaskSharesAgain "lost-task-shares-again" "engine/tables/task.rs"
         "A task whose shared instance died joins another shared slot." "";
     UnconfirmedTaskFails "unconfirmed-task-fails" "engine/runner/grace.rs"

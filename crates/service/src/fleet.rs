@@ -4,10 +4,10 @@
 //! Invariant: each change is proposed group by group and is idempotent, so repeating a call that
 //! failed part-way finishes it. A runner is shown as drained only when all its groups agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_engine::read_work::{self, RunnerView};
-use bessemer_model::work::{Architecture, RunnerMemory};
+use bessemer_model::work::{Architecture, Capabilities, Resources};
 use bessemer_model::{
     AuditClass, ClusterCommand, Command, Millis, PoolName, ProjectId, Rejection, RunnerId,
     WorkCommand,
@@ -26,9 +26,11 @@ pub struct RunnerSummary {
     pub used: u32,
     /// Tasks that it holds in addition to `used`, because they share slots.
     pub extra_tasks: u32,
-    /// Memory that it offers to tasks that declare theirs, and that its tasks declare.
-    pub memory_mib: u64,
-    pub memory_used_mib: u64,
+    /// What it offers to tasks that request resources, and what its tasks request.
+    pub offered: Resources,
+    pub requested: Resources,
+    /// The names of the volumes that it has now.
+    pub volumes: BTreeSet<Box<str>>,
     /// In every group that knows it.
     pub drained: bool,
     /// In every group that knows it.
@@ -66,8 +68,9 @@ impl RunnerSummary {
             slots: 0,
             used: 0,
             extra_tasks: 0,
-            memory_mib: 0,
-            memory_used_mib: 0,
+            offered: Resources::default(),
+            requested: Resources::default(),
+            volumes: BTreeSet::new(),
             drained: true,
             lost: true,
             departing: false,
@@ -82,8 +85,10 @@ impl RunnerSummary {
         self.slots += view.slots;
         self.used += view.used;
         self.extra_tasks += view.shared.extra_tasks();
-        self.memory_mib += u64::from(RunnerMemory::of(view.capabilities.as_ref()).total_mib);
-        self.memory_used_mib += u64::from(view.memory_used_mib);
+        self.offered.add(&Capabilities::total_of(view.capabilities.as_ref()));
+        self.requested.add(&view.requested);
+        let grants = view.capabilities.iter().flat_map(|it| it.volumes.iter().flatten());
+        self.volumes.extend(grants.map(|grant| grant.volume.clone()));
         self.drained &= view.drained;
         self.lost &= view.lost;
         self.departing |= view.capabilities.as_ref().is_some_and(|it| it.is_departing());

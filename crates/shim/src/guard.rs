@@ -26,11 +26,13 @@ use rustix::stdio::dup2_stderr;
 use rustix::thread::unshare_unsafe;
 
 use crate::ancestor::{Init, Place, meet};
+use crate::device_lock::DeviceLock;
 use crate::fence::{self, Fence, Scope};
 use crate::forked::{self, ForkedInit};
 use crate::grace::Grace;
 use crate::isolation::NAMESPACES;
 use crate::limits::{self, Limit};
+use crate::meter::{Meter, Used};
 use crate::output::Copying;
 use crate::overlay::Overlay;
 use crate::protocol::{How, Order, Private, Said, Spec, boot_ms, tell};
@@ -101,8 +103,12 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
         instance: None,
         is_orphaned: false,
         has_overlay: false,
+        meter: None,
+        devices: Vec::new(),
     };
     let how = guard.watch();
+    // The cgroups of a container end with it.
+    let used = guard.meter.as_mut().map(Meter::lap);
     let has_attempt = guard.instance.as_ref().is_none_or(Instance::is_running);
     let attempt = guard.running.as_ref().filter(|_| has_attempt);
     let scope = attempt.and_then(|running| Scope::of(how.as_ref(), &running.spec));
@@ -114,13 +120,14 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     let is_well = guard.note_limit().is_none() && matches!(how, Some(How::Exited(_)));
     let rests = is_well && guard.rest();
     guard.end(rests, scope)?;
+    guard.devices.clear();
     if rests {
         // A runner that is gone removes it.
         guard.report(&Said::Rests);
     }
     if let Some((cause, how)) = cause.zip(how) {
         guard.conclude_shared(&cause, &how);
-        guard.tell_end(how);
+        guard.tell_end(how, used);
     }
     drop(lock);
     Ok(())
@@ -199,6 +206,9 @@ struct Guard {
     is_orphaned: bool,
     /// The worker's package is mounted.
     has_overlay: bool,
+    meter: Option<Meter>,
+    /// Held until all of the worker's processes are gone.
+    devices: Vec<DeviceLock>,
 }
 
 struct Running {
@@ -309,6 +319,9 @@ impl Guard {
                 }
                 None => {}
             }
+            if !self.instance.as_ref().is_some_and(Instance::is_idle) {
+                self.meter.iter_mut().for_each(Meter::tick);
+            }
             if let Some(why) = self.over() {
                 return Some(why);
             }
@@ -327,6 +340,8 @@ impl Guard {
         private: Private,
     ) -> io::Result<()> {
         let mut spec = files::read_spec(&dir)?;
+        self.devices =
+            spec.devices.iter().map(|it| DeviceLock::join(it)).collect::<Result<_, _>>()?;
         let overlay = Overlay::provide(&spec, &self.init)?;
         self.has_overlay = overlay.is_some();
         if let (Some(relay), Init::Boxed { sockets, .. }) = (private.relay, &self.init) {
@@ -353,6 +368,8 @@ impl Guard {
         if begins {
             // An order that init cannot read ends in `Gone`.
             let _ = self.init.order(&spec);
+            // Afterwards, so that it does not delay the start.
+            self.meter = Meter::start(&spec.groups);
             let (spec, events) = (spec.clone(), self.events.clone());
             // It keeps the overlay until the guard exits, so the task's end need not wait for the
             // kernel to release that.
@@ -539,13 +556,14 @@ impl Guard {
     }
 
     /// Writes down how the worker has ended, and tells the runner.
-    fn tell_end(&mut self, how: How) {
+    fn tell_end(&mut self, how: How, used: Option<Used>) {
         if let Some(Running { dir, spec, .. }) = &self.running
             && spec.lasts
         {
             // Where that is not possible, the attempt is lost with its runner.
             let _ = files::write_exit(dir, &how);
         }
+        used.into_iter().for_each(|used| self.report(&Said::Used(used)));
         // A runner that is gone reads it.
         self.report(&Said::Ended(how));
         self.runner.finish();

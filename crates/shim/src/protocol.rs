@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::forked::Forked;
 use crate::layers::Layers;
+use crate::meter::Used;
 use crate::warm::protocol::{Announcement, Answer, Invocation, Progress, Warm};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -63,6 +64,9 @@ pub struct Spec {
     pub container: Option<String>,
     /// The container whose network that shares, for runners.
     pub network: Option<String>,
+    /// The devices that its container has to itself, for runners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
     /// Other workers may have its container when it has ended.
     pub reuses: bool,
     /// It begins where its package is, and not where its image wants.
@@ -187,6 +191,8 @@ pub enum Said {
     Draining,
     /// Nothing runs in its container any more, which waits for another guard.
     Rests,
+    /// From a guard: precedes `Answered` and `Ended`, if the worker has cgroups.
+    Used(Used),
     /// A likely cause of the failure that follows, for the user.
     Hint(String),
     /// From init: the worker's first process has exited. From a guard: its last message.

@@ -2272,6 +2272,24 @@ pub struct CodeSettings {
     /// `at_most_once`, the default is 10 minutes.
     #[prost(uint64, optional, tag = "130")]
     pub disconnect_grace_ms: ::core::option::Option<u64>,
+    /// CPU cores of each task, 0.01 to 4096. A task waits for a runner that has this many left, and
+    /// cannot use more. Default: it shares the runner's cores without a reservation.
+    #[prost(double, optional, tag = "235")]
+    pub cpus: ::core::option::Option<f64>,
+    /// Disk limit of each task in MiB, 1 to 67,108,864. A task waits for a runner that has this much
+    /// left. Default: the limit of the pool or runner.
+    #[prost(uint32, optional, tag = "236")]
+    pub disk_mib: ::core::option::Option<u32>,
+    /// Size of a container's `/dev/shm` in MiB. Its contents count as memory. Default: 64.
+    #[prost(uint32, optional, tag = "237")]
+    pub shm_mib: ::core::option::Option<u32>,
+    /// Devices that each task has to itself, as `NAME=COUNT`, such as `gpu=1`. At most 8 names.
+    #[prost(string, repeated, tag = "238")]
+    pub devices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Volumes of the runner to mount, as `NAME:PATH` or `NAME:PATH:ro`, such as `media:/data`. Only
+    /// runners that grant them to the project get its tasks. At most 16.
+    #[prost(string, repeated, tag = "239")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6396,7 +6414,7 @@ pub struct ListRunnersResponse {
     pub next: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A runner, summed over all Raft groups.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerInfo {
     /// The runner of node N is called `node-N`.
     #[prost(string, tag = "1")]
@@ -6427,6 +6445,25 @@ pub struct RunnerInfo {
     /// Memory that its tasks declare, in MiB.
     #[prost(uint64, tag = "10")]
     pub memory_used_mib: u64,
+    /// CPU cores that it offers to tasks that request some, and those that its tasks request.
+    #[prost(double, tag = "235")]
+    pub cpus: f64,
+    #[prost(double, tag = "236")]
+    pub cpus_used: f64,
+    /// The same for its devices, by name.
+    #[prost(btree_map = "string, uint32", tag = "237")]
+    pub devices: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    #[prost(btree_map = "string, uint32", tag = "238")]
+    pub devices_used: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// The volumes that it has now. One whose file system is not mounted is left out.
+    #[prost(string, repeated, tag = "239")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Tasks that it holds in addition to `used`, because they share slots.
     #[prost(uint32, tag = "11")]
     pub extra_tasks: u32,
@@ -7350,6 +7387,9 @@ pub struct Task {
     /// The memory that its revision declares, in MiB.
     #[prost(uint32, optional, tag = "32")]
     pub memory_mib: ::core::option::Option<u32>,
+    /// The CPU cores that its revision requests.
+    #[prost(double, optional, tag = "235")]
+    pub cpus: ::core::option::Option<f64>,
     /// For a queue worker's task, the id of its message, or of the first one of its batch.
     #[prost(string, optional, tag = "33")]
     pub message_id: ::core::option::Option<::prost::alloc::string::String>,
@@ -7653,6 +7693,17 @@ pub struct Attempt {
     /// The version of its worker's code.
     #[prost(string, tag = "161")]
     pub version: ::prost::alloc::string::String,
+    /// The exit code of its program, or 128 plus the signal that killed it. Absent if a handler
+    /// responded, or if the runner stopped the attempt.
+    #[prost(uint32, optional, tag = "235")]
+    pub exit_code: ::core::option::Option<u32>,
+    /// The most memory that its process or container has used, without the page cache. Like `cpu_ms`,
+    /// it is absent on workers, in a shared instance, and on runners without cgroups.
+    #[prost(uint64, optional, tag = "236")]
+    pub peak_memory_bytes: ::core::option::Option<u64>,
+    /// The CPU time of all of its processes.
+    #[prost(uint64, optional, tag = "237")]
+    pub cpu_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasksRequest {
@@ -10639,6 +10690,44 @@ pub struct RunnerCapabilities {
     /// Present if it follows `granted_grace` of its tasks. Ignored below cluster version 6.
     #[prost(message, optional, tag = "210")]
     pub grace_request: ::core::option::Option<RunnerGraceRequest>,
+    /// With `memory_mib`: its other resources, and its limits for one task.
+    #[prost(message, optional, tag = "235")]
+    pub resources: ::core::option::Option<RunnerResources>,
+    #[prost(message, optional, tag = "236")]
+    pub task_resources_max: ::core::option::Option<RunnerResources>,
+    /// Absent if it is too old to follow a job's `volumes` and `shm_mib`.
+    #[prost(message, optional, tag = "237")]
+    pub volumes: ::core::option::Option<RunnerVolumes>,
+}
+/// Amounts that a runner offers or that a job requests, besides memory.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerResources {
+    /// In thousandths of a core.
+    #[prost(uint32, optional, tag = "1")]
+    pub millicpus: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    pub disk_mib: ::core::option::Option<u32>,
+    /// By the name of their kind.
+    #[prost(btree_map = "string, uint32", tag = "3")]
+    pub devices: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+}
+/// The volumes that a runner has now.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunnerVolumes {
+    #[prost(message, repeated, tag = "1")]
+    pub grants: ::prost::alloc::vec::Vec<RunnerVolumeGrant>,
+}
+/// A runner lets a project mount a volume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunnerVolumeGrant {
+    #[prost(string, tag = "1")]
+    pub volume: ::prost::alloc::string::String,
+    /// The project's id. Absent for every project.
+    #[prost(string, optional, tag = "2")]
+    pub project: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Makes a join grant the graces of the runner's attempts. It replaces `graces`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11081,6 +11170,16 @@ pub struct JobSettings {
     pub at_most_once: bool,
     #[prost(uint32, optional, tag = "33")]
     pub instance_concurrency: ::core::option::Option<u32>,
+    /// What the revision requests. The disk limit is the job's `disk_mib`.
+    #[prost(message, optional, tag = "235")]
+    pub resources: ::core::option::Option<RunnerResources>,
+    #[prost(uint32, optional, tag = "236")]
+    pub shm_mib: ::core::option::Option<u32>,
+    /// As in `CodeSettings`, and the id of the project whose grants apply.
+    #[prost(string, repeated, tag = "237")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "238")]
+    pub volumes_project: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobVariable {
@@ -11245,6 +11344,13 @@ pub struct AttemptEnded {
     /// Only from a worker, and only if the job has `splits_successor`.
     #[prost(message, optional, tag = "171")]
     pub successor: ::core::option::Option<AttemptSuccessor>,
+    /// As in `Attempt`.
+    #[prost(uint32, optional, tag = "235")]
+    pub exit_code: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "236")]
+    pub peak_memory_kib: ::core::option::Option<u32>,
+    #[prost(uint64, optional, tag = "237")]
+    pub cpu_ms: ::core::option::Option<u64>,
 }
 /// A task to submit in the commit that completes the attempt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12720,6 +12826,14 @@ pub struct CodeStats {
     /// Failures of the last 24 hours that have not been retried, whatever the requested period.
     #[prost(uint64, tag = "101")]
     pub unresolved_failures: u64,
+    /// The mean and the maximum of the attempts' `peak_memory_bytes`. Absent if none was measured.
+    #[prost(uint64, optional, tag = "235")]
+    pub peak_memory_bytes_mean: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "236")]
+    pub peak_memory_bytes_max: ::core::option::Option<u64>,
+    /// The cores that those attempts used on average: their CPU time divided by their run time.
+    #[prost(double, optional, tag = "237")]
+    pub cpus_mean: ::core::option::Option<f64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCodeStatsRequest {

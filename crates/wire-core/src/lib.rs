@@ -28,3 +28,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");
 
 /// The OpenAPI document of `/v1`.
 pub const OPENAPI: &str = include_str!("../generated/openapi.json");
+
+/// Thousandths of a CPU core as the API gives them.
+pub fn cores(millicpus: u32) -> f64 {
+    f64::from(millicpus) / 1_000.0
+}

@@ -112,6 +112,7 @@ pub enum View<'a> {
     U32(&'a u32),
     U64(&'a u64),
     I64(&'a i64),
+    F64(&'a f64),
     Enum(&'a i32),
     Text(&'a String),
     Bytes(&'a Bytes),
@@ -126,6 +127,7 @@ pub enum Slot<'a> {
     U32(&'a mut u32),
     U64(&'a mut u64),
     I64(&'a mut i64),
+    F64(&'a mut f64),
     Enum(&'a mut i32),
     Text(&'a mut String),
     Bytes(&'a mut Bytes),
@@ -166,7 +168,7 @@ macro_rules! scalars {
 }
 
 // prost keeps an enum as `i32`, and `/v1` has no other field of that type.
-scalars!(bool => Bool, u32 => U32, u64 => U64, i64 => I64, i32 => Enum, String => Text, Bytes => Bytes);
+scalars!(bool => Bool, u32 => U32, u64 => U64, i64 => I64, f64 => F64, i32 => Enum, String => Text, Bytes => Bytes);
 
 impl<T: Object> Value for T {
     fn view(&self) -> View<'_> {

@@ -18,6 +18,8 @@ const oneOf = (words) => [
 
 const COUNT = between(0, 2 ** 32 - 1);
 /** @type {Kind} */
+const NUMBER = ["a number above 0", (value) => Number.isFinite(value) && value > 0];
+/** @type {Kind} */
 const DURATION = ["a number of milliseconds, 0 or more", (ms) => Number.isFinite(ms) && ms >= 0];
 /** A time that has passed means now. @type {Kind} */
 const DELAY = ["a number of milliseconds", Number.isFinite];
@@ -76,6 +78,7 @@ module.exports = {
   FUNCTION,
   HEADER,
   ITERABLE,
+  NUMBER,
   NAME,
   NAMES,
   OBJECT,

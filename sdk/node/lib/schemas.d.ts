@@ -49,6 +49,9 @@ export interface Attempt {
   throttled?: boolean;
   application?: string;
   version?: string;
+  exit_code?: number;
+  peak_memory_bytes?: number;
+  cpu_ms?: number;
 }
 
 export interface HandedTo {
@@ -121,6 +124,7 @@ export interface Task {
   no_retry?: boolean;
   retry_after_ms?: number;
   memory_mib?: number;
+  cpus?: number;
   message_id?: string;
   payload_preview?: string;
   excerpt?: Excerpt;

@@ -29,6 +29,17 @@ export interface TaskSettings {
   memoryMib?: number;
   /** Instances that each runner keeps ready. From 0 to 100. Default: 0. */
   warmMin?: number;
+  /** CPU cores per task, such as 2 or 0.5. Default: it shares the runner's cores. */
+  cpus?: number;
+  /** Disk per task, in MiB. From 1 to 67,108,864. Default: the limit of the pool or runner. */
+  diskMib?: number;
+  /** Size of a container's /dev/shm, in MiB. From 1 to 67,108,864. Default: 64. */
+  shmMib?: number;
+  /** Volumes of the runner to mount, such as "media:/data" or "models:/models:ro". Default:
+   * none. */
+  volumes?: readonly string[];
+  /** Devices that each task has to itself, such as "gpu=1". Default: none. */
+  devices?: readonly string[];
   /** Tasks that run at once. At least 1. They are counted across the cluster. Default:
    * unlimited. */
   maxConcurrency?: number;

@@ -155,6 +155,7 @@ fn hint(mutant: Mutant) -> Hint {
         | M::RetrySkipsKeyRate
         | M::LostAttemptKeepsPermit
         | M::MemoryNotCounted
+        | M::OnlyMemoryCounted
         | M::LostTaskSharesAgain
         | M::StepForgotten
         | M::WaitEndsTwice

@@ -60,6 +60,7 @@ pub fn run(command: &ConfigCommand) -> anyhow::Result<()> {
         let files = ClientFiles::read(&loaded.config).check();
         files.and_then(|files| files.check_usage()).map_err(|why| ended(Exit::Usage, why))?;
         loaded.warnings.extend(check_data(&loaded.config)?);
+        loaded.warnings.extend(loaded.config.absent_equipment());
         let NodeConfig { runner_slots, task_user, task_cgroup, data_dir, .. } = &loaded.config;
         if *runner_slots > 0 {
             check_tasks(loaded.config.task_isolation(), task_user, task_cgroup, data_dir)?;
@@ -105,7 +106,8 @@ fn check_runner(file: &Path, layers: &LayersArgs) -> anyhow::Result<()> {
             "the flags of a node do not apply to the file of a runner. Use BESSEMER_* variables";
         return Err(ended(Exit::Usage, why));
     }
-    let loaded = config::load_runner(Some(file), std::env::vars(), &RunnerFlags::default())?;
+    let mut loaded = config::load_runner(Some(file), std::env::vars(), &RunnerFlags::default())?;
+    loaded.warnings.extend(loaded.config.absent_equipment());
     let runner = &loaded.config;
     check_tasks(runner.task_isolation(), &runner.task_user, &runner.task_cgroup, &runner.data_dir)?;
     warn(&loaded.warnings);

@@ -16,7 +16,7 @@ use bessemer_cli::commands::task::{event, leave, payload};
 use bessemer_cli::commands::trace::TraceArgs;
 use bessemer_cli::commands::what::{Packed, What};
 use bessemer_connection::terminal::warn;
-use bessemer_model::work::{End, Job, TaskResult};
+use bessemer_model::work::{End, Job, TaskLimits, TaskResult};
 use bessemer_model::{CodeName, Millis, TaskId};
 use bessemer_package::Entry;
 use bessemer_runner::backend::{Backend, Finish, Log, NoPlace, Package, Place};
@@ -59,7 +59,7 @@ pub struct RunArgs {
     /// which is the default for what a handler returns.
     #[arg(long, value_name = "FILE")]
     result: Option<PathBuf>,
-    /// Node configuration file to take task limits, stacks and container settings from.
+    /// Node configuration file to take task limits, stacks, volumes, devices and container settings from.
     /// Environment variables override it.
     #[arg(long, value_name = "FILE")]
     node_config: Option<PathBuf>,
@@ -109,7 +109,8 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
         start: bessemer_package::Start::of(&settings.program),
     });
     // Without a login: what the engine lacks, its user fetches.
-    let job = Job::new(TaskId::default(), code, settings.program, timeout);
+    let limits = TaskLimits::default().with_requested(&settings.program);
+    let job = Job { limits, ..Job::new(TaskId::default(), code, settings.program, timeout) };
     let (trace, warm) = (args.trace.context()?, is_warm.then(Box::default));
     let payload = if is_warm { event(&args.payload) } else { payload(&args.payload) }?;
     let mut job = Job { payload: payload.into_bytes(), warm, secrets, ..job };
@@ -124,7 +125,8 @@ pub async fn run(args: &RunArgs) -> anyhow::Result<()> {
     let mut config = config::of_a_node(args.node_config.as_deref())?;
     // The program is its user's own, so only an explicit `task_user` isolates it.
     config.insecure_tasks = true;
-    let settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
+    let mut settings = settings_of(&config).map_err(|why| ended(Exit::Usage, why))?;
+    settings.containers.iter_mut().for_each(|containers| containers.volumes.grant_to_all());
     let program = crate::shim::program(settings.containers.is_some())?;
     crate::shim::check_isolation(settings.isolation.as_ref(), &config.task_cgroup)?;
     clear_up(&program, &settings).await;

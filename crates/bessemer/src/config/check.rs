@@ -65,6 +65,7 @@ fn runner(config: &NodeConfig) -> Result<(), String> {
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
     config.warm_settings()?;
+    config.task_equipment()?;
     memory::check(config.task_memory_bytes_max, config.task_memory_total_bytes)?;
     tasks(config.task_processes_max, config.task_cpu_weight)
 }
@@ -98,6 +99,7 @@ pub fn check_runner(config: &RunnerConfig) -> Result<(), String> {
     images(&config.container_engine, &config.container_images)?;
     config.container_credential_helpers.credential_helpers()?;
     config.warm_settings()?;
+    config.task_equipment()?;
     memory::check(config.task_memory_bytes_max, config.task_memory_total_bytes)?;
     tasks(config.task_processes_max, config.task_cpu_weight)
 }

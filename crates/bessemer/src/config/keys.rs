@@ -257,6 +257,16 @@ keys! {
     /// Memory that the running tasks may declare in total, in bytes, divided among the groups. At
     /// least 16 MiB. 0 means three quarters of the memory of the machine or of this process's cgroup.
     task_memory_total_bytes: u64 = 0,
+    /// CPU cores that the running tasks may request in total, divided among the groups. 0 means those
+    /// of the machine or of this process's cgroup.
+    task_cpus_total: u32 = 0,
+    /// Directories that containers may mount by name, as comma-separated `NAME=PATH:PROJECT_ID`,
+    /// with `:ro` at the end for read-only. Repeat an entry for each project, or give `*` for all.
+    /// PATH must be a mount point, or contain a file named `.bessemer-volume`.
+    task_volumes: Names = Names::default(),
+    /// Devices that containers may request by name, as comma-separated `NAME=PATH` or
+    /// `NAME=CDI_NAME`, with one entry for each device. They are divided among the groups.
+    task_devices: Names = Names::default(),
     /// Maximum processes and threads per task. At least 4.
     task_processes_max: u64 = 512,
     /// CPU limit per task, in percent of one core, like systemd's CPUQuota. 0 disables the limit.
@@ -267,8 +277,9 @@ keys! {
     task_cpu_weight: u64 = 10,
     /// Hard limit on open files for each process of a task. The soft limit starts at 1024.
     task_files_max: u64 = 65_536,
-    /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed.
-    task_disk_bytes_max: u64 = 4 << 30,
+    /// Disk limit for a task's working directory, in bytes. A task that exceeds it is killed. 0
+    /// means what the code package requests, or else 4 GiB.
+    task_disk_bytes_max: u64 = 0,
     /// Disk limit for the cache of unpacked code packages, in bytes. Packages in use can exceed it.
     /// 0 disables the cache, and each task unpacks its own package.
     package_cache_bytes_max: u64 = bessemer_runner::process::PACKAGE_CACHE_BYTES_MAX,

@@ -4,7 +4,6 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 use bessemer_model::limits::TASK_MEMORY_MIB_MIN;
-use bessemer_model::work::RunnerMemory;
 
 const UNDECLARED_BYTES_DEFAULT: u64 = 1 << 30;
 
@@ -21,20 +20,17 @@ pub(super) fn check(task_bytes_max: u64, total_bytes: u64) -> Result<(), String>
 }
 
 /// The limit of a task that gets none from its code package or pool.
-pub fn undeclared_bytes(task_bytes_max: u64) -> u64 {
+pub(super) fn undeclared_bytes(task_bytes_max: u64) -> u64 {
     if task_bytes_max == 0 { UNDECLARED_BYTES_DEFAULT } else { task_bytes_max }
 }
 
 /// For the runners of all groups together.
-pub fn offered(task_bytes_max: u64, total_bytes: u64) -> RunnerMemory {
-    let mib = |bytes: u64| u32::try_from(bytes >> 20).unwrap_or(u32::MAX);
-    let total_bytes = match total_bytes {
+pub(super) fn offered_bytes(task_bytes_max: u64, total_bytes: u64) -> u64 {
+    match total_bytes {
         0 => machine_bytes(Path::new("/"))
             .map_or(undeclared_bytes(task_bytes_max), |bytes| bytes / 4 * 3),
         given => given,
-    };
-    let task_mib_max = (task_bytes_max > 0).then(|| mib(task_bytes_max));
-    RunnerMemory { total_mib: mib(total_bytes), task_mib_max }
+    }
 }
 
 fn machine_bytes(root: &Path) -> Option<u64> {

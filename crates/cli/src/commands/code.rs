@@ -39,6 +39,7 @@ pub enum CodeCommand {
         "code upload resize resize.py lib --retries 3",
         "code upload job job.py --handler job.handler",
         "code upload report --image alpine:3 -- echo hello",
+        "code upload transcode --image media:1 --cpus 2 --volume media:/data --device gpu=1",
         "code upload resize --env LEVEL=debug --drop at_most_once",
         "code upload bill bill.py --secret DB_PASSWORD --allow post:invoices",
         "code upload resize resize.py --on-success code:publish --on-failure queue:failed",
@@ -49,7 +50,7 @@ pub enum CodeCommand {
     List(CodeListArgs),
     /// Show the settings of a function.
     Info(Named),
-    /// Show how the function's tasks ended, and percentiles of their run and wait times.
+    /// Show how the function's tasks ended, how long they ran and waited, and what they used.
     #[command(after_help = examples(&["code stats resize --days 30"]))]
     Stats(CodeStatsArgs),
     /// Show the function's concurrency and rate limits, or change them without a new revision.
@@ -154,10 +155,6 @@ pub struct UploadArgs {
     /// Timeout in seconds of tasks that specify none. Default: the project's maximum.
     #[arg(long, value_name = "SECS", value_parser = whole_number)]
     timeout_secs: Option<u64>,
-    /// Memory limit per task in MiB. A task waits for a runner that has this much left. Default:
-    /// the limit of the pool or runner, initially 1024.
-    #[arg(long, value_name = "MIB")]
-    memory_mib: Option<u32>,
     /// Reuse a container for successive tasks, for higher throughput. Processes and files of the
     /// previous task are removed first.
     #[arg(long)]
@@ -445,6 +442,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         ("warm_min", args.warm_min == Some(0)),
     ];
     let reset = reset.iter().filter(|(_, is_reset)| *is_reset).map(|(name, _)| (*name).to_owned());
+    let mounts = what.program.volumes.iter().flat_map(|volumes| &volumes.mounts);
     let settings = CodeSettings {
         image: what.program.image.to_string(),
         command: what.program.command.to_string(),
@@ -486,7 +484,12 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         instance_concurrency: args.instance_concurrency,
         pool: args.pool.clone().unwrap_or_default(),
         timeout_ms: ms(args.timeout_secs),
-        memory_mib: args.memory_mib,
+        memory_mib: what.program.memory_mib,
+        cpus: what.program.cpus.map(|cpus| bessemer_wire_core::cores(cpus.0)),
+        disk_mib: what.program.disk_mib,
+        shm_mib: what.program.shm_mib,
+        devices: what.program.devices.iter().map(ToString::to_string).collect(),
+        volumes: mounts.map(ToString::to_string).collect(),
     };
     PutCodeRequest {
         code: args.name.clone(),

@@ -209,8 +209,22 @@ fn cells(runner: &RunnerInfo) -> [String; 8] {
     row![name, state(runner), used, slots, pools.join(","), version, contact, architecture]
 }
 
+/// A second table has the runners that have volumes or devices.
 fn list(runners: &[RunnerInfo]) -> String {
-    table(COLUMNS, runners.iter().map(cells))
+    let all = table(COLUMNS, runners.iter().map(cells));
+    let equipped = runners.iter().filter(|it| !it.volumes.is_empty() || !it.devices.is_empty());
+    let rows = Vec::from_iter(equipped.map(|runner| {
+        let devices = runner.devices.iter().map(|(name, total)| {
+            format!("{name}={}/{total}", runner.devices_used.get(name).unwrap_or(&0))
+        });
+        let [volumes, devices] = [runner.volumes.join(","), Vec::from_iter(devices).join(",")]
+            .map(|names| or_dash(Some(names).filter(|it| !it.is_empty())));
+        row![runner.name, volumes, devices]
+    }));
+    match rows.is_empty() {
+        true => all,
+        false => format!("{all}\n\n{}", table(["name", "volumes", "devices_used"], rows)),
+    }
 }
 
 /// As `list`, with the version of each worker's code as a last column.

@@ -4,8 +4,8 @@ use bessemer_connection::access::Access;
 use bessemer_connection::session::Session;
 use bessemer_connection::terminal::escaped;
 use bessemer_wire_core::v1::{
-    CodeSort, GetCodeStatsRequest, GetStatsRequest, ListCodeStatsRequest, ListUsageRequest,
-    ListUsageResponse, ProjectStats, StatsPoint, StatsRange, UsageDay,
+    CodeSort, GetCodeRequest, GetCodeStatsRequest, GetStatsRequest, ListCodeStatsRequest,
+    ListUsageRequest, ListUsageResponse, ProjectStats, StatsPoint, StatsRange, UsageDay,
 };
 
 use super::output::{or_dash, print, row, show, table};
@@ -194,7 +194,19 @@ pub async fn code(session: &mut Session, args: CodeStatsArgs, json: bool) -> any
         times("wait", [stats.wait_ms_p50, stats.wait_ms_p95, stats.wait_ms_p99], stats.wait_ms),
     ];
     let times = table(["time", "p50", "p95", "p99", "total"], rows);
-    show(json, &stats, format!("{counts}\n\n{times}"));
+    let mut text = format!("{counts}\n\n{times}");
+    if !json && stats.peak_memory_bytes_max.is_some() {
+        let request = GetCodeRequest { code: stats.code.clone(), ..Default::default() };
+        let requested = session.call(request).await?.settings.unwrap_or_default();
+        let [mean, max] = [stats.peak_memory_bytes_mean, stats.peak_memory_bytes_max]
+            .map(|bytes| or_dash(bytes.map(|bytes| bytes.div_ceil(1 << 20))));
+        let rows = [
+            row!["memory_mib", or_dash(requested.memory_mib), mean, max],
+            row!["cpus", or_dash(requested.cpus), or_dash(stats.cpus_mean), "-"],
+        ];
+        text += &format!("\n\n{}", table(["resource", "requested", "mean", "max"], rows));
+    }
+    show(json, &stats, text);
     Ok(())
 }
 

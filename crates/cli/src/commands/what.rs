@@ -7,8 +7,8 @@ use anyhow::Context;
 use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::terminal::warn;
 use bessemer_deploy::packing::{has_shebang, pack_error};
-use bessemer_model::runtimes;
-use bessemer_model::work::{CodeSettings, Program};
+use bessemer_model::work::{CodeSettings, Cpus, DeviceRequest, Mount, Program, Volumes};
+use bessemer_model::{ProjectId, runtimes};
 use bessemer_package::{Entry, open_zip, pack, pack_contents};
 use clap::builder::NonEmptyStringValueParser;
 
@@ -58,6 +58,27 @@ pub struct What {
     /// Text file whose contents the task reads from $CONFIG_FILE.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Memory limit per task in MiB. A task waits for a runner that has this much left. Default:
+    /// the limit of the pool or runner, initially 1024.
+    #[arg(long, value_name = "MIB")]
+    memory_mib: Option<u32>,
+    /// CPU cores per task, such as 2 or 0.5. A task waits for a runner that has this many left, and
+    /// cannot use more. Default: it shares the runner's cores.
+    #[arg(long, value_name = "CORES")]
+    cpus: Option<Cpus>,
+    /// Disk limit per task in MiB. A task waits for a runner that has this much left. Default: the
+    /// limit of the pool or runner, initially 4096.
+    #[arg(long, value_name = "MIB")]
+    disk_mib: Option<u32>,
+    /// Size of a container's /dev/shm in MiB, which counts as memory. Default: 64.
+    #[arg(long, value_name = "MIB")]
+    shm_mib: Option<u32>,
+    /// Mount a volume from the runner's task_volumes, as in media:/data. Repeatable.
+    #[arg(long = "volume", value_name = "NAME:PATH[:ro]")]
+    volumes: Vec<Mount>,
+    /// Give each task its own devices from the runner's task_devices, as in gpu=1. Repeatable.
+    #[arg(long = "device", value_name = "NAME=COUNT")]
+    devices: Vec<DeviceRequest>,
 }
 
 /// A code as the command line describes it.
@@ -178,6 +199,8 @@ impl What {
             None => String::new(),
         };
         let text = |option: &Option<String>| option.as_deref().unwrap_or_default().into();
+        let mut devices = self.devices.clone();
+        devices.sort();
         let program = Program {
             command: self.command.clone().unwrap_or_else(|| joined(&self.words)).into(),
             runtime: text(&self.runtime),
@@ -189,8 +212,17 @@ impl What {
             handler: text(&self.handler),
             env,
             config: config.into(),
+            memory_mib: self.memory_mib,
+            cpus: self.cpus,
+            disk_mib: self.disk_mib,
+            shm_mib: self.shm_mib,
+            devices,
+            // The cluster fills in the project.
+            volumes: Volumes::new(ProjectId::new(""), self.volumes.clone()),
             ..Program::default()
         };
+        let volumes = program.volumes.iter().try_for_each(|volumes| volumes.check());
+        volumes.and(program.check_resources()).map_err(|why| ended(Exit::Usage, why))?;
         Ok(CodeSettings { program, ..CodeSettings::default() })
     }
 

@@ -6,7 +6,7 @@
 use bessemer_engine::{Fault, read_pools, read_warm, read_work};
 use bessemer_model::work::warm::WARM_VERSIONS_MAX;
 use bessemer_model::work::{
-    Job, Program, Requirements, RunnerMemory, Sensitive, TaskCredential, WarmPlan, WarmVersion,
+    Job, Program, Requirements, Sensitive, TaskCredential, WarmPlan, WarmVersion,
 };
 use bessemer_model::{ClusterState, PackageId, PoolName, RunnerId};
 use bessemer_seam::kv::KvRead;
@@ -102,7 +102,6 @@ fn standby_jobs(
     let Some(own) = runners.iter().find(|it| it.id == *runner && it.offered() > 0) else {
         return Ok(jobs);
     };
-    let memory = RunnerMemory::of(own.capabilities.as_ref());
     let policy = ImagePolicy::new(&runners);
     for code in codes {
         let Some((mut job, settings)) = read_warm::newest_job(rows, code, runner)? else {
@@ -112,9 +111,7 @@ fn standby_jobs(
         if !read_pools::admits(rows, &pool, job.project)? {
             continue;
         }
-        if let Some(mib) = job.program.memory_mib
-            && mib > memory.largest_mib(read_pools::limits(rows, &pool)?.memory_mib)
-        {
+        if !job.program.resources().fits_in(&own.largest(read_pools::limits(rows, &pool)?)) {
             continue;
         }
         let eligible = policy.eligible(&pool, &Requirements::of(&settings));

@@ -40,7 +40,7 @@ pub(crate) async fn interpret(
                 fail(ran, &why);
             }
             if group.cluster().version < ClusterVersion::V6 {
-                ran.cause = None;
+                (ran.cause, ran.took.usage) = Default::default();
                 ran.result.iter_mut().for_each(|result| result.throttled_messages.clear());
             }
         }

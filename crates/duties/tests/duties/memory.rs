@@ -1,7 +1,7 @@
 //! Placement of tasks that declare memory.
 
 use bessemer_model::work::{
-    Capabilities, CodeSettings, Event, NewTask, Offer, Program, Report, RunnerMemory,
+    Capabilities, CodeSettings, Event, NewTask, Offer, Program, Report, RunnerResources,
 };
 use bessemer_model::{
     CodeName, Command, PoolName, Request, RunnerId, TaskId, WorkCommand, WorkOutcome,
@@ -25,8 +25,8 @@ fn submit(world: &World, code: &str, mib: u32, count: usize) -> TaskId {
 }
 
 async fn join(world: &World, total_mib: u32) {
-    let memory = Some(RunnerMemory { total_mib, task_mib_max: None });
-    let capabilities = Some(Capabilities { memory, handlers: true, ..Capabilities::default() });
+    let resources = Some(RunnerResources::memory(total_mib, None));
+    let capabilities = Some(Capabilities { resources, handlers: true, ..Capabilities::default() });
     let (runner, pools) = (RunnerId::new("a"), vec![PoolName::new("default")]);
     world.desk.join(Offer { runner, boot: 1, slots: 4, pools, capabilities }).await.unwrap();
 }

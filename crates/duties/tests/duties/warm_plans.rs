@@ -7,8 +7,8 @@ use bessemer_duties::{Desk, Keyring};
 use bessemer_harness::{TestNode, TestRuntime};
 use bessemer_model::egress::{EgressOwner, EgressSource};
 use bessemer_model::work::{
-    Architecture, Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, Program, RunnerMemory,
-    Scheduling, WarmPlan, WarmVersion,
+    Architecture, Capabilities, CodeRef, CodeSettings, Offer, PoolSettings, Program,
+    RunnerResources, Scheduling, WarmPlan, WarmVersion,
 };
 use bessemer_model::{
     CodeName, Command, EgressCommand, PoolName, ProjectId, Quota, Request, RunnerId, WorkCommand,
@@ -125,8 +125,8 @@ async fn standby_instances_follow_the_default_pool_and_the_declared_memory() {
     for (pool, total_mib, limit) in
         [("default", 64, None), ("gpu", 63, None), ("gpu", 64, Some(64))]
     {
-        let memory = Some(RunnerMemory { total_mib, task_mib_max: None });
-        world.join("a", 1, pool, Capabilities { memory, ..capable() }).await;
+        let resources = Some(RunnerResources::memory(total_mib, None));
+        world.join("a", 1, pool, Capabilities { resources, ..capable() }).await;
         let standby = world.plan("a", &[]).await.standby;
         assert_eq!(standby.first().map(|job| job.limits.memory_mib.unwrap()), limit);
     }

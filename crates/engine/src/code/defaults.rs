@@ -1,9 +1,9 @@
 //! Validates a revision's defaults, and the values of triggers that may inherit them.
 
-use bessemer_model::limits::TASK_TIMEOUT_MIN;
+use bessemer_model::limits::{TASK_MIB_MAX, TASK_TIMEOUT_MIN};
 use bessemer_model::rejection::{Counted, Timed};
-use bessemer_model::work::{CodeSettings, TaskDefaults};
-use bessemer_model::{Millis, PoolName, Quota, Rejection};
+use bessemer_model::work::{CodeSettings, Program, TaskDefaults};
+use bessemer_model::{Millis, PoolName, ProjectId, Quota, Rejection};
 
 use crate::apply::work::{OpenCode, check_pool};
 use crate::fault::Fault;
@@ -17,6 +17,25 @@ pub(crate) fn check(settings: &CodeSettings, quota: &Quota) -> Result<(), Reject
     defaults.pool.iter().try_for_each(check_pool)?;
     defaults.timeout.map_or(Ok(()), |timeout| check_timeout(timeout, quota))?;
     check_mib(Counted::MemoryMib, settings.program.memory_mib)
+}
+
+/// Checks the requests and volumes that cluster version 6 added.
+pub(crate) fn check_resources(program: &Program, project: &ProjectId) -> Result<(), Rejection> {
+    check_mib(Counted::DiskMib, program.disk_mib)?;
+    if program.shm_mib.is_some_and(|mib| !(1..=TASK_MIB_MAX).contains(&mib)) {
+        return Err(Rejection::setting(format!("shm_mib must be from 1 to {TASK_MIB_MAX}")));
+    }
+    if let Some((shm, memory)) = program.shm_mib.zip(program.memory_mib).filter(|it| it.0 > it.1) {
+        return Err(Rejection::setting(format!(
+            "The function has a shm_mib of {shm}, which counts towards its memory_mib of {memory}. \
+             Lower the first, or raise the second"
+        )));
+    }
+    if program.volumes.as_ref().is_some_and(|volumes| volumes.project != *project) {
+        return Err(Rejection::setting("A function can mount only the volumes of its own project"));
+    }
+    program.volumes.iter().try_for_each(|volumes| volumes.check()).map_err(Rejection::setting)?;
+    program.check_resources().map_err(Rejection::setting)
 }
 
 fn check_timeout(timeout: Millis, quota: &Quota) -> Result<(), Rejection> {

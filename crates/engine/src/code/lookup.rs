@@ -41,7 +41,7 @@ pub(crate) fn is_needed(
     (id, row): (CodeId, &CodeRow),
     revision: u32,
 ) -> Result<bool, Fault> {
-    if row.moved.is_some_and(|moved| moved.revision == revision) {
+    if row.moved.as_ref().is_some_and(|moved| moved.revision == revision) {
         return Ok(totals(view, id)?.keys().any(|needed| *needed <= revision));
     }
     Ok(view.show(Table::Row, &code::needed_key(id, revision), &mut |_| ())?)

@@ -54,7 +54,7 @@ pub(super) fn change(state: &mut State, code: &mut OpenCode, quota: &Quota) -> R
     let target = newest(state, code)?;
     let timeout = defaults::timeout(state, code, &target, quota.inherited_timeout())?;
     let moved = Move { tasks, ..to_newest(code, &target, timeout) };
-    code.row.moved = Some(moved);
+    code.row.moved = Some(moved.clone());
     Ok(moved)
 }
 
@@ -79,7 +79,7 @@ fn to_newest(code: &OpenCode, newest: &RevisionRow, timeout: Millis) -> Move {
         revision: code.row.revision,
         tasks: 0,
         timeout,
-        memory_mib: newest.settings.program.memory_mib.unwrap_or(0),
+        resources: newest.settings.program.resources(),
         retries: newest.settings.scheduling.retries(),
         retry_delay: newest.settings.scheduling.retry_delay,
     }

@@ -70,6 +70,7 @@ fn check(
     settings: &CodeSettings,
     upload: &Upload,
 ) -> Result<(u64, Option<OpenCode>), Refusal> {
+    defaults::check_resources(&settings.program, project)?;
     let project = state.project(project)?;
     let number = project.row.number;
     check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;

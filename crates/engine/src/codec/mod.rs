@@ -20,6 +20,7 @@ pub mod quota;
 mod reference;
 pub(crate) mod report;
 pub mod request;
+pub(crate) mod resources;
 pub(crate) mod routing;
 pub(crate) mod security;
 pub(crate) mod shared_limit;

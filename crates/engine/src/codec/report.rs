@@ -1,9 +1,12 @@
 //! Encoding of what a runner reports about an attempt.
 
-use bessemer_model::work::{Cause, End, Event, LossCause, NewTask, Ran, Report, RetryHint, Took};
+use bessemer_model::work::{
+    AttemptUsage, Cause, End, Event, LossCause, NewTask, Ran, Report, RetryHint, Took,
+};
 use bessemer_model::{Millis, RunnerId, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::resources::{put_usages, take_usages};
 use crate::codec::routing::{put_result, take_result};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work_values::{put_task, take_task};
@@ -56,6 +59,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
         }
         Event::Ended(ran) => {
             writer.field(CAUSE, ran.cause, put_cause);
+            put_usages(writer, std::iter::once(ran.took.usage));
             writer.field(RESULT, ran.result.as_deref(), put_result);
             writer.u8(match ran.end {
                 End::Complete => 3,
@@ -77,6 +81,8 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
     let retry = reader.field(RETRY_HINT, take_retry_hint)?;
     let successor = reader.field(SUCCESSOR, take_successor)?.map(Box::new);
     let mut cause = reader.field(CAUSE, take_cause)?;
+    let mut usage = AttemptUsage::default();
+    take_usages(reader, std::iter::once(&mut usage))?;
     let mut result = reader.field(RESULT, take_result)?.map(Box::new);
     if successor.is_some() {
         result.as_mut().ok_or_else(|| reader.malformed())?.successor = successor;
@@ -95,11 +101,13 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
             let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
             let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());
             let (took, cause) = (take_took(reader)?, cause.take());
+            let took = Took { usage: std::mem::take(&mut usage), ..took };
             Event::Ended(Ran { end, message, took, result, retry, cause })
         }
         (other, _) => return Err(reader.unknown(other)),
     };
-    if event.start_clock() != clock || event.retry_hint() != retry || cause.is_some() {
+    let is_unused = cause.is_some() || !usage.is_empty();
+    if event.start_clock() != clock || event.retry_hint() != retry || is_unused {
         return Err(reader.malformed());
     }
     match &mut event {
@@ -155,5 +163,6 @@ pub(crate) fn take_took(reader: &mut Reader<'_>) -> Result<Took, DecodeError> {
         // Reports and rows have a field for it.
         is_cold_start: false,
         clock: None,
+        usage: AttemptUsage::default(),
     })
 }

@@ -6,7 +6,7 @@ use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{
     Architecture, Capabilities, CodeSettings, GraceDefaults, GraceRequest, Headers, RevisionPolicy,
-    RunnerMemory, TaskDefaults,
+    RunnerResources, TaskDefaults,
 };
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, WorkCommand};
 
@@ -14,7 +14,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_destination, take_destination};
 use crate::codec::security::{put_list_field, put_permissions, take_list_field, take_permissions};
 use crate::codec::trace::{put_trace, put_traces, take_trace, take_traces};
-use crate::codec::{application, code_limits, egress, policy};
+use crate::codec::{application, code_limits, egress, policy, resources};
 use crate::fault::DecodeError;
 
 /// Tags of a code's settings.
@@ -242,6 +242,7 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     );
     writer.flag_field(NO_RETRIES, settings.scheduling.retries == Some(0));
     writer.flag_field(PINNED, settings.scheduling.is_pinned());
+    resources::put_program_fields(writer, &settings.program);
 }
 
 pub(crate) fn take_settings_fields(
@@ -282,7 +283,7 @@ pub(crate) fn take_settings_fields(
     if reader.flag_field(PINNED)? && policy.replace(RevisionPolicy::Pinned).is_some() {
         return Err(reader.malformed());
     }
-    Ok(())
+    resources::take_program_fields(reader, &mut settings.program)
 }
 
 fn put_architecture(writer: &mut Writer, architecture: Architecture) {
@@ -315,9 +316,9 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
     let version = capabilities.map(|known| &*known.version).filter(|version| !version.is_empty());
     writer.field(PROGRAM_VERSION, version, Writer::text);
     writer.flag_field(HANDLERS, capabilities.is_some_and(|known| known.handlers));
-    writer.field(MEMORY, capabilities.and_then(|known| known.memory), |writer, memory| {
-        writer.var(memory.total_mib.into());
-        writer.option_var(memory.task_mib_max.map(u64::from));
+    writer.field(MEMORY, capabilities.and_then(|known| known.resources.as_ref()), |writer, it| {
+        writer.var(it.total.memory_mib().into());
+        writer.option_var(it.task_max.memory_mib.map(u64::from));
     });
     writer.flag_field(STOPPING, capabilities.is_some_and(|known| known.stopping));
     writer.flag_field(TRANSIENT, capabilities.is_some_and(|known| known.transient));
@@ -347,6 +348,7 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
         writer.var(request.clock.0);
         writer.option_var(request.grace.map(|grace| grace.0));
     });
+    capabilities.into_iter().for_each(|known| resources::put_runner_fields(writer, known));
 }
 
 pub(crate) fn take_capabilities(
@@ -354,18 +356,16 @@ pub(crate) fn take_capabilities(
 ) -> Result<Option<Capabilities>, DecodeError> {
     reader.field(CAPABILITIES, |reader| {
         let containers = reader.flag()?;
-        Ok(Capabilities {
+        let mut known = Capabilities {
             containers,
             stacks: reader.list(|reader| reader.text().map(Into::into))?,
             egress: reader.field(EGRESS, egress::take_report)?,
             version: take_text_field(reader, PROGRAM_VERSION)?,
             handlers: reader.flag_field(HANDLERS)?,
-            memory: reader.field(MEMORY, |reader| {
-                Ok(RunnerMemory {
-                    total_mib: reader.var32()?,
-                    task_mib_max: reader.option_var32()?,
-                })
+            resources: reader.field(MEMORY, |reader| {
+                Ok(RunnerResources::memory(reader.var32()?, reader.option_var32()?))
             })?,
+            volumes: None,
             stopping: reader.flag_field(STOPPING)?,
             transient: reader.flag_field(TRANSIENT)?,
             lambda_compat: reader.flag_field(HAS_LAMBDA_COMPAT)?,
@@ -394,7 +394,9 @@ pub(crate) fn take_capabilities(
                 let clock = Millis(reader.var()?);
                 Ok(GraceRequest { clock, grace: reader.option_var()?.map(Millis) })
             })?,
-        })
+        };
+        resources::take_runner_fields(reader, &mut known)?;
+        Ok(known)
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_model::limits::HISTORY_AGE;
-use bessemer_model::work::TaskState;
+use bessemer_model::work::{Resource, Resources, TaskState};
 use bessemer_model::{CodeId, RunnerId, TaskId};
 use bessemer_seam::kv::Table;
 
@@ -178,7 +178,7 @@ fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amo
                     checker.count(&key, &[("tasks", 1)]);
                 }
             } else {
-                count_slot(checker, &of_runner, row.project, row.memory_mib);
+                count_slot(checker, &of_runner, row.project, &row.resources);
             }
         }
         (_, None) => checker.report(Rule::Tasks, Table::Row, &task::key(id), "has no runner"),
@@ -196,8 +196,15 @@ fn shared_key(runner_key: &[u8], project: u64, number: u32) -> Vec<u8> {
     [slots_key(runner_key, project).as_slice(), &number.to_be_bytes()].concat()
 }
 
-fn count_slot(checker: &mut Checker<'_>, runner_key: &[u8], project: u64, memory_mib: u32) {
-    checker.count(runner_key, &[("memory_used_mib", memory_mib.into())]);
+/// Names one resource in a runner's row.
+fn resource_key(runner_key: &[u8], resource: &Resource) -> Vec<u8> {
+    [runner_key, format!("/{resource:?}").as_bytes()].concat()
+}
+
+fn count_slot(checker: &mut Checker<'_>, runner_key: &[u8], project: u64, resources: &Resources) {
+    for (resource, amount) in resources.iter() {
+        checker.count(&resource_key(runner_key, resource), &[("requested", amount.into())]);
+    }
     checker.count(&slots_key(runner_key, project), &[("tasks", 1)]);
 }
 
@@ -250,7 +257,9 @@ fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
         }
         let is_watched = row.is_present() || row.used() == 0;
         checker.ensure(is_watched, Rule::Tasks, key, "is lost, and has tasks without a grace");
-        checker.stored(key, &[("memory_used_mib", u64::from(row.memory_used_mib))]);
+        for (resource, amount) in row.requested.iter() {
+            checker.stored(&resource_key(key, resource), &[("requested", amount.into())]);
+        }
         for slot in &row.shared.0 {
             let project = slot.process.project;
             checker.stored(&shared_key(key, project, slot.number), &[("tasks", slot.tasks.into())]);
@@ -258,7 +267,7 @@ fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
                 let key = class_key(key, project, slot.number, own);
                 checker.stored(&key, &[("tasks", tasks.into())]);
             }
-            count_slot(checker, key, project, slot.memory_mib);
+            count_slot(checker, key, project, &slot.resources);
             if projects.is_live(checker, project, Rule::Tasks, key) {
                 checker.count(&usage::key(project), &[("shared_slots", 1)]);
             }

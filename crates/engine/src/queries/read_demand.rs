@@ -4,6 +4,7 @@
 //! another pool's demand.
 //! Tasks that share instances count as the fewest slots that would hold them. Waiting ones are
 //! taken to be of the newest revision.
+//! A task whose request leaves a runner's other slots unusable counts as those slots too.
 //! The functions of workers count only in `of_workers`.
 //! Invariant: the rows read are bounded whatever the backlog; past a bound, counts are too low.
 
@@ -12,19 +13,21 @@ use std::ops::ControlFlow;
 
 use bessemer_model::limits::{CODES_MAX, POOL_NAME_BYTES_MAX};
 use bessemer_model::work::shared::{OpenSlot, Process};
-use bessemer_model::work::{Architecture, Capabilities, Priority, Sharing};
+use bessemer_model::work::{
+    Architecture, Capabilities, MountNeeds, Priority, Program, Resources, Sharing, TaskLimits,
+};
 use bessemer_model::{CodeId, Millis, PoolName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::code::lookup::settings_of;
 use crate::fault::Fault;
 use crate::paging::{Page, each};
-use crate::pool::lookup::admits;
+use crate::pool::lookup::{admits, limits as pool_limits};
 use crate::project::lookup::smoke::is_smoke;
 use crate::queries::read_monitoring::{WAITING_LINES_MAX, first_waiting};
 use crate::queries::read_workers;
 use crate::queue::lookup::{plain_ready, worker_queue};
-use crate::runner::lookup::runners;
+use crate::runner::lookup::{RunnerView, runners};
 use crate::state::core::{self, Core};
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::task::{self, TaskRow};
@@ -46,7 +49,7 @@ pub struct Demand {
     pub running: u64,
     /// Neither delayed nor paused.
     pub waiting: u64,
-    /// Those of `waiting` that the pool's restriction, its runners' architectures and all
+    /// Those of `waiting` that the pool's restriction, its runners' equipment and all
     /// concurrency and rate limits allow now.
     pub startable: u64,
     /// The most slots that `running` and `startable` need in any Raft group.
@@ -126,9 +129,54 @@ struct Tally {
     mixes: Option<bool>,
     /// Those of the pool's runners. Further runners are expected to have the same.
     architectures: BTreeSet<Architecture>,
+    /// One of each kind of the pool's runners, with its slots. The same is expected of these.
+    machines: Vec<(u32, Capabilities)>,
+}
+
+/// The slots that `requested` occupies of a runner that has `slots` and `total`, rounded down.
+fn share_of(requested: &Resources, slots: u32, total: &Resources) -> u64 {
+    let shares = requested.iter().map(|(resource, amount)| {
+        u64::from(amount) * u64::from(slots) / u64::from(total.get(resource).max(amount))
+    });
+    shares.max().unwrap_or(0)
 }
 
 impl Tally {
+    fn add_machine(&mut self, runner: &RunnerView) {
+        let known = runner.capabilities.as_ref();
+        let (resources, volumes) =
+            (known.and_then(|it| it.resources.clone()), known.and_then(|it| it.volumes.clone()));
+        let kind = (runner.slots, Capabilities { resources, volumes, ..Capabilities::default() });
+        if runner.worker().is_none() && !self.machines.contains(&kind) {
+            self.machines.push(kind);
+        }
+    }
+
+    /// The slots of the best kind of runner, and how many such tasks it holds. `None` if the pool
+    /// has runners, and none of them could take one.
+    fn packing(&self, program: &Program, limits: TaskLimits) -> Option<(u64, u64)> {
+        let (wanted, mounts) = (program.resources(), MountNeeds::of(program));
+        let fitting = self.machines.iter().filter(|(_, known)| {
+            mounts.are_met_by(Some(known))
+                && wanted.fits_in(&Capabilities::largest_of(Some(known), limits))
+        });
+        let packings = fitting.map(|(slots, known)| {
+            let total = Capabilities::total_of(Some(known));
+            let counts = wanted.iter().map(|(resource, amount)| total.get(resource) / amount);
+            (u64::from(*slots), u64::from(counts.fold(*slots, u32::min)))
+        });
+        let best = packings.min_by(|a, b| (a.0 * b.1).cmp(&(b.0 * a.1)));
+        best.or(self.machines.is_empty().then_some((1, 1)))
+    }
+
+    /// Counts the slots beyond its `used` ones that running tasks' requests occupy of a runner.
+    fn add_requested(&mut self, runner: &RunnerView, requested: &Resources, used: u32) {
+        let total = Capabilities::total_of(runner.capabilities.as_ref());
+        let extra = share_of(requested, runner.slots, &total).saturating_sub(used.into());
+        self.demand.busiest += extra;
+        self.demand.busy += extra;
+    }
+
     /// Counts up to `tasks`, as far as `slots_max` more slots hold them. Returns tasks and slots.
     fn fill(&mut self, kind: Option<(Process, u32)>, tasks: u64, slots_max: u64) -> (u64, u64) {
         let (size, mut alone) = (kind.as_ref().map_or(1, |(_, size)| u64::from(*size)), 0);
@@ -212,12 +260,14 @@ impl<'a> Census<'a> {
                 self.tally(pool)
                     .architectures
                     .insert(Architecture::of(runner.capabilities.as_ref()));
+                self.tally(pool).add_machine(runner);
             }
         }
         for runner in all.into_iter().filter(|runner| runner.used > 0) {
             if let [pool] = &runner.pools[..] {
                 let tally = self.tally(pool);
                 tally.add_running(None, runner.tasks() - runner.shared.tasks());
+                tally.add_requested(&runner, &runner.requested, runner.used);
                 for slot in &runner.shared.0 {
                     slot.classes()
                         .for_each(|(own, tasks)| tally.add_running(Some((slot, own)), tasks));
@@ -234,7 +284,11 @@ impl<'a> Census<'a> {
                     let slot = row.flow.slot.and_then(|number| runner.shared.get(number));
                     let slot = slot
                         .map(|slot| (slot, row.flow.own_concurrency.unwrap_or(slot.concurrency)));
-                    self.tally(&row.pool).add_running(slot, 1);
+                    let (tally, is_alone) = (self.tally(&row.pool), slot.is_none());
+                    tally.add_running(slot, 1);
+                    if is_alone {
+                        tally.add_requested(&runner, &row.resources, 1);
+                    }
                 }
             }
         }
@@ -276,7 +330,10 @@ impl<'a> Census<'a> {
         let (project, revision) = (code.row.project, code.row.revision);
         let may_start = code.usage.may_start() && admits(self.view, pool, project)?;
         let settings = settings_of(self.view, code.id, revision)?;
+        let limits = pool_limits(self.view, pool)?;
         let tally = self.tally(pool);
+        let packing = tally.packing(&settings.program, limits);
+        let may_start = may_start && packing.is_some();
         let kind = Sharing::of(project, (code.id, revision), &settings, pool).and_then(|it| {
             it.concurrency_on(tally.threads.unwrap_or(1)).map(|size| (it.process, size))
         });
@@ -292,6 +349,9 @@ impl<'a> Census<'a> {
         };
         let ready = ready.min(code.shared.map_or(u64::MAX, left));
         let (starts, slots) = tally.fill(kind, ready, slots_max);
+        if let Some((of_runner, tasks)) = packing {
+            tally.demand.busiest += (slots * of_runner).div_ceil(tasks) - slots;
+        }
         if let Some((limit, _)) = code.shared {
             *tally.of_limits.entry(limit).or_default() += starts;
         }

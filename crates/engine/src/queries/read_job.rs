@@ -73,7 +73,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     if let Some(image) = pinned_image(view, row.code, row.revision)? {
         settings.program.image = image;
     }
-    let limits = read_pools::limits(view, &row.pool)?.with_declared(settings.program.memory_mib);
+    let limits = read_pools::limits(view, &row.pool)?.with_requested(&settings.program);
     let limits = if settings.program.on_workers { Default::default() } else { limits };
     let shared = shared_slot(view, &row)?;
     let planned_stops = row.suspensions().attempt + task::planned_stops(row.recent_attempts());

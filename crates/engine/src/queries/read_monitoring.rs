@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use bessemer_model::limits::{
     CODES_MAX, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX, TASK_GROUPS_MEMBERS_MAX,
 };
-use bessemer_model::work::{Architecture, reference, step};
+use bessemer_model::work::{MountNeeds, Requirements, Resources, reference, step};
 use bessemer_model::{CodeId, Millis, PoolName, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -136,17 +136,22 @@ pub fn waiting_age(
     Ok(ages.max())
 }
 
-/// The pool and architecture of each task that is next to start and requires one.
-pub fn waiting_architectures(
+/// The pool and the needs of each task that is next to start, and requires an architecture, mounts
+/// or resources.
+pub fn waiting_needs(
     view: &dyn KvRead,
     of: &CodeStats,
-) -> Result<Vec<(PoolName, Architecture)>, Fault> {
+) -> Result<Vec<(PoolName, Requirements, Resources)>, Fault> {
     let mut found = Vec::new();
     for mut row in next_to_start(view, of)? {
         let Some(code) = read(view, Table::Row, &code::key(of.id), CodeRow::decode)? else { break };
         code.apply_move(&mut row);
         let revision = revision_to_run(view, of.id, &code, row.revision)?;
-        found.extend(requirements(view, of.id, revision)?.architecture.map(|it| (row.pool, it)));
+        let needs = requirements(view, of.id, revision)?;
+        let has_mounts = needs.mounts != MountNeeds::default();
+        if needs.architecture.is_some() || has_mounts || !row.resources.is_empty() {
+            found.push((row.pool, needs, row.resources));
+        }
     }
     Ok(found)
 }

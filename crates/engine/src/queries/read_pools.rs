@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bessemer_model::limits::POOLS_MAX;
-use bessemer_model::work::{PoolSettings, Reserved, RunnerMemory, Standing};
+use bessemer_model::work::{Capabilities, PoolSettings, Reserved, Resources, Standing};
 use bessemer_model::{Millis, PoolName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -27,9 +27,9 @@ pub struct PoolView {
     /// It has runners or settings. Otherwise only the projects that use its name may learn it.
     pub is_declared: bool,
     pub demand: Demand,
-    /// Memory that its undrained runners offer, and that the tasks of all its runners declare.
-    pub memory_mib: u64,
-    pub memory_used_mib: u64,
+    /// What its undrained runners offer, and what the tasks of all its runners request.
+    pub offered: Resources,
+    pub requested: Resources,
     pub settings: PoolSettings,
     /// Tasks that began within `start_within`, and that did not.
     pub punctual: u64,
@@ -65,8 +65,8 @@ impl PoolView {
         }
         self.is_declared |= other.is_declared;
         self.demand.merge(other.demand);
-        self.memory_mib += other.memory_mib;
-        self.memory_used_mib += other.memory_used_mib;
+        self.offered.add(&other.offered);
+        self.requested.add(&other.requested);
         self.settings.reserved.extend(other.settings.reserved);
         self.settings.start_within = self.settings.start_within.or(other.settings.start_within);
         self.settings.limits = self.settings.limits.or(other.settings.limits);
@@ -93,12 +93,12 @@ pub fn pools(view: &dyn KvRead, now: Millis) -> Result<Pools, Fault> {
     let mut pools = Pools::new();
     for runner in runners(view)?.into_iter().filter(|runner| !runner.lost) {
         let slots = Slots { all: runner.offered(), used: runner.used };
-        let memory = RunnerMemory::of(runner.capabilities.as_ref().filter(|_| slots.all > 0));
+        let total = Capabilities::total_of(runner.capabilities.as_ref().filter(|_| slots.all > 0));
         for pool in runner.pools {
             let pool = pools.entry(pool).or_default();
             pool.runners.insert(runner.id.clone(), slots);
-            pool.memory_mib += u64::from(memory.total_mib);
-            pool.memory_used_mib += u64::from(runner.memory_used_mib);
+            pool.offered.add(&total);
+            pool.requested.add(&runner.requested);
         }
     }
     for (name, row) in rows(view)? {

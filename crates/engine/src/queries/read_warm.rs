@@ -61,7 +61,7 @@ pub fn newest_job(
     let Some(RevisionRow { settings, .. }) = newest else { return Ok(None) };
     let warm = warm_job(view, project, (id, revision), &settings)?;
     let pool = settings.scheduling.defaults.pool_for(PoolName::inherited());
-    let limits = read_pools::limits(view, &pool)?.with_declared(settings.program.memory_mib);
+    let limits = read_pools::limits(view, &pool)?.with_requested(&settings.program);
     let mut job = Job::new(TaskId::default(), name, settings.program.clone(), RUN_TIME_CEILING);
     job.package_digest = super::read_packages::digest(view, job.program.package)?;
     let warm_min = settings.scheduling.warm_min;

@@ -77,7 +77,7 @@ pub struct TaskView {
     pub priority: Priority,
     pub timeout: Millis,
     pub pool: PoolName,
-    pub memory_mib: u32,
+    pub resources: bessemer_model::work::Resources,
     pub label: Box<str>,
     pub key: Box<str>,
     /// It has `key` from the task that started it.

@@ -44,7 +44,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         priority: row.priority,
         timeout: row.timeout,
         pool: row.pool,
-        memory_mib: row.memory_mib,
+        resources: row.resources,
         label: row.label,
         key: row.flow.key,
         inherits_key: row.flow.inherits_key,

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use bessemer_model::work::{Priority, Requirements, Sharing};
+use bessemer_model::work::{Priority, Requirements, Resources, Sharing};
 use bessemer_model::{CodeId, Millis, PoolName, Position, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -30,8 +30,8 @@ pub struct ReadyQueue {
     /// Tasks of the code that may begin beside those that run; `None` for any number.
     pub room: Option<u64>,
     pub pool: PoolName,
-    /// What each of its tasks declares; 0 for nothing.
-    pub memory_mib: u32,
+    /// What each of its tasks requests.
+    pub resources: Resources,
     pub priority: Priority,
     /// Of the code's newest revision.
     pub requirements: Requirements,
@@ -178,7 +178,7 @@ fn ready_queue(
         room: of.room(),
         sharing: Sharing::of(number, (id, of.revision), &revision.settings, &pool),
         pool,
-        memory_mib: revision.settings.program.memory_mib.unwrap_or(0),
+        resources: revision.settings.program.resources(),
         priority: revision.settings.scheduling.priority,
         requirements,
         ready,

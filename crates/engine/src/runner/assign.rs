@@ -102,14 +102,18 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     let Ok(address) = egress::admit(state, &one.runner, &runner, row.project)? else {
         return Ok(None);
     };
+    // A function that has left its workers runs another revision than the task's own.
+    if revision.settings.program.has_newer_resources() {
+        row.resources = revision.settings.program.resources();
+    }
     row.without_image = fit == ImageFit::OnHost;
     if !code.row.may_begin() || !keys::may_start(state, &code, &row)? {
         return Ok(None);
     }
-    let (project, pool, memory_mib) = (row.project, &row.pool, row.memory_mib);
+    let (project, pool, resources) = (row.project, &row.pool, &row.resources);
     let sharing = Sharing::of(project, (code.id, number), &revision.settings, pool)
         .filter(|_| row.may_share());
-    let wanted = Wanted { project, usage: &usage, pool, memory_mib, sharing, only: one.slot };
+    let wanted = Wanted { project, usage: &usage, pool, resources, sharing, only: one.slot };
     let slot = slots::choose(state, pools, &runner, wanted)?;
     Ok(slot.map(|slot| Open { code, row, runner, slot, address, revision }))
 }

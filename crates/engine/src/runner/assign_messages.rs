@@ -107,7 +107,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
         project: number,
         usage: &usage,
         pool: &worker.pool,
-        memory_mib: settings.program.memory_mib.unwrap_or(0),
+        resources: &settings.program.resources(),
         sharing: Sharing::of(number, (code.id, code.row.revision), &settings, &worker.pool),
         only: slot.slot,
     };

@@ -1,10 +1,10 @@
 //! Whether a runner may take a task whose code names an image or an architecture, is warm, or has
-//! `lambda_compat`.
+//! `lambda_compat` or volumes.
 //!
 //! Placement never proposes a runner that is not known to provide the image. The logs of earlier
 //! releases have such assignments, so they are refused here only if `image_fallback` was off.
 
-use bessemer_model::work::{Architecture, CodeSettings, ImageFit};
+use bessemer_model::work::{Architecture, CodeSettings, ImageFit, MountNeeds};
 
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
@@ -20,6 +20,7 @@ pub(crate) fn admit(
     if (settings.program.warm && !known.is_some_and(|it| it.handlers))
         || (settings.program.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
         || settings.required_architecture().is_some_and(|it| it != Architecture::of(known))
+        || !MountNeeds::of(&settings.program).are_met_by(known)
     {
         return None;
     }

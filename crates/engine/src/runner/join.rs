@@ -87,6 +87,9 @@ fn check(state: &State, runner: &RunnerId, offer: &Offer) -> Result<Option<Runne
     if capabilities.as_ref().is_some_and(|capabilities| !capabilities.has_valid_version()) {
         return Err(Rejection::setting("The runner's version is invalid".to_owned()).into());
     }
+    if capabilities.as_ref().is_some_and(|known| !known.has_bounded_resources()) {
+        return Err(Rejection::setting("The runner's devices or volumes exceed a limit").into());
+    }
     if capabilities.as_ref().is_some_and(|known| known.threads > INSTANCE_CONCURRENCY_MAX) {
         let why = format!("A worker's process has at most {INSTANCE_CONCURRENCY_MAX} threads");
         return Err(Rejection::setting(why).into());

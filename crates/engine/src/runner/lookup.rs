@@ -6,7 +6,7 @@ pub(crate) mod versions;
 
 use bessemer_model::work::worker::{FunctionId, WorkerOffer};
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::work::{Capabilities, SharedSlots};
+use bessemer_model::work::{Capabilities, Resources, SharedSlots, TaskLimits};
 use bessemer_model::{Millis, PoolName, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -29,8 +29,8 @@ pub struct RunnerView {
     pub used: u32,
     /// Each counts once in `used`.
     pub shared: SharedSlots,
-    /// The memory that its tasks declare.
-    pub memory_used_mib: u32,
+    /// The sum of its tasks' requests.
+    pub requested: Resources,
     pub pools: Vec<PoolName>,
     pub capabilities: Option<Capabilities>,
     /// An operator drained it: it gets no tasks.
@@ -58,6 +58,16 @@ impl RunnerView {
     /// As `Capabilities::threads_of`.
     pub fn threads(&self) -> u32 {
         Capabilities::threads_of(self.capabilities.as_ref())
+    }
+
+    /// What it has left for further requests.
+    pub fn free(&self) -> Resources {
+        super::resources::free(self.capabilities.as_ref(), &self.requested)
+    }
+
+    /// The most that one task of a pool with these limits may request.
+    pub fn largest(&self, pool: TaskLimits) -> Resources {
+        Capabilities::largest_of(self.capabilities.as_ref(), pool)
     }
 
     /// Tasks that it holds.
@@ -126,7 +136,7 @@ fn with_prefix(view: &dyn KvRead, prefix: &RunnerId) -> Result<Vec<RunnerView>, 
             used,
             grace: row.grace,
             shared: row.shared,
-            memory_used_mib: row.memory_used_mib,
+            requested: row.requested,
             pools,
             capabilities,
             drained,

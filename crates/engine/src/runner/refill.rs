@@ -292,8 +292,9 @@ impl Round {
             startable_code(&state.rows, (id, &code.row), count, &pools, &|_, _, _, _| Ok(false))?
                 .tasks;
         self.spend(tasks.len())?;
-        // Placement ranks a task that has long lacked memory by rules of its own.
-        for task in tasks.iter().filter(|task| task.memory_mib > 0 && code.row.running == 0) {
+        // Placement ranks a task that has long lacked resources by rules of its own.
+        for task in tasks.iter().filter(|task| !task.resources.is_empty() && code.row.running == 0)
+        {
             if task.in_line_since.after(PROMOTED_AFTER) <= state.now() {
                 let takers = self.takers(state, &code, &task.pool)?;
                 self.defer(&code, &takers);

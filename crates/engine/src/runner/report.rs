@@ -222,6 +222,7 @@ fn end(
             let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
             // The report of its start may not have arrived, and only starts are counted.
             attempt.started_at.get_or_insert(attempt.assigned_at);
+            attempt.took.usage = ran.took.usage;
             lose(state, code, id, row, Loss { reason: LostReason::Killed, may_have_started: true })
         }
         _ => finish(state, code, id, row, ran),

@@ -1,14 +1,14 @@
 //! Which slot of its runner an attempt takes, and the counters of that slot.
 //!
-//! Invariants: a shared slot counts once towards its runner's slots and memory, its pool and its
+//! Invariants: a shared slot counts once towards its runner's slots and resources, its pool and its
 //! project; it takes no more tasks while its runner, pool or project is over a limit of slots.
 
 use bessemer_model::PoolName;
-use bessemer_model::work::{Capabilities, Sharing};
+use bessemer_model::work::{Capabilities, Resources, Sharing};
 
 use crate::fault::Fault;
 use crate::pool::standing::Pools;
-use crate::runner::memory;
+use crate::runner::resources;
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::TaskRow;
@@ -19,7 +19,7 @@ pub(super) struct Wanted<'a> {
     pub project: u64,
     pub usage: &'a WorkUsage,
     pub pool: &'a PoolName,
-    pub memory_mib: u32,
+    pub resources: &'a Resources,
     pub sharing: Option<Sharing>,
     /// As `Assignment::slot`.
     pub only: Option<u32>,
@@ -38,7 +38,7 @@ pub(super) fn choose(
     runner: &RunnerRow,
     wanted: Wanted<'_>,
 ) -> Result<Option<Slot>, Fault> {
-    let Wanted { project, usage, pool, memory_mib, sharing, only } = wanted;
+    let Wanted { project, usage, pool, resources, sharing, only } = wanted;
     let (threads, mut shared) = (runner.threads(), None);
     if let Some(sharing) = &sharing
         && let Some(slot) =
@@ -55,7 +55,7 @@ pub(super) fn choose(
     let is_free = only.is_none()
         && runner.has_room()
         && usage.has_room()
-        && memory::admit(state, runner, pool, memory_mib)?
+        && resources::admit(state, runner, pool, resources)?
         && pools.admit(state, runner, project)?;
     Ok(if is_free { Some(Slot::Free(sharing)) } else { shared })
 }
@@ -69,7 +69,7 @@ pub(super) fn take(
     slot: Slot,
 ) -> Result<(), Fault> {
     if runner.worker().is_some() {
-        task.memory_mib = 0;
+        task.resources = Resources::default();
     }
     match slot {
         Slot::Shared(number, sharing) => {
@@ -79,11 +79,11 @@ pub(super) fn take(
         }
         Slot::Free(sharing) => {
             let mixes = Capabilities::mixes(runner.capabilities.as_ref());
-            let (threads, mib) = ((runner.threads(), mixes), task.memory_mib);
+            let (threads, now) = ((runner.threads(), mixes), state.now());
             pools.take(runner, task.project);
             runner.take(task);
-            task.flow.slot =
-                sharing.and_then(|it| runner.shared.open(&it, threads, mib, state.now()));
+            task.flow.slot = sharing
+                .and_then(|it| runner.shared.open(&it, threads, task.resources.clone(), now));
             if task.flow.slot.is_some() {
                 count_shared(state, task.project, 1)?;
             }
@@ -105,10 +105,10 @@ pub(crate) fn release(
 /// The runner's part of `release`. Returns whether the task was the last one in a shared slot.
 pub(super) fn leave(runner: &mut RunnerRow, task: &TaskRow) -> bool {
     match task.flow.slot.map(|number| runner.shared.leave(number, task.flow.own_concurrency)) {
-        None => runner.give_back(task.project, task.memory_mib),
+        None => runner.give_back(task.project, &task.resources),
         Some(None) => {}
         Some(Some(closed)) => {
-            runner.give_back(task.project, closed.memory_mib);
+            runner.give_back(task.project, &closed.resources);
             runner.shares_graces &= !runner.shared.0.is_empty();
             return true;
         }

@@ -1,7 +1,7 @@
 //! Counts tasks and missed scheduled runs: per project, per code package, and per day.
 
 use bessemer_model::limits::{USAGE_CODES_PER_DAY_MAX, USAGE_DAYS_KEPT};
-use bessemer_model::stats::{TaskTotals, day_of};
+use bessemer_model::stats::{TaskTotals, UsageTotals, day_of};
 use bessemer_model::work::{End, Ran};
 use bessemer_model::{ClusterVersion, Millis, TaskId};
 use bessemer_seam::kv::Table;
@@ -138,6 +138,8 @@ pub(crate) fn ended(
     }
     state.save_row(key, code);
 
+    // Only the daily rows have these.
+    row.attempts.iter().for_each(|attempt| one.used.merge(&UsageTotals::of(&attempt.took)));
     let mut usage = state.work_usage(row.project)?;
     usage.counters.ended.count(end);
     usage.retried_failures += one.retried;

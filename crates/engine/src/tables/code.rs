@@ -194,7 +194,7 @@ impl CodeRow {
         writer.flag_field(ON_WORKERS, self.on_workers);
         self.flow.put_field(&mut writer, FLOW);
         self.recent.put_field(&mut writer, RECENT);
-        writer.field(MOVED, self.moved, Move::put);
+        writer.field(MOVED, self.moved.as_ref(), Move::put);
         writer.flag_field(UNKNOWN, self.registration == Registration::Unknown);
         writer.flag_field(ADOPTING, self.registration == Registration::Adopting);
         self.policy.put_field(&mut writer, POLICY);

@@ -4,14 +4,15 @@
 //! a deleted one, until `CodeRow::apply_move` updates it.
 
 use bessemer_model::Millis;
-use bessemer_model::work::TaskState;
+use bessemer_model::work::{Resources, TaskState};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::resources::{RESOURCES, put_beyond_memory, take_beyond_memory};
 use crate::fault::DecodeError;
 use crate::tables::code::CodeRow;
 use crate::tables::task::TaskRow;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
     /// No attempt starts with an older revision. It never decreases.
     pub revision: u32,
@@ -19,16 +20,16 @@ pub(crate) struct Move {
     pub tasks: u64,
     /// What a task copies from that revision, as in `TaskRow`.
     pub timeout: Millis,
-    pub memory_mib: u32,
+    pub resources: Resources,
     pub retries: u32,
     pub retry_delay: Millis,
 }
 
 impl Move {
     /// Gives a task this revision and its settings.
-    pub fn apply(self, task: &mut TaskRow) {
+    pub fn apply(&self, task: &mut TaskRow) {
         task.revision = self.revision;
-        (task.memory_mib, task.retry_delay) = (self.memory_mib, self.retry_delay);
+        (task.resources, task.retry_delay) = (self.resources.clone(), self.retry_delay);
         if task.flow.inherits_timeout {
             task.timeout = self.timeout;
         }
@@ -38,24 +39,27 @@ impl Move {
         }
     }
 
-    pub fn put(writer: &mut Writer, moved: Move) {
+    pub fn put(writer: &mut Writer, moved: &Move) {
         writer.var(moved.revision.into());
         writer.var(moved.tasks);
         writer.var(moved.timeout.0);
-        writer.var(moved.memory_mib.into());
+        writer.var(moved.resources.memory_mib().into());
         writer.var(moved.retries.into());
         writer.var(moved.retry_delay.0);
+        put_beyond_memory(writer, RESOURCES, &moved.resources);
     }
 
     pub fn take(reader: &mut Reader<'_>) -> Result<Move, DecodeError> {
-        Ok(Move {
+        let mut moved = Move {
             revision: reader.var32()?,
             tasks: reader.var()?,
             timeout: Millis(reader.var()?),
-            memory_mib: reader.var32()?,
+            resources: Resources::memory(reader.var32()?),
             retries: reader.var32()?,
             retry_delay: Millis(reader.var()?),
-        })
+        };
+        take_beyond_memory(reader, RESOURCES, &mut moved.resources)?;
+        Ok(moved)
     }
 }
 
@@ -69,12 +73,13 @@ impl TaskRow {
 impl CodeRow {
     /// The revision of a waiting or delayed task whose row names `stored`.
     pub fn revision_for(&self, stored: u32) -> u32 {
-        self.moved.map_or(stored, |moved| moved.revision.max(stored))
+        self.moved.as_ref().map_or(stored, |moved| moved.revision.max(stored))
     }
 
     /// Updates the row of a task that was moved. No index or counter depends on what it changes.
     pub fn apply_move(&self, task: &mut TaskRow) {
-        if let Some(to) = self.moved.filter(|to| task.revision < to.revision && task.is_movable()) {
+        let moved = self.moved.as_ref();
+        if let Some(to) = moved.filter(|to| task.revision < to.revision && task.is_movable()) {
             to.apply(task);
         }
     }

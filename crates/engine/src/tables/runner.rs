@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use bessemer_model::work::shared::{OpenSlot, Process};
 use bessemer_model::work::worker::{FunctionId, WorkerOffer};
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::work::{Capabilities, SharedSlots};
+use bessemer_model::work::{Capabilities, Resources, SharedSlots};
 use bessemer_model::{CodeId, Millis, PoolName, RunnerId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::resources::{RESOURCES, put_beyond_memory, take_beyond_memory};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
@@ -30,6 +31,8 @@ const SHARES_GRACES: u8 = 132;
 const MIXED: u8 = 141;
 /// Added by format 6.
 const RENEWED_AT: u8 = 211;
+/// Once for each shared slot, if any of them has resources besides memory.
+const SLOT_RESOURCES: u8 = 242;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -54,8 +57,8 @@ pub(crate) struct RunnerRow {
     pub drained: bool,
     /// Log time of its newest join; `None` if that was below cluster version 2.
     pub joined_at: Option<Millis>,
-    /// The sum of `TaskRow::memory_mib` over its used slots.
-    pub memory_used_mib: u32,
+    /// The sum of `TaskRow::resources` over its used slots.
+    pub requested: Resources,
     /// Each counts once in `tasks`.
     pub shared: SharedSlots,
     /// Set while it is lost and graces may keep attempts: the shortest of those graces.
@@ -81,7 +84,7 @@ impl Default for RunnerRow {
             capabilities,
             drained: false,
             joined_at: None,
-            memory_used_mib: 0,
+            requested: Resources::default(),
             shared: SharedSlots::default(),
             grace: None,
             shares_graces: false,
@@ -174,14 +177,16 @@ impl RunnerRow {
 
     /// The task takes a free slot.
     pub fn take(&mut self, task: &TaskRow) {
-        self.memory_used_mib += task.memory_mib;
+        self.requested.add(&task.resources);
         *self.tasks.entry(task.project).or_default() += 1;
     }
 
     /// A slot is free again.
-    pub fn give_back(&mut self, project: u64, memory_mib: u32) {
-        self.memory_used_mib =
-            self.memory_used_mib.checked_sub(memory_mib).expect("its memory was counted");
+    pub fn give_back(&mut self, project: u64, resources: &Resources) {
+        if !resources.is_empty() {
+            assert!(resources.fits_in(&self.requested), "its resources were counted");
+            self.requested = self.requested.without(resources);
+        }
         let tasks = self.tasks.get_mut(&project).expect("what it has was counted");
         *tasks -= 1;
         if *tasks == 0 {
@@ -209,7 +214,7 @@ impl RunnerRow {
         put_capabilities(&mut writer, self.capabilities.as_ref());
         writer.flag_field(DRAINED, self.drained);
         writer.field(JOINED_AT, self.joined_at.map(|at| at.0), Writer::var);
-        writer.number_field(MEMORY_USED_MIB, self.memory_used_mib.into(), 0);
+        writer.number_field(MEMORY_USED_MIB, self.requested.memory_mib().into(), 0);
         put_list_field(&mut writer, SHARED, &self.shared.0, put_slot);
         writer.field(GRACE, self.grace.map(|grace| grace.0), Writer::var);
         writer.flag_field(SHARES_GRACES, self.shares_graces);
@@ -219,6 +224,14 @@ impl RunnerRow {
             class.iter().for_each(|number| writer.var((*number).into()));
         });
         writer.number_field(RENEWED_AT, self.renewed_at.0, 0);
+        put_beyond_memory(&mut writer, RESOURCES, &self.requested);
+        let slots = || self.shared.0.iter().map(|slot| &slot.resources);
+        if slots().any(|it| !it.beyond_memory().is_empty()) {
+            for resources in slots() {
+                writer.u8(SLOT_RESOURCES);
+                put_beyond_memory(&mut writer, RESOURCES, resources);
+            }
+        }
         writer.finish()
     }
 
@@ -236,7 +249,8 @@ impl RunnerRow {
             capabilities: take_capabilities(&mut reader)?,
             drained: reader.flag_field(DRAINED)?,
             joined_at: reader.field(JOINED_AT, Reader::var)?.map(Millis),
-            memory_used_mib: u32::try_from(reader.number_field(MEMORY_USED_MIB, 0)?)
+            requested: u32::try_from(reader.number_field(MEMORY_USED_MIB, 0)?)
+                .map(Resources::memory)
                 .map_err(|_| reader.malformed())?,
             shared: take_shared(&mut reader)?,
             grace: reader.field(GRACE, Reader::var)?.map(Millis),
@@ -245,13 +259,15 @@ impl RunnerRow {
         };
         take_mixed(&mut reader, &mut row.shared)?;
         row.renewed_at = Millis(reader.number_field(RENEWED_AT, 0)?);
+        take_beyond_memory(&mut reader, RESOURCES, &mut row.requested)?;
+        take_slot_resources(&mut reader, &mut row.shared)?;
         reader.end()?;
         Ok(row)
     }
 }
 
 fn put_slot(writer: &mut Writer, slot: &OpenSlot) {
-    for number in [slot.number, slot.concurrency, slot.tasks, slot.memory_mib] {
+    for number in [slot.number, slot.concurrency, slot.tasks, slot.resources.memory_mib()] {
         writer.var(number.into());
     }
     writer.var(slot.opened_at.0);
@@ -270,7 +286,7 @@ fn take_shared(reader: &mut Reader<'_>) -> Result<SharedSlots, DecodeError> {
             concurrency: reader.var32()?,
             mixed: None,
             tasks: reader.var32()?,
-            memory_mib: reader.var32()?,
+            resources: Resources::memory(reader.var32()?),
             opened_at: Millis(reader.var()?),
             process: Process {
                 project: reader.var()?,
@@ -302,6 +318,22 @@ fn take_mixed(reader: &mut Reader<'_>, slots: &mut SharedSlots) -> Result<(), De
     };
     let is_valid = slots.0.is_sorted_by(|a, b| a.number < b.number) && slots.0.iter().all(adds_up);
     if is_valid { Ok(()) } else { Err(reader.malformed()) }
+}
+
+fn take_slot_resources(
+    reader: &mut Reader<'_>,
+    slots: &mut SharedSlots,
+) -> Result<(), DecodeError> {
+    let (mut marked, mut has_any) = (0, false);
+    for slot in &mut slots.0 {
+        reader.field(SLOT_RESOURCES, |reader| {
+            marked += 1;
+            take_beyond_memory(reader, RESOURCES, &mut slot.resources)
+        })?;
+        has_any |= !slot.resources.beyond_memory().is_empty();
+    }
+    let expected = if has_any { slots.0.len() } else { 0 };
+    if marked == expected { Ok(()) } else { Err(reader.malformed()) }
 }
 
 fn take_tasks(reader: &mut Reader<'_>) -> Result<BTreeMap<u64, u32>, DecodeError> {

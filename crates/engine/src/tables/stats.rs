@@ -10,6 +10,7 @@ use bessemer_model::stats::{Activity, EndCounts, Histogram, StatsRange, TaskTota
 use bessemer_model::{CodeId, Millis, Position, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
+use crate::codec::resources::{put_usage_totals, take_usage_totals};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::outcomes::{DayWindow, HourWindow};
 use crate::tables::{bytes_key, number_at, number_key};
@@ -338,6 +339,7 @@ pub(crate) fn encode_usage(totals: &TaskTotals) -> Vec<u8> {
     writer.u8(VERSION);
     put_totals(&mut writer, totals);
     writer.number_field(RETRIED, totals.retried, 0);
+    put_usage_totals(&mut writer, totals.used);
     writer.finish()
 }
 
@@ -345,9 +347,9 @@ pub(crate) fn decode_usage(bytes: &[u8]) -> Result<TaskTotals, DecodeError> {
     let mut reader = Reader::new("daily usage row", bytes);
     reader.version(VERSION)?;
     let totals = take_totals(&mut reader)?;
-    let retried = reader.number_field(RETRIED, 0)?;
+    let (retried, used) = (reader.number_field(RETRIED, 0)?, take_usage_totals(&mut reader)?);
     reader.end()?;
-    Ok(TaskTotals { retried, ..totals })
+    Ok(TaskTotals { retried, used, ..totals })
 }
 
 /// Begins the keys of all statistics rows of a project.
@@ -442,7 +444,7 @@ fn take_totals(reader: &mut Reader<'_>) -> Result<TaskTotals, DecodeError> {
         ended,
         wait: take_histogram(reader)?,
         run: take_histogram(reader)?,
-        retried: 0,
+        ..TaskTotals::default()
     })
 }
 

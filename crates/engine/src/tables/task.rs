@@ -9,7 +9,7 @@
 use core::net::Ipv4Addr;
 
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::work::{End, LostReason, Priority, TaskState, Took};
+use bessemer_model::work::{End, LostReason, Priority, Resources, TaskState, Took};
 use bessemer_model::{
     CodeId, CodeName, MessageId, Millis, PoolName, QueueName, RunnerId, ScheduleId, TaskId,
     TraceContext,
@@ -20,6 +20,7 @@ use crate::codec::application::{put_version_id, take_version_id};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::egress::{put_address, take_address};
 use crate::codec::report::{put_took, take_took};
+use crate::codec::resources::{self, RESOURCES};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_priority, take_priority};
@@ -60,8 +61,8 @@ pub(crate) struct TaskRow {
     pub priority: Priority,
     pub timeout: Millis,
     pub pool: PoolName,
-    /// What its revision declares; 0 for nothing.
-    pub memory_mib: u32,
+    /// What its revision requests.
+    pub resources: Resources,
     pub label: Box<str>,
     pub created_at: Millis,
     /// When it came in line: at once, after its delay, or after its last suspension.
@@ -352,10 +353,12 @@ impl TaskRow {
         writer.field(QUEUED_AT, self.queued_at.map(|at| at.0), Writer::var);
         writer.field(BATCH, self.batch.as_ref(), BatchRow::put);
         put_cold_starts(&mut writer, &self.attempts);
-        writer.number_field(MEMORY_MIB, self.memory_mib.into(), 0);
+        writer.number_field(MEMORY_MIB, self.resources.memory_mib().into(), 0);
         put_list_field(&mut writer, MESSAGES, &self.messages, |writer, id| writer.fixed(id.0));
         self.flow.put_fields(&mut writer);
         put_versions(&mut writer, &self.attempts);
+        resources::put_beyond_memory(&mut writer, RESOURCES, &self.resources);
+        resources::put_usages(&mut writer, self.attempts.iter().map(|it| it.took.usage));
         writer.finish()
     }
 
@@ -404,7 +407,7 @@ impl TaskRow {
             trace: None,
             queued_at: None,
             batch: None,
-            memory_mib: 0,
+            resources: Resources::default(),
             messages: Vec::new(),
             flow: TaskFlow::default(),
         };
@@ -413,11 +416,13 @@ impl TaskRow {
         row.queued_at = reader.field(QUEUED_AT, Reader::var)?.map(Millis);
         row.batch = reader.field(BATCH, BatchRow::take)?;
         reader.field(COLD_STARTS, |reader| take_cold_starts(reader, &mut row.attempts))?;
-        row.memory_mib =
-            u32::try_from(reader.number_field(MEMORY_MIB, 0)?).map_err(|_| reader.malformed())?;
+        let memory_mib = u32::try_from(reader.number_field(MEMORY_MIB, 0)?);
+        row.resources = Resources::memory(memory_mib.map_err(|_| reader.malformed())?);
         row.messages = take_list_field(&mut reader, MESSAGES, |it| it.fixed().map(MessageId))?;
         row.flow = TaskFlow::take_fields(&mut reader)?;
         reader.field(WORKER_VERSIONS, |reader| take_versions(reader, &mut row.attempts))?;
+        resources::take_beyond_memory(&mut reader, RESOURCES, &mut row.resources)?;
+        resources::take_usages(&mut reader, row.attempts.iter_mut().map(|it| &mut it.took.usage))?;
         reader.end()?;
         Ok(row)
     }

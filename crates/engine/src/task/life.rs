@@ -6,7 +6,7 @@
 
 use bessemer_model::limits::DELAY_MAX;
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::work::{End, LostReason, Priority, Ran, TaskState, Terms, Took};
+use bessemer_model::work::{End, LostReason, Priority, Ran, Resources, TaskState, Terms, Took};
 use bessemer_model::{ClusterVersion, Effect, Millis, PoolName, ScheduleId, TaskId, TraceContext};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -50,7 +50,7 @@ pub(crate) struct Fresh {
     pub timeout: Millis,
     pub delay: Millis,
     pub pool: PoolName,
-    pub memory_mib: u32,
+    pub resources: Resources,
     pub label: Box<str>,
     pub retries: u32,
     pub retry_delay: Millis,
@@ -90,7 +90,7 @@ pub(super) fn begin_as(
         priority: new.priority,
         timeout: new.timeout,
         pool: new.pool,
-        memory_mib: new.memory_mib,
+        resources: new.resources,
         label: new.label,
         created_at,
         in_line_since: until,
@@ -162,7 +162,7 @@ pub(super) fn restart(
         state: if delayed { TaskState::Delayed { until } } else { TaskState::Waiting },
         timeout: new.timeout,
         pool: new.pool,
-        memory_mib: new.memory_mib,
+        resources: new.resources,
         in_line_since: until,
         closed_before: Millis::ZERO,
         closed: Millis::ZERO,
@@ -564,7 +564,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
         timeout: row.timeout,
         delay: Millis::ZERO,
         pool: row.pool.clone(),
-        memory_mib: row.memory_mib,
+        resources: row.resources.clone(),
         label: row.label.clone(),
         retries: 0,
         retry_delay: row.retry_delay,

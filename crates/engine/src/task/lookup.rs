@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_model::work::{Priority, Sharing};
+use bessemer_model::work::{Priority, Resources, Sharing};
 use bessemer_model::{CodeId, Millis, NodeId, PoolName, RunnerId, TaskId, smoke};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -58,8 +58,8 @@ pub struct WaitingTask {
     pub revision: u32,
     pub priority: Priority,
     pub pool: PoolName,
-    /// What it declares; 0 for nothing.
-    pub memory_mib: u32,
+    /// What it requests.
+    pub resources: Resources,
     /// Where keys take turns, the tasks of a priority and pool trade these to express their order.
     pub in_line_since: Millis,
     /// The runner of its last attempt, if that was lost.
@@ -75,8 +75,8 @@ pub fn unavailable_nodes(view: &dyn KvRead) -> Result<Option<Vec<NodeId>>, Fault
     read(view, Table::Row, refill::KEY, refill::decode)
 }
 
-/// Whether no runner may take tasks of this code, revision, pool and declared memory.
-pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName, u32) -> Result<bool, Fault>;
+/// Whether no runner may take tasks of this code, revision, pool and request.
+pub type IsBlocked<'a> = &'a dyn Fn(CodeId, u32, &PoolName, &Resources) -> Result<bool, Fault>;
 
 /// Blocked tasks that are passed over per code, priority and pool.
 const BLOCKED_TASKS_MAX: usize = 10_000;
@@ -96,13 +96,15 @@ pub(crate) fn startable_code(
     let usage = usage.unwrap_or_default();
     let project = Competitor::new(row.project, &usage);
     let revisions = RefCell::new(BTreeMap::new());
-    let sharing = |revision, pool: &PoolName| {
+    let needs = |revision, pool: &PoolName| {
         let mut revisions = revisions.borrow_mut();
         let settings = match revisions.entry(revision) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(settings_of(view, id, revision)?),
         };
-        Ok::<_, Fault>(Sharing::of(row.project, (id, revision), settings, pool))
+        let program = &settings.program;
+        let resources = program.has_newer_resources().then(|| program.resources());
+        Ok::<_, Fault>((Sharing::of(row.project, (id, revision), settings, pool), resources))
     };
     let is_pinned = row.name.as_str() == smoke::CODE && is_smoke(view, row.project)?;
     // The tasks for busy runners must not hide the others.
@@ -113,8 +115,9 @@ pub(crate) fn startable_code(
         apply_move(&mut row);
         let runner = is_pinned.then(|| RunnerId::new(&*row.label));
         let revision = to_run(row.revision)?;
-        let sharing = sharing(revision, &row.pool)?.filter(|_| row.may_share());
-        let TaskRow { priority, pool, in_line_since, mut attempts, memory_mib, .. } = row;
+        let (sharing, of_revision) = needs(revision, &row.pool)?;
+        let sharing = sharing.filter(|_| row.may_share());
+        let TaskRow { priority, pool, in_line_since, mut attempts, resources, .. } = row;
         let before = attempts.pop().filter(|it| it.lost.is_some()).map(|it| it.holder.runner);
         Ok::<_, Fault>(WaitingTask {
             id: task,
@@ -125,7 +128,7 @@ pub(crate) fn startable_code(
             in_line_since,
             before,
             runner,
-            memory_mib,
+            resources: of_revision.unwrap_or(resources),
         })
     };
     let (mut tasks, mut allowed) = (Vec::new(), Vec::new());
@@ -137,7 +140,7 @@ pub(crate) fn startable_code(
             let load = &|task| {
                 let task = waiting(task)?;
                 let is_passed = task.revision < row.revision
-                    && is_blocked(id, task.revision, pool, task.memory_mib)?;
+                    && is_blocked(id, task.revision, pool, &task.resources)?;
                 Ok::<_, Fault>((!is_passed).then_some(task))
             };
             let (line, start) = (task::waiting(id, priority, pool), tasks.len());

@@ -98,7 +98,7 @@ pub(crate) fn next_try(
     new.flow.steps.has_journal = journal::find(&state.rows, row.run(task))?.is_some();
     (new.revision, new.retries) = (code.row.revision, revision.settings.scheduling.retries());
     new.flow.outcome.requested_retries = 0;
-    new.memory_mib = revision.settings.program.memory_mib.unwrap_or(0);
+    new.resources = revision.settings.program.resources();
     if let Some(pool) = pool {
         (new.pool, new.flow.inherits_pool) = (pool, false);
     } else if new.flow.inherits_pool {

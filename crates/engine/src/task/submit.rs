@@ -235,7 +235,7 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         timeout,
         delay: task.delay,
         pool: settings.scheduling.defaults.pool_for(task.pool),
-        memory_mib: settings.program.memory_mib.unwrap_or(0),
+        resources: settings.program.resources(),
         label: task.label,
         retries: settings.scheduling.retries(),
         retry_delay: settings.scheduling.retry_delay,

@@ -84,3 +84,24 @@ fn native_code_adds_no_demand_to_a_pool_of_another_architecture() {
         assert_eq!(demand(&world, "default", Millis::ZERO), [0, 2, startable], "{join}");
     }
 }
+
+#[test]
+fn a_request_counts_as_the_slots_that_it_leaves_unusable() {
+    let slots = |world: &World| {
+        read_demand::of_pool(world.engine.kv(), &PoolName::new("default"), Millis::ZERO)
+            .unwrap()
+            .slots(1)
+    };
+    // A runner has 8 slots.
+    for (request, expected) in [("", 4), ("cpus=0.5", 4), ("cpus=2", 16), ("device=gpu=1", 32)] {
+        let mut world =
+            world(&format!("code job {request} | submit job x*4 | equipped a cpus=4 gpu=1"));
+        assert_eq!(slots(&world), expected, "{request}");
+        say_all(&mut world, "place t1@a/1");
+        assert_eq!(slots(&world), expected, "{request}, while one runs");
+    }
+    for request in ["cpus=5", "device=fpga=1", "volumes=media:/data"] {
+        let world = world(&format!("code job {request} | submit job x | equipped a cpus=4 gpu=1"));
+        assert_eq!(slots(&world), 0, "more such runners would not start {request}");
+    }
+}

@@ -1,8 +1,8 @@
 //! Transcript words for the settings of `code NAME …`.
 
 use bessemer_model::work::RevisionPolicy;
-use bessemer_model::work::{CodeSettings, Program};
-use bessemer_model::{CodeName, Millis, PackageId, PoolName};
+use bessemer_model::work::{CodeSettings, Program, Volumes};
+use bessemer_model::{CodeName, Millis, PackageId, PoolName, ProjectId};
 
 use crate::push_words::destination;
 use crate::security_words::permissions;
@@ -48,6 +48,16 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             }
             Some(("timeout", time)) => settings.scheduling.defaults.timeout = Some(millis(time)),
             Some(("memory", mib)) => settings.program.memory_mib = Some(number(mib) as u32),
+            Some(("cpus", cores)) => settings.program.cpus = Some(cores.parse().unwrap()),
+            Some(("disk", mib)) => settings.program.disk_mib = Some(number(mib) as u32),
+            Some(("shm", mib)) => settings.program.shm_mib = Some(number(mib) as u32),
+            Some(("device", text)) => settings.program.devices.push(text.parse().unwrap()),
+            Some(("volumes", word)) => {
+                let (texts, owner) = cut(word, '@');
+                let mounts = texts.split(',').map(|text| text.parse().unwrap()).collect();
+                let project = owner.map_or(world.project.clone(), ProjectId::new);
+                settings.program.volumes = Volumes::new(project, mounts);
+            }
             Some(("image", name)) => {
                 (settings.program.image, settings.program.command) = (name.into(), "".into());
             }

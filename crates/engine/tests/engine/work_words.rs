@@ -152,6 +152,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
             join
         }
         ["sized", runner, mib @ ..] => crate::default_words::offer(world, runner, mib)?,
+        ["equipped", runner, rest @ ..] => crate::default_words::equip(world, runner, rest)?,
         ["cancel", task] => WorkCommand::CancelTask { task: TaskId(world.number_of(task)) },
         ["progress", task, percent, message] => WorkCommand::SetProgress {
             task: TaskId(world.number_of(task)),
@@ -376,7 +377,8 @@ fn took(words: &[&str]) -> Took {
     let mut steps = steps.into_iter().flat_map(|word| word.split('+')).map(|ms| Millis(number(ms)));
     let mut next = || steps.next().unwrap_or_default();
     let is_cold_start = words.contains(&"cold");
-    Took { code: next(), create: next(), release: next(), run: next(), is_cold_start, clock: None }
+    let (clock, usage) = (None, crate::default_words::usage(words));
+    Took { code: next(), create: next(), release: next(), run: next(), is_cold_start, clock, usage }
 }
 
 pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
@@ -542,6 +544,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         ["resources", task] => crate::default_words::resources(world, task),
         ["slots"] => crate::shared_slots::slots(world),
         ["memory"] => crate::default_words::memory(world),
+        ["requested"] => crate::default_words::requested(world),
+        ["used", task] => crate::default_words::used(world, task),
         ["runners"] => {
             let words = |runner: &read_work::RunnerView| {
                 let (id, used, slots) = (&runner.id, runner.used, runner.slots);

@@ -70,6 +70,13 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
         pool: settings.scheduling.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         timeout_ms: settings.scheduling.defaults.timeout.map(|timeout| timeout.0),
         memory_mib: settings.program.memory_mib,
+        cpus: settings.program.cpus.map(|cpus| bessemer_wire_core::cores(cpus.0)),
+        disk_mib: settings.program.disk_mib,
+        shm_mib: settings.program.shm_mib,
+        devices: settings.program.devices.iter().map(ToString::to_string).collect(),
+        volumes: (settings.program.volumes.iter())
+            .flat_map(|volumes| volumes.mounts.iter().map(ToString::to_string))
+            .collect(),
     }
 }
 

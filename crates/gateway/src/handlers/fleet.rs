@@ -1,6 +1,7 @@
 //! Runners and the cluster-wide pause, for operators.
 
 use bessemer_model::RunnerId;
+use bessemer_model::work::{Resource, Resources};
 use bessemer_service::{Pause, RunnerSummary};
 use bessemer_wire_core::v1::{
     ClusterPause, DrainRunnerRequest, EndRunnerGracesRequest, EndedGraces, GetRunnerRequest,
@@ -28,6 +29,8 @@ fn state(runner: &RunnerSummary) -> RunnerState {
 }
 
 pub(super) fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
+    let cores = |of: &Resources| bessemer_wire_core::cores(of.get(&Resource::Cpu));
+    let devices = |of: &Resources| of.devices().map(|(kind, n)| (kind.to_owned(), n)).collect();
     RunnerInfo {
         name: name.to_string(),
         state: state(&runner).into(),
@@ -35,8 +38,13 @@ pub(super) fn info(name: &RunnerId, runner: RunnerSummary) -> RunnerInfo {
         slots: runner.slots,
         used: runner.used,
         extra_tasks: runner.extra_tasks,
-        memory_mib: runner.memory_mib,
-        memory_used_mib: runner.memory_used_mib,
+        memory_mib: runner.offered.memory_mib().into(),
+        memory_used_mib: runner.requested.memory_mib().into(),
+        cpus: cores(&runner.offered),
+        cpus_used: cores(&runner.requested),
+        devices: devices(&runner.offered),
+        devices_used: devices(&runner.requested),
+        volumes: runner.volumes.iter().map(ToString::to_string).collect(),
         drained: runner.drained,
         program_version: runner.version.map(String::from),
         architecture: runner.architecture.map(|it| it.to_string()).unwrap_or_default(),

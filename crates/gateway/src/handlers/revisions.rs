@@ -8,9 +8,10 @@ use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::cause::RETRY_DELAY_MAX_DEFAULT;
 use bessemer_model::work::{
-    CodeRef, CodeSettings, Program, RevisionPolicy, Scheduling, TaskDefaults, Upload,
+    CodeRef, CodeSettings, Cpus, DeviceRequest, Program, RevisionPolicy, Scheduling, TaskDefaults,
+    Upload, Volumes,
 };
-use bessemer_model::{CodeName, Millis, QueueName, Rejection, ScopedAction, runtimes};
+use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire_core::v1::{
@@ -27,13 +28,17 @@ use crate::respond::Refusal;
 use crate::spool::{Spool, package_bytes_max};
 
 /// What runtimes and stacks there are, runners know: operators add theirs.
-fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
+fn settings(given: v1::CodeSettings, project: &ProjectId) -> Result<CodeSettings, Refusal> {
     let secrets: BTreeSet<String> = given.secrets.into_iter().collect();
     secrets.iter().try_for_each(|name| check_secret_name(name))?;
     if let Some(name) = secrets.iter().find(|name| given.env.contains_key(*name)) {
         return Err(Refusal::Bad(format!("{name} is in both env and secrets; remove it from env")));
     }
     let architecture = (!given.architecture.is_empty()).then(|| given.architecture.parse());
+    let mounts: Result<_, _> = given.volumes.iter().map(|text| text.parse()).collect();
+    let devices: Result<_, _> = given.devices.iter().map(|text| text.parse()).collect();
+    let mut devices: Vec<DeviceRequest> = devices.map_err(Refusal::Bad)?;
+    devices.sort();
     Ok(CodeSettings {
         program: Program {
             image: given.image.into(),
@@ -53,6 +58,15 @@ fn settings(given: v1::CodeSettings) -> Result<CodeSettings, Refusal> {
             on_workers: given.on_workers,
             instance_concurrency: given.instance_concurrency,
             memory_mib: given.memory_mib,
+            cpus: given
+                .cpus
+                .map(|cores| cores.to_string().parse::<Cpus>())
+                .transpose()
+                .map_err(Refusal::Bad)?,
+            disk_mib: given.disk_mib,
+            shm_mib: given.shm_mib,
+            devices,
+            volumes: Volumes::new(project.clone(), mounts.map_err(Refusal::Bad)?),
             ..Program::default()
         },
         scheduling: Scheduling {
@@ -171,7 +185,8 @@ pub(crate) async fn put(
 ) -> Result<PutCodeResponse, Refusal> {
     let given = body.settings.unwrap_or_default();
     let has_retry_delay = given.retry_delay_ms.is_some();
-    let settings = CodeSettings { git_commit: body.git_commit.into(), ..settings(given)? };
+    let settings =
+        CodeSettings { git_commit: body.git_commit.into(), ..settings(given, &cx.project)? };
     let upload = Upload {
         policy: code_limits::policy(body.limits.as_ref())?,
         limits: code_limits::patch(body.limits)?,

@@ -120,7 +120,9 @@ impl Handler for GetCodeStatsRequest {
         let code = CodeName::new(self.code.as_str());
         let usage =
             cx.service.code_usage(&cx.caller, &cx.project, &code, days, cx.freshness).await?;
-        let TaskTotals { ended, wait, run, .. } = &usage.totals;
+        let TaskTotals { ended, wait, run, used, .. } = &usage.totals;
+        let bytes = |kib: u64| kib.saturating_mul(1024);
+        let hundredths = used.cpu_ms.saturating_mul(100).checked_div(used.run_ms);
         let percentile = |of: &Histogram, percent| of.percentile(percent).map(|time| time.0);
         Ok(v1::CodeStats {
             code: self.code,
@@ -139,6 +141,9 @@ impl Handler for GetCodeStatsRequest {
             final_failures: usage.totals.final_failures(),
             unresolved_failures: usage.unresolved_failures,
             days: usage.days.iter().map(shown_day).collect(),
+            peak_memory_bytes_mean: used.memory_kib.checked_div(used.attempts).map(bytes),
+            peak_memory_bytes_max: (used.attempts > 0).then(|| bytes(used.memory_kib_max)),
+            cpus_mean: hundredths.map(|hundredths| hundredths as f64 / 100.0),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{
-    CodeRef, End, NewTask, RetryHint, TaskOptions, TaskState, Unique, failure,
+    CodeRef, End, NewTask, Resource, RetryHint, TaskOptions, TaskState, Unique, failure,
 };
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{
@@ -155,7 +155,9 @@ pub(super) fn task(view: TaskView) -> Task {
         priority: shown_priority(view.priority),
         timeout_ms: view.timeout.0,
         pool: view.pool.to_string(),
-        memory_mib: Some(view.memory_mib).filter(|mib| *mib > 0),
+        memory_mib: Some(view.resources.memory_mib()).filter(|mib| *mib > 0),
+        cpus: Some(bessemer_wire_core::cores(view.resources.get(&Resource::Cpu)))
+            .filter(|cores| *cores > 0.0),
         label: view.label.into(),
         key: view.key.into(),
         is_key_inherited: view.inherits_key,
@@ -240,6 +242,9 @@ fn attempt(view: AttemptView) -> Attempt {
         release_ms: view.took.release.0,
         run_ms: view.took.run.0,
         cold_start: view.took.is_cold_start,
+        exit_code: view.took.usage.exit_code,
+        peak_memory_bytes: view.took.usage.peak_memory_kib.map(|kib| u64::from(kib) << 10),
+        cpu_ms: view.took.usage.cpu_ms,
         log_from: view.log_from,
         egress_address: view.egress_address.map(|address| address.to_string()),
         application: view.version.as_ref().map(|id| id.application().into()).unwrap_or_default(),
@@ -398,7 +403,7 @@ pub(crate) async fn hint(
             // The only runner that may take the task can be a drained one.
             let hints = [
                 restriction,
-                service.memory_hint(project, task, limit.is_some())?,
+                service.resources_hint(project, task, limit.is_some())?,
                 service.drain_hint(project, &task.pool)?,
                 limit,
             ];

@@ -3,13 +3,20 @@
 //! Not here: which of those runners gets the task (crate `placement`).
 
 use crate::egress::EgressReport;
-use crate::limits::{RUNNER_STACKS_MAX, STACK_NAME_BYTES_MAX};
+use crate::limits::{
+    RUNNER_DEVICES_MAX, RUNNER_STACKS_MAX, RUNNER_VOLUMES_MAX, STACK_NAME_BYTES_MAX,
+};
 use crate::work::worker::WorkerOffer;
 use crate::work::worker_version::WorkerVersion;
-use crate::work::{Architecture, CodeSettings, GraceDefaults, GraceRequest};
+use crate::work::{
+    Architecture, CodeSettings, GraceDefaults, GraceRequest, Program, Resources, RunnerResources,
+    TaskLimits, VolumeGrant, Volumes,
+};
 
 /// Maximum length of `Capabilities::version`.
 const VERSION_BYTES_MAX: usize = 64;
+/// Maximum length of the name of a volume or a kind of device, and of a project's id.
+const NAME_BYTES_MAX: usize = 64;
 
 /// What a runner reports about itself. Recorded from cluster version 2.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -24,8 +31,11 @@ pub struct Capabilities {
     pub version: Box<str>,
     /// It runs warm code packages. Recorded from cluster version 3.
     pub handlers: bool,
-    /// Without it, the runner gets no task that declares memory. Recorded from cluster version 3.
-    pub memory: Option<RunnerMemory>,
+    /// Without it, the runner gets no task that requests any. Recorded from cluster version 3.
+    pub resources: Option<RunnerResources>,
+    /// The grants of the volumes that it has now. `None` if it is too old to follow
+    /// `Program::volumes` and `Program::shm_mib`. Recorded from cluster version 6.
+    pub volumes: Option<Vec<VolumeGrant>>,
     /// It was asked to stop, and offers no slots: attempts that it loses are planned stops.
     /// Recorded from cluster version 3.
     pub stopping: bool,
@@ -50,28 +60,35 @@ pub struct Capabilities {
     pub mixed_concurrency: bool,
 }
 
-/// The memory that a runner offers to tasks that declare theirs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RunnerMemory {
-    /// For all of them together.
-    pub total_mib: u32,
-    /// Its operator's limit per task, if one is configured.
-    pub task_mib_max: Option<u32>,
-}
-
-impl RunnerMemory {
-    /// Zero for a runner that reports none.
-    pub fn of(runner: Option<&Capabilities>) -> RunnerMemory {
-        runner.and_then(|runner| runner.memory).unwrap_or_default()
-    }
-
-    /// The most that one task may declare. The limit of its pool replaces `task_mib_max`.
-    pub fn largest_mib(self, pool_limit_mib: Option<u32>) -> u32 {
-        self.total_mib.min(pool_limit_mib.or(self.task_mib_max).unwrap_or(u32::MAX))
-    }
-}
-
 impl Capabilities {
+    /// `RunnerResources::total` of a runner; nothing if it reports none.
+    pub fn total_of(runner: Option<&Capabilities>) -> Resources {
+        let offered = runner.and_then(|runner| runner.resources.as_ref());
+        offered.map(|it| it.total.clone()).unwrap_or_default()
+    }
+
+    /// The same for `RunnerResources::largest`.
+    pub fn largest_of(runner: Option<&Capabilities>, pool: TaskLimits) -> Resources {
+        let offered = runner.and_then(|runner| runner.resources.as_ref());
+        offered.map(|it| it.largest(pool)).unwrap_or_default()
+    }
+
+    /// Whether it reports resources or volumes that cluster version 6 added.
+    pub fn has_newer_resources(&self) -> bool {
+        self.volumes.is_some() || self.resources.as_ref().is_some_and(|it| *it != it.only_memory())
+    }
+
+    /// Whether its devices and volumes are within their limits.
+    pub fn has_bounded_resources(&self) -> bool {
+        let devices = || self.resources.iter().flat_map(|it| it.total.devices());
+        let grants = self.volumes.as_deref().unwrap_or_default();
+        let projects = grants.iter().filter_map(|it| Some(it.project.as_ref()?.as_str()));
+        let names = devices().map(|(kind, _)| kind).chain(grants.iter().map(|it| &*it.volume));
+        devices().count() <= RUNNER_DEVICES_MAX as usize
+            && grants.len() <= RUNNER_VOLUMES_MAX
+            && names.chain(projects).all(|name| name.len() <= NAME_BYTES_MAX)
+    }
+
     /// Tasks per slot of functions that set no concurrency; 0 if the runner cannot share slots.
     pub fn threads_of(runner: Option<&Capabilities>) -> u32 {
         runner.filter(|it| it.concurrent_instances).map_or(0, |it| it.threads.max(1))
@@ -124,6 +141,35 @@ pub struct Requirements {
     pub lambda_compat: bool,
     /// `None` for any.
     pub architecture: Option<Architecture>,
+    pub mounts: MountNeeds,
+}
+
+/// What a runner must mount in the sandbox of a task.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MountNeeds {
+    pub volumes: Option<Box<Volumes>>,
+    /// It must follow `Program::shm_mib`.
+    pub has_shm: bool,
+}
+
+impl MountNeeds {
+    /// A worker's tasks use the files of its machine as they are.
+    pub fn of(program: &Program) -> MountNeeds {
+        match program.on_workers {
+            true => MountNeeds::default(),
+            false => {
+                MountNeeds { volumes: program.volumes.clone(), has_shm: program.shm_mib.is_some() }
+            }
+        }
+    }
+
+    pub fn are_met_by(&self, runner: Option<&Capabilities>) -> bool {
+        let has_all = |grants: &Vec<VolumeGrant>| {
+            self.volumes.as_ref().is_none_or(|own| own.first_missing(grants).is_none())
+        };
+        *self == MountNeeds::default()
+            || runner.and_then(|runner| runner.volumes.as_ref()).is_some_and(has_all)
+    }
 }
 
 impl Requirements {
@@ -138,7 +184,8 @@ impl Requirements {
         let (handlers, lambda_compat) = (settings.program.warm, settings.program.lambda_compat);
         let (image, architecture) =
             (settings.program.image.clone(), settings.required_architecture());
-        Requirements { image, newer_setting, handlers, lambda_compat, architecture }
+        let mounts = MountNeeds::of(&settings.program);
+        Requirements { image, newer_setting, handlers, lambda_compat, architecture, mounts }
     }
 
     /// Whether the runner's CPU can run the revision's native code, if it has any.
@@ -146,13 +193,14 @@ impl Requirements {
         self.architecture.is_none_or(|required| required == Architecture::of(runner))
     }
 
-    /// Whether the runner's release and CPU support the settings. From cluster version 2,
+    /// Whether the runner's release, CPU and volumes support the settings. From cluster version 2,
     /// every runner of 0.2.0 or later reports capabilities.
     pub fn are_supported_by(&self, runner: Option<&Capabilities>) -> bool {
         (self.newer_setting.is_none() || runner.is_some())
             && (!self.handlers || runner.is_some_and(|runner| runner.handlers))
             && (!self.lambda_compat || runner.is_some_and(|runner| runner.lambda_compat))
             && self.match_architecture_of(runner)
+            && self.mounts.are_met_by(runner)
     }
 }
 

@@ -9,7 +9,9 @@ use crate::units::Millis;
 use crate::work::architecture::Architecture;
 use crate::work::code_limits::LimitsPatch;
 use crate::work::defaults::TaskDefaults;
+use crate::work::resources::{Cpus, DeviceRequest};
 use crate::work::task::Priority;
+use crate::work::volume::Volumes;
 
 /// Which code is meant. Another one may have the name later, and never the id.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,6 +83,15 @@ pub struct Program {
     /// Each task's memory limit, which also counts against its runner's total. Needs cluster
     /// version 3.
     pub memory_mib: Option<u32>,
+    /// The same for CPU. This and the following need cluster version 6.
+    pub cpus: Option<Cpus>,
+    /// The same for disk.
+    pub disk_mib: Option<u32>,
+    /// The size of a container's `/dev/shm`, whose contents count as memory.
+    pub shm_mib: Option<u32>,
+    /// By ascending kind.
+    pub devices: Vec<DeviceRequest>,
+    pub volumes: Option<Box<Volumes>>,
 }
 
 /// The settings that decide when and where a task runs, and what follows it.

@@ -198,11 +198,13 @@ impl WorkCommand {
                 ClusterVersion::V6
             }
             WorkCommand::UpdateApplication(update) if update.names_pause() => ClusterVersion::V6,
-            WorkCommand::PutCode { settings, .. } if settings.scheduling.is_pinned() => {
+            WorkCommand::PutCode { settings, .. }
+                if settings.scheduling.is_pinned() || settings.program.has_newer_resources() =>
+            {
                 ClusterVersion::V6
             }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
-                if known.grace_request.is_some() =>
+                if known.grace_request.is_some() || known.has_newer_resources() =>
             {
                 ClusterVersion::V6
             }
@@ -343,7 +345,7 @@ impl WorkCommand {
             }
             WorkCommand::JoinRunner { capabilities: Some(known), .. }
                 if known.handlers
-                    || known.memory.is_some()
+                    || known.resources.is_some()
                     || known.stopping
                     || known.transient =>
             {

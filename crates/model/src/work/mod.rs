@@ -21,6 +21,7 @@ pub mod outbox;
 pub mod policy;
 pub mod pool;
 pub mod reference;
+pub mod resources;
 pub mod response;
 pub mod retry;
 pub mod runner;
@@ -32,13 +33,14 @@ pub mod step;
 pub mod successor;
 pub mod task;
 pub mod task_group;
+pub mod volume;
 pub mod warm;
 pub mod worker;
 pub mod worker_version;
 
 pub use architecture::Architecture;
 pub use bounds::Bounds;
-pub use capabilities::{Capabilities, ImageFit, Requirements, RunnerMemory};
+pub use capabilities::{Capabilities, ImageFit, MountNeeds, Requirements};
 pub use cause::{Cause, HANDLER_ERROR};
 pub use code::{CodeRef, CodeSettings, Program, RevisionPolicy, Scheduling, Upload};
 pub use code_limits::{CodeLimits, LimitsPatch, Rate};
@@ -51,6 +53,7 @@ pub use message::{MessageSlot, MessageTask};
 pub use policy::{Policy, PolicyPatch};
 pub use pool::{PoolSettings, Reserved, Standing, TaskLimits};
 pub use reference::ReferenceChange;
+pub use resources::{AttemptUsage, Cpus, DeviceRequest, Resource, Resources, RunnerResources};
 pub use retry::RetryHint;
 pub use runner::{
     Assignment, Event, Grant, HeldTask, Job, JobProblem, LossCause, Offer, Ran, Report, Sensitive,
@@ -65,4 +68,5 @@ pub use task::{
     End, Headers, LostReason, NewTask, Priority, TaskOptions, TaskResult, TaskState, Unique,
     Variables,
 };
+pub use volume::{Mount, VolumeGrant, Volumes};
 pub use warm::{WarmJob, WarmPlan, WarmVersion};

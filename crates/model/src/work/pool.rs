@@ -36,9 +36,13 @@ impl TaskLimits {
         TaskLimits { memory_mib, disk_mib: self.disk_mib.or(other.disk_mib) }
     }
 
-    /// With the memory that a code package declares, as far as these limits allow.
-    pub fn with_declared(self, memory_mib: Option<u32>) -> TaskLimits {
-        TaskLimits { memory_mib: self.memory_mib.into_iter().chain(memory_mib).min(), ..self }
+    /// With the memory and disk that a code package requests, as far as these limits allow.
+    pub fn with_requested(self, program: &super::Program) -> TaskLimits {
+        let least = |own: Option<u32>, requested| own.into_iter().chain(requested).min();
+        TaskLimits {
+            memory_mib: least(self.memory_mib, program.memory_mib),
+            disk_mib: least(self.disk_mib, program.disk_mib),
+        }
     }
 
     pub fn memory_bytes(&self) -> Option<u64> {

@@ -16,6 +16,7 @@ use crate::work::code::Program;
 use crate::work::grace::Terms;
 use crate::work::login::Login;
 use crate::work::pool::TaskLimits;
+use crate::work::resources::AttemptUsage;
 use crate::work::retry::RetryHint;
 use crate::work::shared::SharedSlot;
 use crate::work::task::{End, Headers, NewTask, TaskResult};
@@ -103,7 +104,7 @@ pub struct Job {
     pub planned_stops: u32,
     /// `None` if it is alone in its instance.
     pub shared: Option<SharedSlot>,
-    /// Those of its pool, with the memory that its code package declares.
+    /// Those of its pool, with the memory and disk that its code package requests.
     pub limits: TaskLimits,
     /// For the registry of its image, if the project has one there.
     pub login: Option<Login>,
@@ -288,6 +289,7 @@ impl Ran {
     /// Whether it has a field that cluster version 6 added.
     pub fn needs_version_6(&self) -> bool {
         self.cause.is_some()
+            || !self.took.usage.is_empty()
             || self.result.as_ref().is_some_and(|result| !result.throttled_messages.is_empty())
     }
 }
@@ -310,4 +312,6 @@ pub struct Took {
     /// Only in `Event::Running`, and only with `Terms::granted`: the runner's clock at the start.
     /// Needs cluster version 6.
     pub clock: Option<Millis>,
+    /// Only in `Event::Ended`.
+    pub usage: AttemptUsage,
 }

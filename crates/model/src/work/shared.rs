@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::ids::{CodeId, PoolName};
 use crate::limits::RUNNER_SHARED_TASKS_MAX;
 use crate::units::Millis;
-use crate::work::{CodeSettings, Program};
+use crate::work::{CodeSettings, Program, Resources};
 
 /// The attempts of a runner and Raft group that have the same one run in the same instance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -107,8 +107,8 @@ pub struct OpenSlot {
     pub mixed: Option<BTreeMap<u32, u32>>,
     pub process: Process,
     pub tasks: u32,
-    /// What its first task declared; 0 for nothing.
-    pub memory_mib: u32,
+    /// What its first task requested.
+    pub resources: Resources,
     /// Log time of that task's assignment.
     pub opened_at: Millis,
 }
@@ -175,7 +175,7 @@ impl SharedSlots {
         &mut self,
         sharing: &Sharing,
         (threads, mixes): (u32, bool),
-        memory_mib: u32,
+        resources: Resources,
         opened_at: Millis,
     ) -> Option<u32> {
         let concurrency =
@@ -183,8 +183,7 @@ impl SharedSlots {
         let index = self.0.iter().zip(0..).take_while(|(slot, n)| slot.number == *n).count();
         let (number, process) = (index as u32, sharing.process.clone());
         let mixed = (mixes && process.revision.is_none()).then(|| [(concurrency, 1)].into());
-        let slot =
-            OpenSlot { number, concurrency, mixed, process, tasks: 1, memory_mib, opened_at };
+        let slot = OpenSlot { number, concurrency, mixed, process, tasks: 1, resources, opened_at };
         self.0.insert(index, slot);
         Some(number)
     }

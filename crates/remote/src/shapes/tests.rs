@@ -1,5 +1,7 @@
 //! Each message of the runner protocol reads back as it was written.
 
+use bessemer_model::work::{Resource, Resources, RunnerResources, VolumeGrant};
+
 use super::*;
 
 fn runner() -> RunnerId {
@@ -20,7 +22,17 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
         version: "1.2.3".into(),
         worker: None,
         handlers: true,
-        memory: Some(RunnerMemory { total_mib: 900, task_mib_max: Some(300) }),
+        resources: Some(RunnerResources {
+            total: Resources::from_iter([
+                (Resource::Memory, 900),
+                (Resource::Cpu, 2_000),
+                (Resource::Disk, 70),
+                (Resource::Device("gpu".into()), 2),
+            ]),
+            task_max: TaskLimits { memory_mib: Some(300), disk_mib: Some(60) },
+            task_cpus_max: Some(Cpus::ONE),
+        }),
+        volumes: Some(vec![VolumeGrant { volume: "a".into(), project: Some(ProjectId::new("p")) }]),
         stopping: true,
         transient: true,
         concurrent_instances: true,
@@ -71,6 +83,11 @@ fn a_job_reads_back_as_it_was() {
         instance_concurrency: Some(9),
         lambda_compat: true,
         memory_mib: Some(20),
+        cpus: Some(Cpus(500)),
+        disk_mib: Some(30),
+        shm_mib: Some(10),
+        devices: vec!["gpu=2".parse().unwrap()],
+        volumes: Volumes::new(ProjectId::new("p"), vec!["a:/a:ro".parse().unwrap()]),
         ..Program::default()
     };
     for program in [full, Program::default()] {
@@ -112,7 +129,15 @@ fn a_job_reads_back_as_it_was() {
 #[test]
 fn reports_read_back_as_they_were() {
     let [code, create, release, run] = [1, 2, 3, 4].map(Millis);
-    let took = Took { code, create, release, run, is_cold_start: true, clock: Some(Millis(9)) };
+    let took = Took {
+        code,
+        create,
+        release,
+        run,
+        is_cold_start: true,
+        clock: Some(Millis(9)),
+        usage: Default::default(),
+    };
     let result = TaskResult {
         body: vec![255],
         status: 201,

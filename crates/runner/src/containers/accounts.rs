@@ -13,6 +13,7 @@ use tokio::sync::{OnceCell, RwLock, oneshot};
 
 use super::daemon::Insecure;
 use super::engine::{Image, Trouble, in_time};
+use super::image_volumes::ImageVolumes;
 use super::user_home::WritableHome;
 use super::{Container, Inner};
 
@@ -29,7 +30,7 @@ const LINKS_MAX: usize = 4;
 /// Images whose account is remembered. Beyond that, all are read again.
 const CACHED_MAX: usize = 256;
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Account {
     pub uid: u32,
     pub gid: u32,
@@ -40,6 +41,7 @@ pub(super) struct Account {
     /// The image has a non-root `USER`.
     pub has_user: bool,
     pub writable_home: WritableHome,
+    pub image_volumes: ImageVolumes,
     /// Replaces the image's `/etc/passwd` if that has no entry for `uid`.
     pub passwd: Option<String>,
 }
@@ -81,6 +83,14 @@ impl Accounts {
         receive.await.map_err(io::Error::other)?.map(Arc::new)
     }
 
+    /// Frees the disk space of the images' files that no container needs any more.
+    pub fn tidy(&self) {
+        let is_unused =
+            |it: &Arc<Account>| Arc::strong_count(it) == 1 && !it.image_volumes.is_empty();
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.retain(|_, cell| !cell.get().is_some_and(is_unused));
+    }
+
     /// Waits for the probes that have started.
     pub async fn settle(&self) {
         drop(self.probing.write().await);
@@ -112,6 +122,7 @@ async fn read(inner: &Inner, probe: &str, image: &Image) -> Result<Account, Trou
     let own_uid = if is_rootless { Some(0) } else { Some(runner_uid).filter(|uid| *uid != 0) };
     let mut account =
         resolve(&image.config, passwd.as_deref(), &group.unwrap_or_default(), own_uid);
+    account.image_volumes = Box::pin(ImageVolumes::read(inner, probe, image)).await?;
     if let Some(home) = account.home.as_ref().filter(|_| account.has_user) {
         account.writable_home =
             Box::pin(WritableHome::read(&inner.engine, probe, image, home)).await;

@@ -14,25 +14,23 @@ use std::time::{Duration, Instant};
 use bessemer_model::work::Job;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::{INIT_SOCKET, Said};
-use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig, Mount, MountType};
 use futures_util::future::join;
 use tokio::runtime::Handle;
 
-use super::accounts::{Account, PASSWD};
+use super::accounts::Account;
 use super::daemon::upper_dir;
+use super::description::{description, own_volumes, passwd_file};
 use super::engine::{Image, Process, Trouble};
 use super::images::Asker;
 use super::networks::{self, Networks};
 use super::parked::{self, Kind, Pools, WAITING_MAX};
-use super::user_home::{COPY_DIR, WritableHome};
-use super::{BOXES, Container, Inner, SHIM, Why};
+use super::user_home::WritableHome;
+use super::{BOXES, Container, DeviceLease, Inner, Why};
 use crate::process::cgroups;
 use crate::process::files::{blocking, create_dir_for_all, give_to, make_mounted, write_for_all};
 use crate::process::leftovers::remove_all;
 use crate::process::shims::Shim;
 
-/// Of `/dev/shm`, whatever the engine is told for others. It counts as the worker's memory.
-const SHARED_MEMORY_BYTES: i64 = 64 << 20;
 /// After one is taken or has ended, the next is started: not at once, since a task may need the processor.
 const NEXT_AFTER: Duration = Duration::from_millis(10);
 /// For that process to end all that a worker has left, and to listen again.
@@ -77,7 +75,8 @@ impl Running {
 
     /// Its container waits for the next task, if there is room. Until then it counts as running: else another would be
     /// made in its place.
-    pub async fn rest(mut self, used: Used) {
+    pub async fn rest(mut self, mut used: Used) {
+        used.container.devices = DeviceLease::default();
         let (inner, kind, image) = (self.inner.clone(), self.kind.clone(), self.image.take());
         let wants = || {
             let pools = inner.boxes.pools();
@@ -135,17 +134,16 @@ impl Boxes {
     }
 
     /// Whether an earlier task of this revision found that the image is a local one.
-    pub fn has_own(&self, job: &Job, image: &str) -> bool {
-        self.pools().get(&Kind::of(job, image)).is_some_and(|pool| {
+    pub fn has_own(&self, job: &Job, kind: &Kind) -> bool {
+        self.pools().get(kind).is_some_and(|pool| {
             pool.image.as_ref().is_some_and(|image| image.digest.is_none())
                 && pool.checked.contains(&(job.code.clone(), job.revision, job.program.package))
         })
     }
 
-    /// Notes that `name` is the local `image` now, so that a revision uploaded after a
+    /// Notes that the name in `kind` is the local `image` now, so that a revision uploaded after a
     /// `docker build` gets no container of the previous build.
-    pub async fn note_own(&self, job: &Job, name: &str, image: Image) {
-        let kind = Kind::of(job, name);
+    pub async fn note_own(&self, job: &Job, kind: Kind, image: Image) {
         {
             let mut pools = self.pools();
             let checked = &mut pools.entry(kind.clone()).or_default().checked;
@@ -161,9 +159,8 @@ impl Boxes {
     pub async fn take(
         inner: &Arc<Inner>,
         job: &Job,
-        image: &str,
+        kind: Kind,
     ) -> Result<(Taken, Arc<Image>), Why> {
-        let kind = Kind::of(job, image);
         let asker = Asker::of(job);
         let (ready, known) = {
             let mut pools = inner.boxes.pools();
@@ -362,16 +359,18 @@ async fn guarded(
     let writable_root =
         kind.writable_root || Box::pin(home_uses_layer(inner, kind, container, image)).await?;
     let kind = &Kind { writable_root, ..kind.clone() };
-    let (made, volumes) = (home.to_owned(), volumes(kind, image, &container.account, home));
-    let account = container.account.clone();
+    let (made, volumes) = (home.to_owned(), own_volumes(kind, image, &container.account));
+    container.copies = container.account.image_volumes.copies(&volumes)?;
+    let (account, copies) = (container.account.clone(), container.copies.clone());
     let mounted = blocking(move || {
         make_mounted(&made)?;
         if let Some(text) = &account.passwd {
             write_for_all(&passwd_file(&made), text.as_bytes())?;
         }
-        volumes.iter().try_for_each(|(volume, _)| create_dir_for_all(volume))?;
+        let places = volumes.iter().map(|(volume, _)| made.join(volume));
+        places.clone().try_for_each(|volume| create_dir_for_all(&volume))?;
         account.writable_home.fill(&made)?;
-        let places = volumes.into_iter().map(|(volume, _)| volume);
+        copies.fill(&made)?;
         let places = places.chain(["tmp", "volumes"].map(|name| made.join(name)));
         let mounted = places.filter_map(|dir| place(&dir).ok().map(|place| (dir, place)));
         let mounted =
@@ -390,6 +389,9 @@ async fn guarded(
                 .to_owned(),
         )
     })?;
+    for bind in &kind.attached.binds {
+        Box::pin(bind.check(process.pid)).await.map_err(Trouble::Failed)?;
+    }
     let is_supported = inner.engine.insecure().is_empty();
     let inspected = blocking(move || {
         let layer = layer_of(&process);
@@ -400,13 +402,12 @@ async fn guarded(
             ));
         }
         let groups = cgroups::of_process(process.pid);
-        if is_supported {
-            return Ok((groups?, layer));
-        }
-        // Another engine may report a process of a virtual machine, or share a cgroup with the
-        // container. The end of a task kills every process in its groups.
+        // Another engine may report a process of a virtual machine.
+        let groups = if is_supported { groups? } else { groups.unwrap_or_default() };
+        // The end of a task kills every process in its groups. An engine may leave a container in
+        // a shared cgroup, and version 1 reports the root for a process that has just exited.
         let is_own = |dir: &PathBuf| dir.to_string_lossy().contains(&process.container_id);
-        Ok((groups.into_iter().flatten().filter(is_own).collect(), layer))
+        Ok((groups.into_iter().filter(is_own).collect(), layer))
     });
     let (groups, layer) = inspected.await?;
     if let Some(layer) = &layer {
@@ -453,11 +454,6 @@ async fn home_uses_layer(
     Ok(false)
 }
 
-/// The `/etc/passwd` of the container whose `/mnt` is `home`, out of its worker's reach.
-fn passwd_file(home: &Path) -> PathBuf {
-    home.with_file_name("passwd")
-}
-
 /// A guard that has met the first process of the container whose `/mnt` is `home`.
 async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
     let (program, alive, place) = (inner.program.clone(), inner.alive.clone(), home.to_owned());
@@ -474,12 +470,13 @@ async fn guard(inner: &Inner, home: &Path) -> Result<Shim, Trouble> {
 /// Removes what a worker has left in `home`, and starts the next guard.
 async fn again(inner: &Inner, home: &Path, container: &Container) -> Result<Shim, Trouble> {
     let (dir, mounted, uid) = (home.to_owned(), container.mounted.clone(), container.uid());
-    let account = container.account.clone();
+    let (account, copies) = (container.account.clone(), container.copies.clone());
     let clears = !mutants::on(Mutant::UsedContainerNotCleared);
     let cleared = blocking(move || {
         if clears {
             mounted.clear(&dir)?;
             account.writable_home.fill(&dir)?;
+            copies.fill(&dir)?;
         }
         make_mounted(&dir)?;
         give_to(&dir, uid)?;
@@ -537,85 +534,5 @@ impl Mounted {
             }
         }
         Ok(found)
-    }
-}
-
-/// Where an image wants volumes, each with a directory of the worker's own: those of the engine have no limit. Where it has
-/// one anyway there is no other.
-/// The copy of the user's home is mounted in the same way.
-fn volumes(kind: &Kind, image: &Image, account: &Account, home: &Path) -> Vec<(PathBuf, String)> {
-    let is_taken =
-        |place: &&String| ["/tmp", "/mnt", SHIM].map(Path::new).contains(&Path::new(place));
-    let asked = image.config.volumes.iter().flatten().filter(|place| !is_taken(place)).enumerate();
-    let of =
-        |(number, place): (usize, &String)| (home.join(format!("volumes/{number}")), place.clone());
-    let is_copied = !kind.writable_root && matches!(account.writable_home, WritableHome::Copy(_));
-    let copied = account.home.as_ref().filter(|_| is_copied);
-    asked
-        .map(of)
-        .chain(copied.map(|path| (home.join(COPY_DIR), path.display().to_string())))
-        .collect()
-}
-
-/// What the engine is told of a container whose `/mnt` is `home`.
-fn description(
-    inner: &Inner,
-    kind: &Kind,
-    image: &Image,
-    network: String,
-    home: &Path,
-    account: &Account,
-) -> ContainerCreateBody {
-    let limits = &inner.limits;
-    let memory = i64::try_from(kind.limits.memory_bytes().unwrap_or(limits.memory_bytes))
-        .unwrap_or(i64::MAX);
-    // An engine refuses more than there is.
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
-    let cpu = i64::try_from(limits.cpu_percent.min(cores * 100)).unwrap_or(0);
-    let volumes = volumes(kind, image, account, home);
-    let passwd =
-        account.passwd.as_ref().map(|_| format!("{}:{PASSWD}:ro", passwd_file(home).display()));
-    let uid = if mutants::on(Mutant::WorkerIsRoot) { 0 } else { account.uid };
-    let home = home.display();
-    // Its `/tmp` is held to the same limit, whatever the image has there.
-    let mut binds = vec![inner.shim_bind(), format!("{home}:/mnt"), format!("{home}/tmp:/tmp")];
-    binds.extend(passwd);
-    // Not among those: behind a colon an image could say how it is mounted.
-    let mount = |(from, to): (PathBuf, String)| Mount {
-        typ: Some(MountType::BIND),
-        source: Some(from.display().to_string()),
-        target: Some(to),
-        ..Mount::default()
-    };
-    ContainerCreateBody {
-        image: Some(image.id.clone()),
-        user: Some(format!("{uid}:{}", account.gid)),
-        entrypoint: Some(inner.shim_words(&["init", "boxed"])),
-        cmd: Some(Vec::new()),
-        // The image's own would run beside a container that waits, and could prepare it for the next task.
-        healthcheck: (!mutants::on(Mutant::HealthCheckRuns)).then(|| HealthConfig {
-            test: Some(vec!["NONE".to_owned()]),
-            ..HealthConfig::default()
-        }),
-        labels: Some(inner.labels()),
-        host_config: Some(HostConfig {
-            network_mode: Some(network),
-            binds: Some(binds),
-            mounts: Some(volumes.into_iter().map(mount).collect()),
-            shm_size: Some(SHARED_MEMORY_BYTES),
-            cap_drop: (!mutants::on(Mutant::CapabilitiesKept)).then(|| vec!["ALL".to_owned()]),
-            memory: Some(memory),
-            memory_swap: Some(memory),
-            pids_limit: i64::try_from(limits.processes)
-                .ok()
-                .filter(|_| !mutants::on(Mutant::ProcessesUnbounded)),
-            // Of 10^9 a second.
-            nano_cpus: (cpu > 0).then_some(cpu * 10_000_000),
-            cpu_shares: i64::try_from(limits.cpu_shares()).ok(),
-            readonly_rootfs: Some(!kind.writable_root),
-            group_add: Some(account.groups.iter().map(u32::to_string).collect()),
-            ..inner.host_config()
-        }),
-        ..ContainerCreateBody::default()
     }
 }

@@ -68,6 +68,7 @@ struct Met {
     data_dir: Option<PathBuf>,
     default_image_dir: Option<PathBuf>,
     has_containerd_store: bool,
+    has_cdi: bool,
     insecure: Vec<Insecure>,
 }
 
@@ -247,6 +248,7 @@ impl Engine {
             insecure,
             default_image_dir: daemon::default_image_dir(&about),
             has_containerd_store: daemon::has_containerd_store(&about),
+            has_cdi: about.cdi_spec_dirs.is_some_and(|dirs| !dirs.is_empty()),
             data_dir: about.docker_root_dir.map(PathBuf::from),
         })
     }
@@ -274,6 +276,11 @@ impl Engine {
     /// The ways in which it is insecure. Empty until it has responded.
     pub fn insecure(&self) -> &[Insecure] {
         self.met.get().map_or(&[], |met| &met.insecure)
+    }
+
+    /// Whether it supports the Container Device Interface. `None` until it has responded.
+    pub fn has_cdi(&self) -> Option<bool> {
+        self.met.get().map(|met| met.has_cdi)
     }
 
     pub fn data_dir(&self) -> Option<&Path> {
@@ -418,16 +425,30 @@ impl Engine {
         path: &str,
         bytes_max: usize,
     ) -> Result<Option<Vec<u8>>, Trouble> {
+        let mut archive = Vec::new();
+        let bytes = self.download_to(name, path, bytes_max as u64, &mut archive).await?;
+        Ok(bytes.map(|_| archive))
+    }
+
+    /// The same into `archive`. Returns its size.
+    pub async fn download_to(
+        &self,
+        name: &str,
+        path: &str,
+        bytes_max: u64,
+        archive: &mut (impl std::io::Write + Send),
+    ) -> Result<Option<u64>, Trouble> {
         let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
         let mut parts = pin!(self.docker().await?.download_from_container(name, Some(options)));
-        let mut archive = Vec::new();
+        let mut bytes = 0;
         while let Some(part) = self.answer(parts.try_next()).await? {
-            archive.extend_from_slice(&part);
-            if archive.len() > bytes_max {
+            bytes += part.len() as u64;
+            if bytes > bytes_max {
                 return Ok(None);
             }
+            archive.write_all(&part)?;
         }
-        Ok(Some(archive))
+        Ok(Some(bytes))
     }
 
     /// Makes a container and starts it. Where that fails, a part of it may be there.

@@ -10,10 +10,13 @@ mod accounts;
 mod boxes;
 mod choice;
 mod daemon;
+mod description;
+mod devices;
 mod egress;
 mod engine;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
+mod image_volumes;
 mod images;
 mod journal;
 mod layers;
@@ -23,10 +26,12 @@ mod origins;
 mod parked;
 mod private;
 mod registry;
+mod settings;
 mod stuck;
 mod user_home;
+mod volumes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
@@ -37,7 +42,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_egress::{AddressLease, Group};
 use bessemer_model::TaskId;
-use bessemer_model::work::{Job, Program};
+use bessemer_model::work::{Job, Program, VolumeGrant};
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
 use bessemer_shim::script::Detected;
@@ -52,15 +57,22 @@ pub(crate) use accounts::DEFAULT_UID;
 use accounts::{Account, Accounts};
 use boxes::{Boxes, Mounted};
 pub(crate) use boxes::{Running, Taken, Used};
+pub(crate) use devices::DeviceLease;
+pub use devices::HostDevices;
 use egress::Egress;
 use engine::{Engine, Trouble};
+use image_volumes::Copies;
 pub use images::DISK_PERCENT_MAX;
-use images::{Asker, Images, is_image};
+use images::{Asker, Images};
 use journal::Journal;
 use networks::Networks;
 pub use parked::IDLE_MS_MAX;
+use parked::{Attached, Kind};
 pub use registry::CredentialHelpers;
+pub use settings::Settings;
 use stuck::Stuck;
+pub(crate) use volumes::Bind;
+pub use volumes::HostVolumes;
 
 /// Says on each container, and on nothing of others, whose it is.
 const LABEL: &str = "bessemer.runner";
@@ -78,111 +90,6 @@ const END_PAUSES: [Duration; 3] =
 
 /// What fails sooner is tried once more: an engine that begins anew breaks connections. One that hangs takes longer.
 const AGAIN_WITHIN: Duration = Duration::from_secs(5);
-
-/// Where containers come from, and what their images are.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// Path of the engine's socket.
-    socket: String,
-    /// For codes that name none: by their `stack` or `runtime`, empty for those that have a command.
-    images: BTreeMap<String, String>,
-    /// Archives of images that an engine may lack; empty for none.
-    archives: PathBuf,
-    /// The setting `insecure_container_engine`.
-    pub allows_insecure: bool,
-    /// Log in to registries for projects that have no login of their own.
-    pub credential_helpers: CredentialHelpers,
-    /// Records where images came from; runners on one engine share it. By default in the runner's
-    /// directory.
-    pub origins_dir: Option<PathBuf>,
-    /// Of the engine's disk. Where it is fuller, images that nobody uses go.
-    pub disk_percent_max: u64,
-    /// Containers that wait end once no task of their kind has come for so long.
-    pub idle_max: Duration,
-    /// Tell people whose its containers and networks are, as names and values. No runner goes by them.
-    pub labels: Vec<(&'static str, String)>,
-    /// `NAME:ADDRESS` entries for the `/etc/hosts` of every task.
-    pub extra_hosts: Vec<String>,
-    /// How long the engine has for an answer. Pulls and archives have longer.
-    pub answers_within: Duration,
-    /// Containers that the engine does not remove, of all runners with clones of this.
-    pub stuck: Arc<AtomicU64>,
-}
-
-impl Settings {
-    /// Each of `images` is `NAME=IMAGE`. Refuses one that is not, with a sentence.
-    pub fn parse<'a>(
-        socket: &str,
-        images: impl IntoIterator<Item = &'a str>,
-        archives: &Path,
-    ) -> Result<Settings, String> {
-        let mut named = BTreeMap::new();
-        for text in images {
-            let (name, image) = text
-                .split_once('=')
-                .map(|(name, image)| (name.trim(), image.trim()))
-                .filter(|(_, image)| is_image(image))
-                .ok_or_else(|| format!("{text:?} is not NAME=IMAGE, as in python=python:3"))?;
-            if named.insert(name.to_owned(), image.to_owned()).is_some() {
-                return Err(format!("{name} is listed twice"));
-            }
-        }
-        let (socket, archives) = (socket.to_owned(), archives.to_owned());
-        Ok(Settings {
-            socket,
-            images: named,
-            archives,
-            credential_helpers: CredentialHelpers::default(),
-            allows_insecure: false,
-            origins_dir: None,
-            disk_percent_max: DISK_PERCENT_MAX,
-            idle_max: Duration::from_millis(IDLE_MS_MAX),
-            labels: Vec::new(),
-            extra_hosts: Vec::new(),
-            answers_within: engine::ANSWERS_WITHIN,
-            stuck: Arc::default(),
-        })
-    }
-
-    /// Fails with a message unless the engine responds and may be used. Returns the isolation that
-    /// is lost on it, if any.
-    pub async fn check(&self) -> Result<Option<String>, String> {
-        self.connect(&self.engine()).await
-    }
-
-    /// Fails with a message if this process is in a container that lacks a setting which a runner
-    /// in `dir` needs. Passes if the engine does not respond.
-    pub async fn check_nesting(&self, dir: &Path) -> Result<(), String> {
-        nested::check(&self.socket, dir).await
-    }
-
-    /// Whether an image is available without a registry: on the engine, or as an archive.
-    pub async fn has_image(&self, name: &str) -> bool {
-        images::has_archive(&self.archives, name) || self.engine().image(name).await.is_ok()
-    }
-
-    /// The image of shell scripts, then the other configured ones; each with whether a registry
-    /// may supply it.
-    pub fn images_needed(&self) -> Vec<(String, bool)> {
-        let script = Detected { runtime: Some("sh"), has_shebang: false };
-        let shell = choice::image(&self.images, &Program::default(), script).ok();
-        let others: BTreeSet<&String> =
-            self.images.values().filter(|name| Some(*name) != shell.as_ref()).collect();
-        let names = shell.iter().chain(others);
-        names.map(|name| (name.clone(), !name.starts_with(images::OWN))).collect()
-    }
-
-    fn engine(&self) -> Engine {
-        Engine::new(&self.socket, self.answers_within, self.allows_insecure)
-    }
-
-    async fn connect(&self, engine: &Engine) -> Result<Option<String>, String> {
-        engine.connect().await.map_err(|trouble| {
-            format!("the container engine at {} cannot be used: {}", self.socket, trouble.why())
-        })?;
-        Ok(daemon::losses(engine.insecure()))
-    }
-}
 
 /// The containers of one runner.
 #[derive(Clone)]
@@ -232,6 +139,10 @@ pub(crate) struct Container {
     account: Arc<Account>,
     /// As `Spec::writable_layer`.
     writable_layer: Option<PathBuf>,
+    /// What it gets of its image's files for each worker.
+    copies: Copies,
+    /// Held while it has a worker.
+    devices: DeviceLease,
 }
 
 impl Drop for Container {
@@ -260,6 +171,8 @@ impl Container {
             mounted: Mounted::default(),
             account: Arc::default(),
             writable_layer: None,
+            copies: Copies::default(),
+            devices: DeviceLease::default(),
         }
     }
 
@@ -284,6 +197,11 @@ impl Container {
         self.writable_layer.clone()
     }
 
+    /// The sources of its worker's devices.
+    pub fn devices(&self) -> &[String] {
+        self.devices.sources()
+    }
+
     /// What it has as `/mnt`, unless an attempt has that.
     pub fn home(&self) -> PathBuf {
         let dir = self.inner.upgrade().map(|inner| inner.dir.clone()).unwrap_or_default();
@@ -291,7 +209,8 @@ impl Container {
     }
 
     /// Removes it. Its worker has ended.
-    pub fn remove(self) {
+    pub fn remove(mut self) {
+        self.devices = DeviceLease::default();
         tokio::spawn(async move {
             let Some(inner) = self.inner.upgrade() else { return };
             for pause in REMOVE_PAUSES {
@@ -374,15 +293,18 @@ impl Containers {
         job: &Job,
         has_package: bool,
         detected: Detected,
+        devices: DeviceLease,
     ) -> Result<(Taken, Launch, Option<String>), Why> {
-        let began = Instant::now();
-        match self.take_once(job, has_package, detected).await {
+        let (began, sources) = (Instant::now(), devices.sources());
+        let mut taken = match self.take_once(job, has_package, detected, sources).await {
             Err(Why::Machine(why)) if began.elapsed() < AGAIN_WITHIN => {
                 tracing::debug!(why, "retrying to start a container");
-                self.take_once(job, has_package, detected).await
+                self.take_once(job, has_package, detected, sources).await
             }
             taken => taken,
-        }
+        }?;
+        taken.0.container.devices = devices;
+        Ok(taken)
     }
 
     async fn take_once(
@@ -390,12 +312,17 @@ impl Containers {
         job: &Job,
         has_package: bool,
         detected: Detected,
+        devices: &[String],
     ) -> Result<(Taken, Launch, Option<String>), Why> {
         let inner = &self.0;
         let image = choice::image(&inner.settings.images, &job.program, detected);
         let mut image = image.map_err(Why::Task)?;
+        let binds = self.binds(&job.program).await;
+        let (cpus, shm_mib, devices) = (job.program.cpus, job.program.shm_mib, devices.to_vec());
+        let attached = Attached { cpus, shm_mib, binds: binds.map_err(Why::Machine)?, devices };
+        let kind_of = |image: &str| Kind::of(job, image, attached.clone());
         let mut pinned = None;
-        if images::may_move(&job.program) && !inner.boxes.has_own(job, &image) {
+        if images::may_move(&job.program) && !inner.boxes.has_own(job, &kind_of(&image)) {
             let asker = Asker { newest: true, ..Asker::of(job) };
             let found = inner.images.find(&inner.engine, &inner.settings, &image, Some(&asker));
             let found = Box::pin(found).await?;
@@ -404,10 +331,10 @@ impl Containers {
                     image = format!("{image}@{digest}");
                     pinned = Some(image.clone());
                 }
-                None => inner.boxes.note_own(job, &image, found).await,
+                None => inner.boxes.note_own(job, kind_of(&image), found).await,
             }
         }
-        let (taken, found) = Boxes::take(inner, job, &image).await?;
+        let (taken, found) = Boxes::take(inner, job, kind_of(&image)).await?;
         match choice::program(&job.program, &image, &found.config, has_package) {
             Ok(program) => Ok((taken, program, pinned)),
             Err(why) => {
@@ -427,6 +354,29 @@ impl Containers {
         self.0.settings.images.keys().map(String::as_str).filter(|name| !name.is_empty())
     }
 
+    /// Examines which volumes are present. It returns soon, even if one of them hangs.
+    pub async fn refresh_volumes(&self) {
+        self.0.settings.volumes.refresh().await;
+    }
+
+    /// The directories that its volumes are now. The error is this machine's.
+    pub async fn binds(&self, program: &Program) -> Result<Vec<Bind>, String> {
+        match &program.volumes {
+            Some(wanted) => Box::pin(self.0.settings.volumes.binds(wanted)).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    pub fn volumes(&self) -> Vec<VolumeGrant> {
+        self.0.settings.volumes.grants()
+    }
+
+    pub fn devices(&self) -> &HostDevices {
+        let devices = &self.0.settings.devices;
+        self.0.engine.has_cdi().into_iter().for_each(|has_cdi| devices.note_engine(has_cdi));
+        devices
+    }
+
     /// Whether the engine is usable without `insecure_container_engine`.
     pub fn is_secure(&self) -> bool {
         self.0.engine.insecure().is_empty()
@@ -443,8 +393,9 @@ impl Containers {
     }
 
     /// One that an earlier start made, with the one whose network it shares.
-    pub fn again(&self, name: &str, network: Option<&str>) -> Container {
+    pub fn again(&self, name: &str, network: Option<&str>, devices: &[String]) -> Container {
         let mut container = Container::named(&self.0, name);
+        container.devices = DeviceLease::adopt(devices);
         container.network = network.map(|name| Arc::new(Container::named(&self.0, name)));
         container
     }
@@ -497,6 +448,7 @@ impl Containers {
         let inner = &self.0;
         Boxes::tidy(inner).await;
         inner.networks.tidy();
+        inner.accounts.tidy();
         if let Err(trouble) = self.remove_unused().await {
             tracing::warn!(why = trouble.why(), "cannot list containers");
             return false;

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::{Job, TaskLimits};
+use bessemer_model::work::{Cpus, Job, TaskLimits};
 use bessemer_model::{CodeName, PackageId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use super::engine::Image;
+use super::volumes::Bind;
 
 /// Containers of one kind that wait, however many ran at once.
 pub(super) const WAITING_MAX: usize = 32;
@@ -37,10 +38,21 @@ pub(super) struct Kind {
     pub warm: bool,
     /// The revision of a code whose tasks have containers one after the other.
     pub code: Option<(CodeName, u32, Option<PackageId>)>,
+    pub attached: Attached,
+}
+
+/// What a container gets when it is created, for the requests of its task.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) struct Attached {
+    pub cpus: Option<Cpus>,
+    pub shm_mib: Option<u32>,
+    pub binds: Vec<Bind>,
+    /// The sources of particular devices.
+    pub devices: Vec<String>,
 }
 
 impl Kind {
-    pub fn of(job: &Job, image: &str) -> Kind {
+    pub fn of(job: &Job, image: &str, attached: Attached) -> Kind {
         let Job { project, code, revision, program: settings, limits, .. } = job;
         let revision = if mutants::on(Mutant::ContainerOfOldRevision) { 0 } else { *revision };
         let project = if mutants::on(Mutant::ContainerOfAnotherProject) { 0 } else { *project };
@@ -48,7 +60,15 @@ impl Kind {
         // without one share what their image and project have in common anyway.
         let code = super::is_reused(settings).then(|| (code.clone(), revision, settings.package));
         let (writable_root, warm) = (settings.writable_root, settings.warm);
-        Kind { project, image: image.to_owned(), limits: *limits, writable_root, warm, code }
+        Kind {
+            project,
+            image: image.to_owned(),
+            limits: *limits,
+            writable_root,
+            warm,
+            code,
+            attached,
+        }
     }
 }
 
@@ -141,6 +161,7 @@ mod tests {
             writable_root: false,
             warm: false,
             code: None,
+            attached: Attached::default(),
         }
     }
 

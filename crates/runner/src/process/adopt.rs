@@ -52,7 +52,7 @@ impl Processes {
                         let ground = match (&containers, &spec.container) {
                             (Some(containers), Some(name)) => {
                                 let (container, groups) = (
-                                    containers.again(name, spec.network.as_deref()),
+                                    containers.again(name, spec.network.as_deref(), &spec.devices),
                                     spec.groups.clone(),
                                 );
                                 Ground::Container { container, groups, running: None }

@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
 use std::time::Duration;
 
+use bessemer_model::work::Cpus;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::boot_ms;
 use tokio::task::spawn_blocking;
@@ -46,6 +47,9 @@ const CPU_PERIOD_US: u64 = 100_000;
 const MEMORY: &str = "memory.max";
 const MEMORY_V1: &str = "memory.limit_in_bytes";
 const MEMORY_AND_SWAP_V1: &str = "memory.memsw.limit_in_bytes";
+/// The CPU quota in version 2, and in version 1.
+const CPU: &str = "cpu.max";
+const CPU_V1: &str = "cpu.cfs_quota_us";
 
 /// What one attempt may take.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,7 +119,7 @@ impl Tree {
         }
         let (memory, processes) = (limits.memory_bytes.to_string(), limits.processes.to_string());
         let mut bounds = vec![(MEMORY, memory), ("pids.max", processes)];
-        bounds.extend(limits.cpu_quota_us().map(|us| ("cpu.max", format!("{us} {CPU_PERIOD_US}"))));
+        bounds.extend(limits.cpu_quota_us().map(|us| (CPU, format!("{us} {CPU_PERIOD_US}"))));
         if parent.join("memory.swap.max").exists() {
             bounds.push(("memory.swap.max", "0".into()));
         }
@@ -197,6 +201,12 @@ impl Cgroups {
         Ok(Cgroups { trees, blocks_metadata, earlier, owned, since_ms, made })
     }
 
+    /// Whether `Group::bound_cpu` has an effect.
+    pub fn limits_cpu(&self) -> bool {
+        let files = self.trees.iter().flat_map(|it| [CPU, CPU_V1].map(|file| it.parent.join(file)));
+        files.into_iter().any(|file| file.exists())
+    }
+
     /// Groups that nobody has.
     fn others(&self) -> Vec<PathBuf> {
         let parents = self.trees.iter().map(|tree| &tree.parent).chain(&self.earlier);
@@ -258,14 +268,16 @@ impl Cgroups {
     }
 }
 
-/// The groups of a process of this machine that bound its memory and its processes.
+/// The groups of a process of this machine that bound its memory and its processes, and count its CPU time.
 pub(crate) fn of_process(id: i64) -> io::Result<Vec<PathBuf>> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let own = fs::read_to_string(format!("/proc/{id}/cgroup"))?;
     let places = Places { mounts, own, given: String::new() };
     Ok(match places.dir(None).filter(|dir| dir.join("memory.events").exists()) {
         Some(dir) => vec![dir],
-        None => ["memory", "pids"].iter().filter_map(|name| places.dir(Some(name))).collect(),
+        None => {
+            ["memory", "pids", "cpuacct"].iter().filter_map(|name| places.dir(Some(name))).collect()
+        }
     })
 }
 
@@ -299,7 +311,22 @@ impl Group {
             (MEMORY_V1, &bytes),
             (MEMORY_AND_SWAP_V1, &bytes),
         ];
-        let files = self.dirs.iter().flat_map(|dir| steps.map(|(file, to)| (dir.join(file), to)));
+        self.write(&steps)
+    }
+
+    /// Limits it to `cpus`, and gives it the weight of one task for each of them.
+    pub fn bound_cpu(&self, cpus: Cpus) -> io::Result<()> {
+        let quota_us = (u64::from(cpus.0) * CPU_PERIOD_US / u64::from(Cpus::ONE.0)).to_string();
+        let cores = cpus.0.div_ceil(Cpus::ONE.0).min(100);
+        let [weight, shares] = [100, 1_024].map(|default| (default * cores).to_string());
+        let quota = [CPU, CPU_V1].map(|file| (file, &*quota_us));
+        self.write(&[quota[0], quota[1], ("cpu.weight", &weight), ("cpu.shares", &shares)])
+    }
+
+    /// Writes those of the files that its groups have, in order.
+    fn write(&self, steps: &[(&str, &str)]) -> io::Result<()> {
+        let files =
+            self.dirs.iter().flat_map(|dir| steps.iter().map(|(file, to)| (dir.join(file), to)));
         files.filter(|(file, _)| file.exists()).try_for_each(|(file, to)| fs::write(file, to))
     }
 
@@ -427,7 +454,7 @@ impl Places {
         trees.push(tree("memory", memory)?);
         trees.push(tree("pids", vec![("pids.max", limits.processes.to_string())])?);
         let period = ("cpu.cfs_period_us", CPU_PERIOD_US.to_string());
-        let quota = limits.cpu_quota_us().map(|us| vec![period, ("cpu.cfs_quota_us", us)]);
+        let quota = limits.cpu_quota_us().map(|us| vec![period, (CPU_V1, us)]);
         // There it would be the same group twice, or one without processors, which nobody can join.
         let is_with =
             |other| self.dir(Some(other)).is_some_and(|dir| Some(dir) == self.dir(Some("cpu")));
@@ -439,6 +466,11 @@ impl Places {
             let shares = cpu.parent.join("cpu.shares");
             trees.push(cpu);
             limits.unless_spared(fs::write(shares, limits.cpu_shares().to_string()))?;
+        }
+        // It only counts CPU time, and is usually mounted together with cpu.
+        let is_apart = |other| self.dir(Some(other)) != self.dir(Some("cpuacct"));
+        if ["cpu", "memory", "pids", "cpuset"].into_iter().all(is_apart) {
+            trees.extend(tree("cpuacct", Vec::new()));
         }
         Ok(())
     }

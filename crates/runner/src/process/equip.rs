@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bessemer_model::work::Job;
+use bessemer_model::work::{Job, Resource};
 use bessemer_shim::layers::Layers;
 use bessemer_shim::script::{self, Detected};
 use bessemer_shim::{Isolation, Spec};
@@ -19,8 +19,12 @@ use super::program::{self, Launch};
 use super::shims::{Shim, Shims};
 use super::worker::{GRACE_MS, Worker};
 use super::{Limits, Local, Processes, Stacks, here};
-use crate::backend::{NoPlace, Package};
-use crate::containers::{self, Container, Containers, DEFAULT_UID, Taken, Why};
+use crate::backend::{NoPlace, Package, Place};
+use crate::containers::{self, Container, Containers, DEFAULT_UID, DeviceLease, Taken, Why};
+
+/// Longer than an attempt takes to end after it was told to stop.
+const DEVICE_WAIT_MAX: Duration = Duration::from_millis(2 * GRACE_MS);
+const DEVICE_POLL_PERIOD: Duration = Duration::from_millis(10);
 
 /// What a runner creates workers from: for tasks, and for its own compilations.
 pub(super) struct Sandboxes {
@@ -75,6 +79,34 @@ impl Processes {
         environment.map_err(|error| here("Cannot read the CA file for tasks", &error))
     }
 
+    /// The cluster has counted the job's devices as free. An idle instance may still have them, or an
+    /// attempt that is just ending.
+    async fn devices(&self, job: &Job) -> Result<DeviceLease, NoPlace> {
+        let wanted = &job.program.devices;
+        let Some(containers) = self.containers.as_ref().filter(|_| !wanted.is_empty()) else {
+            return Ok(DeviceLease::default());
+        };
+        let (devices, began) = (containers.devices(), Instant::now());
+        loop {
+            let lacking = match devices.acquire(wanted) {
+                Ok(lease) => return Ok(lease),
+                Err(lacking) => lacking,
+            };
+            if devices.total().get(&Resource::Device(lacking.kind.clone())) < lacking.count {
+                return Err(NoPlace::Machine(format!("task_devices does not provide {lacking}")));
+            }
+            if began.elapsed() > DEVICE_WAIT_MAX {
+                return Err(NoPlace::Machine(format!(
+                    "The devices for {lacking} are still in use"
+                )));
+            }
+            match self.instances.evict_for(&lacking.kind) {
+                Some(worker) => worker.remove().await,
+                None => tokio::time::sleep(DEVICE_POLL_PERIOD).await,
+            }
+        }
+    }
+
     /// A worker that is ready to start, in a new directory of this `name`.
     pub(super) async fn worker(
         &self,
@@ -96,7 +128,9 @@ impl Processes {
         };
         let detected = detects.then(|| script::detect(&root, &settings.file_name));
         let (detected, code) = (detected.unwrap_or_default(), began.elapsed());
-        let sandbox = Box::pin(sandboxes.create(name, job, source.is_some(), detected)).await?;
+        let devices = self.devices(job).await?;
+        let sandbox = sandboxes.create(name, job, source.is_some(), detected, devices);
+        let sandbox = Box::pin(sandbox).await?;
 
         let (began, mut package) = (Instant::now(), None);
         if let Some(source) = source {
@@ -132,6 +166,7 @@ impl Sandboxes {
         job: &Job,
         has_package: bool,
         detected: Detected,
+        devices: DeviceLease,
     ) -> Result<Sandbox, NoPlace> {
         let no_home = |error| here("Cannot create the task's directory", &error);
         let Some(containers) = &self.containers else {
@@ -140,10 +175,14 @@ impl Sandboxes {
                     Launch { words: local.words.clone(), ..Launch::default() }
                 }
                 Some(local) => Launch::file(&job.program, local.words.clone()),
+                None if job.program.volumes.is_some() || !job.program.devices.is_empty() => {
+                    let why = "Volumes and devices need containers. Set container_engine";
+                    return Err(NoPlace::Machine(why.to_owned()));
+                }
                 None => program::of(job, &self.stacks, detected).map_err(NoPlace::Task)?,
             };
             let home = self.files.home(name, None).await.map_err(no_home)?;
-            return match self.shims.take(job.limits.memory_bytes()).await {
+            return match self.shims.take(job.limits.memory_bytes(), job.program.cpus).await {
                 Ok((shim, group)) => Ok(Sandbox::new(home, shim, Ground::Group(group), program)),
                 Err(error) => {
                     home.remove(None).await;
@@ -151,7 +190,8 @@ impl Sandboxes {
                 }
             };
         };
-        let taken = containers.take(job, has_package, detected).await.map_err(|why| match why {
+        let taken = containers.take(job, has_package, detected, devices).await;
+        let taken = taken.map_err(|why| match why {
             Why::Task(why) => NoPlace::Task(why),
             Why::Machine(why) => NoPlace::Machine(why),
         });
@@ -222,6 +262,7 @@ impl Sandboxes {
             schedule: job.schedule.map(|id| id.to_string()),
             plain: program.plain,
             network: ground.network().map(str::to_owned),
+            devices: container.map(|it| it.devices().to_vec()).unwrap_or_default(),
             reuses: container.is_some() && containers::is_reused(&job.program),
             in_package: program.in_package,
             old_flags: program.old_flags,

@@ -31,7 +31,7 @@ use std::time::Duration;
 use bessemer_egress::Group;
 use bessemer_model::TaskId;
 use bessemer_model::egress::EgressPlan;
-use bessemer_model::work::{Capabilities, Job, WarmPlan, WarmVersion};
+use bessemer_model::work::{Capabilities, Job, Resource, RunnerResources, WarmPlan, WarmVersion};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_shim::Isolation;
@@ -39,7 +39,8 @@ use futures_util::FutureExt;
 use futures_util::future::join;
 
 pub use crate::containers::{
-    CredentialHelpers, DISK_PERCENT_MAX, IDLE_MS_MAX, Settings as ContainerSettings,
+    CredentialHelpers, DISK_PERCENT_MAX, HostDevices, HostVolumes, IDLE_MS_MAX,
+    Settings as ContainerSettings,
 };
 pub use api::{Api, Endpoint};
 pub use cgroups::{CgroupSupport, Limits, probe_metadata_block};
@@ -287,9 +288,19 @@ impl Backend for Processes {
         Capabilities {
             containers: self.containers.is_some(),
             stacks,
+            volumes: Some(self.containers.as_ref().map(Containers::volumes).unwrap_or_default()),
             egress: egress.or_else(|| self.worker_egress().map(WorkerEgress::report)),
             ..Capabilities::default()
         }
+    }
+
+    fn resources(&self, mut offered: RunnerResources) -> RunnerResources {
+        match &self.containers {
+            Some(containers) => offered.total.add(&containers.devices().total()),
+            None if self.cgroups.limits_cpu() => {}
+            None => offered.total.set(&Resource::Cpu, 0),
+        }
+        offered
     }
 
     fn lease_renewed(&self, until: Duration, plan: Option<Arc<EgressPlan>>) {
@@ -352,6 +363,9 @@ impl Backend for Processes {
             }
             if self.egress.as_ref().is_some_and(|gate| !gate.group.is_ready()) {
                 return false;
+            }
+            if let Some(containers) = &self.containers {
+                containers.refresh_volumes().await;
             }
             let trust = *self.engine();
             let asked = self.containers.as_ref().filter(|_| trust != Trust::Answers);

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use bessemer_model::work::Cpus;
 use bessemer_shim::{Order, Said};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
@@ -86,7 +87,11 @@ impl Shims {
     }
 
     /// One that has nothing to do yet, and the groups it stands in; with that much memory, else with the runner's.
-    pub async fn take(&self, memory_bytes: Option<u64>) -> io::Result<(Shim, Group)> {
+    pub async fn take(
+        &self,
+        memory_bytes: Option<u64>,
+        cpus: Option<Cpus>,
+    ) -> io::Result<(Shim, Group)> {
         let ready = self.0.waiting().pop_front();
         let shims = self.0.clone();
         tokio::spawn(async move {
@@ -104,6 +109,7 @@ impl Shims {
         };
         // Where this fails the shim ends by itself, and its groups are tidied up.
         memory_bytes.map_or(Ok(()), |bytes| group.bound_memory(bytes))?;
+        cpus.map_or(Ok(()), |cpus| group.bound_cpu(cpus))?;
         Ok((shim, group))
     }
 

@@ -254,7 +254,7 @@ impl Worker {
     fn assign(&mut self, assigned: &Assigned) {
         self.spec.task.clone_from(&assigned.task);
         (self.spec.attempt, self.spec.timeout_ms) = (assigned.attempt, assigned.timeout_ms);
-        (self.returned, self.retry_hint) = (None, None);
+        (self.returned, self.retry_hint, self.times.usage) = Default::default();
     }
 
     pub fn outcome(&mut self, assigned: &Assigned, how: How, run: Duration) -> Outcome {
@@ -305,6 +305,10 @@ impl Worker {
             Some(Said::Shared(id, progress)) => self.progress = Some((id, progress)),
             Some(Said::Draining) => self.is_draining = true,
             Some(Said::Rests) => self.rests = true,
+            Some(Said::Used(used)) => {
+                let usage = &mut self.times.usage;
+                (usage.peak_memory_kib, usage.cpu_ms) = (used.peak_memory_kib, used.cpu_ms);
+            }
             Some(Said::Hint(hint)) => self.hint = Some(hint),
             Some(Said::RunsFrom(at)) => {
                 // In this order, a delay between the two readings cannot shorten the run.
@@ -360,6 +364,11 @@ impl Worker {
 
     pub fn finish(&mut self, mut how: How) -> Option<Finish> {
         self.is_undelivered = how == How::Undelivered;
+        self.times.usage.exit_code = match how {
+            How::Exited(status) => status.try_into().ok(),
+            How::Signaled(signal) => u32::try_from(signal).ok().map(|signal| 128 + signal),
+            _ => None,
+        };
         if let How::Answered(Answer { id, result, retry, error_document, .. }) = &how {
             if *id != format!("{}-{}", self.spec.task, self.spec.attempt) {
                 // The instance ended before it got this attempt.
@@ -459,8 +468,8 @@ fn finish(how: How, complaint: Option<String>, timeout_ms: u64) -> Option<Finish
             (
                 End::Error,
                 format!(
-                    "exceeded the disk limit of {mib} MiB (task_disk_bytes_max, or the pool's \
-                     limit)"
+                    "exceeded the disk limit of {mib} MiB (`code upload --disk-mib`, \
+                     task_disk_bytes_max, or the pool's limit)"
                 ),
             )
         }

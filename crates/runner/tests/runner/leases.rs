@@ -9,7 +9,9 @@ use bessemer_harness::TestRuntime;
 use bessemer_model::limits::{
     LOG_BYTES_MAX, LOG_BYTES_PER_SECOND, LOG_PART_BYTES_MAX, RUNNER_LEASE,
 };
-use bessemer_model::work::{End, Event, Grant, HeldTask, Job, Offer, Program, Report, Took};
+use bessemer_model::work::{
+    AttemptUsage, End, Event, Grant, HeldTask, Job, Offer, Program, Report, Took,
+};
 use bessemer_model::{CodeName, Failure, Millis, NotDone, PackageId, PoolName, RunnerId, TaskId};
 use bessemer_runner::Leaving;
 use bessemer_runner::backend::{
@@ -28,6 +30,7 @@ const RUNNING: Event = Event::Running(Took {
     run: Millis::ZERO,
     is_cold_start: false,
     clock: None,
+    usage: AttemptUsage { exit_code: None, peak_memory_kib: None, cpu_ms: None },
 });
 
 /// One task, for a runner that is never lost.

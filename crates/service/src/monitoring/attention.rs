@@ -32,7 +32,7 @@ use crate::failure::ServiceError;
 use crate::node_policies::{self, PolicyDifference};
 use crate::service::{Freshness, Service, project_missing};
 use crate::work::graces::{advice, kind_and_name};
-use crate::work::runners::missing_architecture;
+use crate::work::resources::PoolSupply;
 use crate::work::sees_group;
 use crate::work::worker_versions::{Origin, origin};
 use crate::work::workers::{WorkerSupply, supply};
@@ -479,14 +479,15 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Says so if no runner has the architecture of a task that is next to start.
+    /// Says so if no runner has the architecture, volumes or size for a task that is next to start.
     fn missing_runner(&self, code: &CodeStats) -> Result<Option<String>, Fault> {
-        let needs = reads::waiting_architectures(self.view, code)?;
-        if needs.is_empty() {
-            return Ok(None);
+        for (pool, needs, wanted) in reads::waiting_needs(self.view, code)? {
+            let supply = PoolSupply::read(self.view, &pool, &needs)?;
+            if let Some(why) = supply.unmet(&self.of.project, &needs, &wanted) {
+                return Ok(Some(why));
+            }
         }
-        let runners = read_work::runners(self.view)?;
-        Ok(needs.iter().find_map(|(pool, it)| missing_architecture(&runners, pool, Some(*it))))
+        Ok(None)
     }
 
     fn unresolved_failures(&mut self, code: &CodeStats) -> Result<(), Fault> {

@@ -70,6 +70,11 @@ const SETTINGS: &[Setting] = &[
     setting!("pool", scheduling.defaults.pool, IronUpload::Keeps),
     setting!("timeout_ms", scheduling.defaults.timeout, IronUpload::Keeps),
     setting!("memory_mib", program.memory_mib, IronUpload::Keeps),
+    setting!("cpus", program.cpus, IronUpload::Keeps),
+    setting!("disk_mib", program.disk_mib, IronUpload::Keeps),
+    setting!("shm_mib", program.shm_mib, IronUpload::Keeps),
+    setting!("devices", program.devices, IronUpload::Keeps),
+    setting!("volumes", program.volumes, IronUpload::Keeps),
     setting!("revision_policy", scheduling.revision_policy, IronUpload::Keeps),
     setting!("architecture", scheduling.architecture, IronUpload::Replaces),
 ];
@@ -202,9 +207,9 @@ pub(super) fn dropped(previous: &CodeSettings, next: &CodeSettings) -> Vec<Strin
 mod tests {
     use bessemer_model::push::Destination;
     use bessemer_model::work::{
-        Architecture, Priority, Program, RevisionPolicy, Scheduling, TaskDefaults,
+        Architecture, Priority, Program, RevisionPolicy, Scheduling, TaskDefaults, Volumes,
     };
-    use bessemer_model::{CodeName, Millis, PoolName, QueueName};
+    use bessemer_model::{CodeName, Millis, PoolName, ProjectId, QueueName};
 
     use super::*;
 
@@ -231,6 +236,11 @@ mod tests {
                 lambda_compat: true,
                 on_workers: true,
                 memory_mib: Some(64),
+                cpus: "2".parse().ok(),
+                disk_mib: Some(9),
+                shm_mib: Some(8),
+                devices: vec!["gpu".parse().unwrap()],
+                volumes: Volumes::new(ProjectId::new("p"), vec!["a:/a".parse().unwrap()]),
             },
             scheduling: Scheduling {
                 concurrency_max: Some(2),
@@ -269,6 +279,7 @@ mod tests {
              priority reuse allow on_success on_failure on_abort at_most_once \
              disconnect_grace_ms handler warm \
              warm_min instance_concurrency lambda_compat on_workers pool timeout_ms memory_mib \
+             cpus disk_mib shm_mib devices volumes \
              revision_policy architecture iron_flags env.A env.C secrets.S"
         );
         assert_eq!(dropped(&full(), &full()), [""; 0]);
@@ -295,7 +306,7 @@ mod tests {
             ..CodeSettings::default()
         };
         let CodeSettings {
-            program: Program { handler, warm, .. },
+            program: Program { handler, warm, cpus, disk_mib, shm_mib, devices, volumes, .. },
             scheduling: Scheduling { on_success, on_failure, warm_min, defaults, .. },
             ..
         } = full();
@@ -306,6 +317,11 @@ mod tests {
                 instance_concurrency: Some(8),
                 lambda_compat: true,
                 memory_mib: Some(64),
+                cpus,
+                disk_mib,
+                shm_mib,
+                devices,
+                volumes,
                 ..given.clone().program
             },
             scheduling: Scheduling {

@@ -1,12 +1,9 @@
-//! Defaults of code packages: triggers that inherit them, and hints about memory.
+//! Defaults of code packages: triggers that inherit them, and the warning about them.
 
-use bessemer_duties::ImagePolicy;
-use bessemer_engine::read_pools;
-use bessemer_engine::read_work::{self, RunnerView, TaskView};
-use bessemer_model::work::{CodeRef, CodeSettings, Requirements, RunnerMemory, TaskDefaults};
+use bessemer_engine::read_work::{self, RunnerView};
+use bessemer_model::work::{CodeRef, CodeSettings, Requirements, TaskDefaults};
 use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Request};
 
-use super::runners::missing_architecture;
 use crate::failure::ServiceError;
 use crate::service::Service;
 
@@ -72,95 +69,11 @@ impl Service {
         }
         let serves = |runner: &RunnerView| !runner.lost && runner.pools.contains(&pool);
         let runners = self.look(project, read_work::runners)?;
-        if let Some(hint) = missing_architecture(&runners, &pool, settings.scheduling.architecture)
-        {
-            return Ok(Some(hint));
-        }
         if settings.scheduling.defaults.pool.is_some() && !runners.iter().any(serves) {
             return Ok(Some(format!("No runner serves pool {pool}, so tasks there will wait")));
         }
-        let Some(mib) = settings.program.memory_mib else { return Ok(None) };
-        Ok(self.pool_memory(project, &pool, &Requirements::of(settings))?.misfit(mib))
-    }
-
-    /// Why its declared memory keeps a task waiting, if it does. While a key or rate limit holds it
-    /// (`is_limited`), it does not compete for memory.
-    pub fn memory_hint(
-        &self,
-        project: &ProjectId,
-        task: &TaskView,
-        is_limited: bool,
-    ) -> Result<Option<String>, ServiceError> {
-        if task.memory_mib == 0 {
-            return Ok(None);
-        }
-        let needs =
-            self.look(project, |rows| read_work::requirements(rows, task.code, task.revision))?;
-        let memory = self.pool_memory(project, &task.pool, &needs)?;
-        Ok(memory
-            .misfit(task.memory_mib)
-            .or_else(|| memory.shortage(task.memory_mib).filter(|_| !is_limited)))
-    }
-
-    pub(crate) fn pool_memory<'a>(
-        &self,
-        project: &ProjectId,
-        pool: &'a PoolName,
-        needs: &Requirements,
-    ) -> Result<PoolMemory<'a>, ServiceError> {
-        let mut runners = self.look(project, read_work::runners)?;
-        let policy = ImagePolicy::new(&runners);
-        let eligible = policy.eligible(pool, needs);
-        runners.retain(|it| it.offered() > 0 && eligible.contains(&&it.id));
-        let limit_mib = self.look(project, |rows| read_pools::limits(rows, pool))?.memory_mib;
-        Ok(PoolMemory { pool, limit_mib, runners })
-    }
-}
-
-pub(crate) struct PoolMemory<'a> {
-    pool: &'a PoolName,
-    limit_mib: Option<u32>,
-    /// Those that could take the task, apart from its memory.
-    runners: Vec<RunnerView>,
-}
-
-fn offered(runner: &RunnerView) -> RunnerMemory {
-    RunnerMemory::of(runner.capabilities.as_ref())
-}
-
-impl PoolMemory<'_> {
-    /// Why even an idle runner would not take the task.
-    pub(crate) fn misfit(&self, mib: u32) -> Option<String> {
-        let best = self.runners.iter().max_by_key(|it| offered(it).largest_mib(self.limit_mib))?;
-        let (pool, runner, memory) = (self.pool, &best.id, offered(best));
-        let largest = memory.largest_mib(self.limit_mib);
-        let remedy = match largest {
-            _ if mib <= largest => return None,
-            _ if largest == memory.total_mib => {
-                format!("raise task_memory_total_bytes on runner {runner}")
-            }
-            _ if self.limit_mib.is_some() => "raise the limit with `bessemer pool set`".to_owned(),
-            _ => format!("raise task_memory_bytes_max on runner {runner}"),
-        };
-        Some(format!(
-            "A task of {mib} MiB fits no runner of pool {pool}, where the maximum is {largest} \
-             MiB. Declare less memory, use another pool, or {remedy}"
-        ))
-    }
-
-    /// `None` if it waits only for a slot.
-    pub(crate) fn shortage(&self, mib: u32) -> Option<String> {
-        let mut fitting =
-            self.runners.iter().filter(|it| mib <= offered(it).largest_mib(self.limit_mib));
-        let free = |it: &RunnerView| offered(it).total_mib.saturating_sub(it.memory_used_mib);
-        let (pool, most) = (self.pool, fitting.clone().map(free).max()?);
-        let why = if most < mib {
-            format!("No runner has more than {most} MiB left")
-        } else if fitting.any(|it| it.used < it.slots && it.memory_used_mib > 0) {
-            "Free memory goes first to the tasks ahead of it".to_owned()
-        } else {
-            return None;
-        };
-        Some(format!("The task waits for {mib} MiB of memory in pool {pool}. {why}"))
+        let needs = Requirements::of(settings);
+        let supply = self.pool_supply(project, &pool, &needs)?;
+        Ok(supply.unmet(project, &needs, &settings.program.resources()))
     }
 }

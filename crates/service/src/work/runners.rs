@@ -7,6 +7,7 @@ use bessemer_engine::read_work::{self, RunnerView, TaskView};
 use bessemer_model::work::{Architecture, CodeSettings, Requirements};
 use bessemer_model::{PoolName, ProjectId};
 
+use super::resources::missing_mounts;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 
@@ -85,6 +86,10 @@ impl Service {
             None
         } else if let Some(hint) = missing_architecture(&runners, pool, needs.architecture) {
             Some(hint)
+        } else if let Some(hint) = missing_mounts(&runners, project, pool, &needs.mounts) {
+            Some(hint)
+        } else if needs.mounts.volumes.is_some() && !eligible.is_empty() {
+            Some(format!("The task needs a free slot on a runner of pool {pool} with its volumes"))
         } else if let Some(required) =
             needs.architecture.filter(|_| eligible.len() == matching.count())
         {

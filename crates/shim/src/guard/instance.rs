@@ -14,6 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::{Event, Guard};
 use crate::ancestor::Init;
 use crate::files;
+use crate::meter::Meter;
 use crate::output::Copying;
 use crate::protocol::{How, Order, Said, Spec, boot_time};
 use crate::relay::BACKLOG;
@@ -70,6 +71,7 @@ impl Guard {
             if running.spec.application.is_some() && invocation.concurrency > 1 {
                 instance.raise_file_limit();
             }
+            self.meter.iter_mut().for_each(Meter::skip_cpu);
             instance.invoke(invocation);
         }
     }
@@ -103,6 +105,7 @@ impl Guard {
                     let _ = announcement.process.map(|id| self.init.order(&Order::Serves(id)));
                     self.report(&Said::Announced(announcement));
                 }
+                self.meter.iter_mut().for_each(Meter::skip_cpu);
                 self.report(&Said::RunsFrom(boot_time()));
                 self.report(&Said::Ready);
             }
@@ -113,6 +116,9 @@ impl Guard {
                 }
                 if has_log {
                     self.report(&Said::HasLog);
+                }
+                if let Some(used) = self.meter.as_mut().map(Meter::lap) {
+                    self.report(&Said::Used(used));
                 }
                 self.report(&Said::Answered(answer));
             }

@@ -189,6 +189,7 @@ impl<'de> DeserializeSeed<'de> for Entry<'_> {
         let side = self.side;
         match self.slot {
             Slot::Bool(value) => *value = Deserialize::deserialize(deserializer)?,
+            Slot::F64(value) => *value = Deserialize::deserialize(deserializer)?,
             Slot::U32(value) => *value = Deserialize::deserialize(deserializer)?,
             Slot::U64(value) => *value = Deserialize::deserialize(deserializer)?,
             Slot::I64(value) => *value = Deserialize::deserialize(deserializer)?,

@@ -75,6 +75,9 @@ impl Serialize for Entry<'_> {
         match self.view {
             View::Absent => serializer.serialize_none(),
             View::Bool(value) => value.serialize(serializer),
+            // A whole number is written as users write it, without a fraction.
+            View::F64(value) if value.fract() == 0.0 => (*value as i64).serialize(serializer),
+            View::F64(value) => value.serialize(serializer),
             View::U32(value) => value.serialize(serializer),
             View::U64(value) => value.serialize(serializer),
             View::I64(value) => value.serialize(serializer),

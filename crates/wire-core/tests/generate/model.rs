@@ -179,7 +179,7 @@ impl Member {
             (Kind::Bool | Kind::Uint32 | Kind::Uint64 | Kind::Enum(_), place) => {
                 place != Place::Path
             }
-            (Kind::Int64 | Kind::Message(_), Place::Body) => true,
+            (Kind::Int64 | Kind::Double | Kind::Message(_), Place::Body) => true,
             (Kind::Bytes, Place::Body | Place::Elsewhere) => is_single,
             _ => false,
         };

@@ -52,6 +52,7 @@ impl Schemas<'_> {
             |max: u64| json!({"type": "integer", "format": "int64", "minimum": 0, "maximum": max});
         let one = match member.kind() {
             Kind::Bool => json!({"type": "boolean"}),
+            Kind::Double => json!({"type": "number"}),
             Kind::Uint32 => unsigned(u32::MAX.into()),
             Kind::Uint64 => unsigned(u64::MAX),
             Kind::Int64 => json!({"type": "integer", "format": "int64"}),

@@ -46,6 +46,7 @@ impl Page<'_> {
     fn row(&mut self, member: &Member, is_request: bool) -> String {
         let one = match member.kind() {
             Kind::Bool => "boolean".to_owned(),
+            Kind::Double => "number".to_owned(),
             Kind::String => "string".to_owned(),
             Kind::Bytes => "bytes".to_owned(),
             Kind::Enum(list) => format!("`{}`", words(&list).join("`, `")),

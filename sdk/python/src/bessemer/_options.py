@@ -182,6 +182,9 @@ def check_option(name: str, value: object, kind: str | list[str]) -> None:
     elif kind == "list":
         expected = "a list of strings"
         is_valid = isinstance(value, (list, tuple)) and all(isinstance(one, str) for one in value)
+    elif kind == "number":
+        expected = "a number above 0"
+        is_valid = isinstance(value, (int, float)) and value is not True and 0 < value < 2**32
     else:
         expected = "a whole number of 0 or more"
         is_valid = isinstance(value, int) and not isinstance(value, bool) and value >= 0

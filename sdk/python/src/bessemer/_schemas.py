@@ -59,6 +59,9 @@ class Attempt(TypedDict):
     throttled: NotRequired[bool]
     application: NotRequired[str]
     version: NotRequired[str]
+    exit_code: NotRequired[int]
+    peak_memory_bytes: NotRequired[int]
+    cpu_ms: NotRequired[int]
 
 
 class HandedTo(TypedDict):
@@ -135,6 +138,7 @@ class Task(TypedDict):
     no_retry: NotRequired[bool]
     retry_after_ms: NotRequired[int]
     memory_mib: NotRequired[int]
+    cpus: NotRequired[float]
     message_id: NotRequired[str]
     payload_preview: NotRequired[str]
     excerpt: NotRequired[Excerpt]

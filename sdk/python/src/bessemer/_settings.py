@@ -40,6 +40,17 @@ class Settings(TypedDict, total=False):
     """Memory per task, in MiB. From 16 to 67,108,864. Default: the limit of the pool or runner."""
     warm_min: int
     """Instances that each runner keeps ready. From 0 to 100. Default: 0."""
+    cpus: float
+    """CPU cores per task, such as 2 or 0.5. Default: it shares the runner's cores."""
+    disk_mib: int
+    """Disk per task, in MiB. From 1 to 67,108,864. Default: the limit of the pool or runner."""
+    shm_mib: int
+    """Size of a container's /dev/shm, in MiB. From 1 to 67,108,864. Default: 64."""
+    volumes: list[str]
+    """Volumes of the runner to mount, such as "media:/data" or "models:/models:ro". Default:
+    none."""
+    devices: list[str]
+    """Devices that each task has to itself, such as "gpu=1". Default: none."""
     max_concurrency: int
     """Tasks that run at once. At least 1. They are counted across the cluster. Default:
     unlimited."""
@@ -101,6 +112,11 @@ SETTING_KINDS: dict[str, str | list[str]] = {
     "pool": "text",
     "memory_mib": "count",
     "warm_min": "count",
+    "cpus": "number",
+    "disk_mib": "count",
+    "shm_mib": "count",
+    "volumes": "list",
+    "devices": "list",
     "max_concurrency": "count",
     "key_concurrency": "count",
     "rate": "rate",

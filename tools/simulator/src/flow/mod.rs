@@ -1,4 +1,4 @@
-//! Flow control under faults: limits per key, rates, memory, unique tasks, retries and task groups.
+//! Flow control under faults: limits per key, rates, resources, unique tasks, retries and task groups.
 //!
 //! The workload has its own project and pool. The engine and the placer are the production code;
 //! the runners are scripted, so that attempts fail and are lost far more often than faults alone
@@ -17,6 +17,7 @@ pub mod journals;
 mod outbox;
 mod policies;
 mod references;
+mod resources;
 mod restriction;
 pub mod revisions;
 mod runners;
@@ -163,6 +164,7 @@ impl Client {
         let deploys = join_all((0..CLIENTS).map(|_| self.fork().deploy(until)));
         let deploys = join(deploys, self.fork().revise(until));
         let functions = join(functions, self.fork().toggle_rules(until));
+        let functions = join(functions, self.fork().request_resources(until));
         let restrictions = join(self.fork().restrict(until), self.fork().use_policies(until));
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let finished = async {
@@ -255,6 +257,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         let mut findings = check::check(&history);
         deploys::check(log, rows, &mut findings)?;
         shared::check(&history, &shared::deaths(&history, rows)?, &mut findings);
+        resources::check(&history, &mut findings);
         journals::check(&history, &mut findings);
         restriction::check(log, &mut findings);
         policies::check(log, rows, group, &mut findings)?;
@@ -276,8 +279,8 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
 
 /// What an idle project still holds once its timers have fired.
 fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
-    let runners = read_work::runners(&rows)?.into_iter().filter(|it| it.memory_used_mib > 0);
-    let mut left: Vec<String> = runners.map(|it| format!("memory of {}", it.id)).collect();
+    let runners = read_work::runners(&rows)?.into_iter().filter(|it| !it.requested.is_empty());
+    let mut left: Vec<String> = runners.map(|it| format!("resources of {}", it.id)).collect();
     // An awaited group expires only after its journal.
     let periods = [(REFILLED_AFTER, false), (EXPIRED_AFTER, false), (EXPIRED_AFTER, true)];
     for (time, has_expired) in periods {

@@ -7,8 +7,7 @@ use std::time::Duration;
 use bessemer_engine::{Fault, read_work};
 use bessemer_model::work::task_group::{GroupRef, TaskGroupCommand};
 use bessemer_model::work::{
-    Capabilities, Cause, End, Event, HeldTask, LossCause, Ran, Report, RetryHint, RunnerMemory,
-    TaskResult, Took,
+    Capabilities, Cause, End, Event, HeldTask, LossCause, Ran, Report, RetryHint, TaskResult, Took,
 };
 use bessemer_model::{
     AttemptId, Command, Millis, PoolName, ProjectId, Request, RunnerId, WorkCommand,
@@ -18,7 +17,7 @@ use serde_json::Value;
 
 use super::clients::{new_group, new_member};
 use super::restriction::RESTRICTED;
-use super::{Client, RUNNER_MEMORY_MIB, pool, text};
+use super::{Client, pool, resources, text};
 use crate::runtime::Life;
 use crate::seed::Rng;
 
@@ -75,8 +74,7 @@ impl Client {
     }
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
-        let memory = Some(RunnerMemory { total_mib: RUNNER_MEMORY_MIB, task_mib_max: None });
-        let join = |egress| WorkCommand::JoinRunner {
+        let join = |is_v6: bool| WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
             seen: boot - 1,
@@ -86,7 +84,8 @@ impl Client {
                 None => vec![pool(), PoolName::new(RESTRICTED)],
             },
             capabilities: Some(Capabilities {
-                memory,
+                resources: Some(resources::offered(is_v6)),
+                volumes: is_v6.then(|| resources::grants(runner)),
                 handlers: true,
                 concurrent_instances: true,
                 architecture: super::architectures::of(runner),
@@ -95,14 +94,13 @@ impl Client {
                 stopping,
                 transient: true,
                 worker: super::workers::offer(runner, boot),
-                egress,
+                egress: super::egress::report(runner, boot).filter(|_| is_v6),
                 ..Capabilities::default()
             }),
         };
-        // Below cluster version 6, a worker's report is rejected.
-        let report = super::egress::report(runner, boot);
-        if report.is_none() || !self.send_as_runner(join(report)).await {
-            self.send_as_runner(join(None)).await;
+        // Below cluster version 6, this is rejected.
+        if !self.send_as_runner(join(true)).await {
+            self.send_as_runner(join(false)).await;
         }
     }
 

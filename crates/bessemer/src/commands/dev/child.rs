@@ -58,6 +58,10 @@ pub fn start(dir: &DevDir, id: u64) -> anyhow::Result<Child> {
     for name in NOT_PASSED {
         command.env_remove(name);
     }
+    // The nodes share this machine, and a device belongs to one runner.
+    if id != 1 {
+        command.env_remove("BESSEMER_TASK_DEVICES");
+    }
     command.spawn().with_context(|| format!("cannot start node {id}"))
 }
 

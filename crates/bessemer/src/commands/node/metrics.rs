@@ -10,6 +10,7 @@ use std::time::Duration;
 use bessemer_gateway::label_value;
 use bessemer_log::{Log, LogStats};
 use bessemer_model::ClusterVersion;
+use bessemer_model::work::Resource;
 use bessemer_replica::{Replica, ReplicaMetrics};
 use bessemer_seam::consensus::{ClusterStatus, Consensus};
 use bessemer_seam::cpu::{self, Step};
@@ -157,7 +158,7 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
     let pools = service.pools_here().unwrap_or_default();
     let reserved: OfPool =
         |pool| pool.settings.reserved.iter().map(|one| u64::from(one.slots)).sum();
-    let gauges: [(&str, &str, OfPool); 6] = [
+    let gauges: [(&str, &str, OfPool); 10] = [
         ("bessemer_pool_slots", "Task slots of the pool's runners that are not drained", |pool| {
             pool.slots().all.into()
         }),
@@ -173,12 +174,30 @@ fn pools(out: &mut Out<'_>, service: &Service) -> Result<(), fmt::Error> {
         (
             "bessemer_pool_memory_bytes",
             "Memory that the pool's runners offer to tasks that declare theirs",
-            |pool| pool.memory_mib << 20,
+            |pool| u64::from(pool.offered.memory_mib()) << 20,
         ),
         (
             "bessemer_pool_declared_memory_bytes",
             "Memory that the tasks on the pool's runners declare",
-            |pool| pool.memory_used_mib << 20,
+            |pool| u64::from(pool.requested.memory_mib()) << 20,
+        ),
+        (
+            "bessemer_pool_millicpus",
+            "Thousandths of a CPU core that the pool's runners offer to tasks that request some",
+            |pool| pool.offered.get(&Resource::Cpu).into(),
+        ),
+        (
+            "bessemer_pool_requested_millicpus",
+            "Thousandths of a CPU core that the tasks on the pool's runners request",
+            |pool| pool.requested.get(&Resource::Cpu).into(),
+        ),
+        ("bessemer_pool_devices", "Devices of all kinds that the pool's runners offer", |pool| {
+            pool.offered.devices().map(|(_, count)| u64::from(count)).sum()
+        }),
+        (
+            "bessemer_pool_requested_devices",
+            "Devices of all kinds that the tasks on the pool's runners have",
+            |pool| pool.requested.devices().map(|(_, count)| u64::from(count)).sum(),
         ),
     ];
     for (name, help, value) in gauges {

@@ -12,11 +12,11 @@ use std::time::Duration;
 use bessemer_duties::Desk;
 use bessemer_egress::{Agent, Options};
 use bessemer_model::work::grace::KILL_TIME;
-use bessemer_model::work::{Capabilities, Offer, RunnerMemory};
+use bessemer_model::work::{Capabilities, Offer, RunnerResources};
 use bessemer_model::{NodeId, PoolName, RunnerId};
 use bessemer_node::Node;
 use bessemer_runner::backend::Backend;
-use bessemer_runner::process::{AddressHolder, Limits, PackageCache, Processes, Settings};
+use bessemer_runner::process::{AddressHolder, PackageCache, Processes, Settings};
 use bessemer_runner::{Activity, Leaving};
 use bessemer_seam::dispatcher::Dispatcher;
 use bessemer_seam::runtime::Runtime;
@@ -33,7 +33,7 @@ use super::Signals;
 use super::egress_metrics::EgressCollector;
 use super::handler_metrics::HandlerCollector;
 use super::package_metrics::PackageCollector;
-use crate::config::{NodeConfig, memory};
+use crate::config::NodeConfig;
 use crate::exit::{Exit, ended};
 use crate::systemd;
 use crate::world::real::RealWorld;
@@ -41,23 +41,7 @@ use crate::world::tokio_runtime::TokioRuntime;
 
 /// What a node has for its workers; what is wrong with that, if it is none.
 pub fn settings_of(config: &NodeConfig) -> Result<Settings, String> {
-    let limits = Limits {
-        memory_bytes: memory::undeclared_bytes(config.task_memory_bytes_max),
-        processes: config.task_processes_max,
-        cpu_percent: config.task_cpu_percent_max,
-        cpu_weight: config.task_cpu_weight,
-        files: config.task_files_max,
-        disk_bytes: config.task_disk_bytes_max,
-        cgroup: config.task_cgroup.clone(),
-    };
-    let archives = &config.container_images_dir;
-    let mut containers = config.container_images.containers(&config.container_engine, archives)?;
-    if let Some(containers) = &mut containers {
-        containers.allows_insecure = config.insecure_container_engine;
-        containers.disk_percent_max = config.container_disk_percent_max;
-        containers.credential_helpers = config.container_credential_helpers.credential_helpers()?;
-        containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
-    }
+    let (limits, containers) = (config.task_limits(), config.task_containers()?);
     let (stacks, isolation) = (config.runner_stacks.stacks()?, config.task_isolation()?);
     let warm = config.warm_settings()?;
     let packages = Arc::new(PackageCache::new(config.package_cache_bytes_max));
@@ -83,7 +67,7 @@ pub struct Machine {
     pub runner: RunnerId,
     /// Of all groups together.
     pub slots: u32,
-    pub memory: RunnerMemory,
+    pub resources: RunnerResources,
     pub pools: Vec<PoolName>,
     /// For its tasks, while they run.
     pub dir: PathBuf,
@@ -197,7 +181,7 @@ pub fn of_node(
     let machine = Machine {
         runner,
         slots: config.runner_slots,
-        memory: memory::offered(config.task_memory_bytes_max, config.task_memory_total_bytes),
+        resources: config.task_resources(),
         pools: config.runner_pools.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.join("runner"),
         settings,
@@ -265,15 +249,18 @@ impl Runners {
             if machine.slots == 0 && machine.egress.is_none() {
                 break;
             }
-            let total_mib = part_of(machine.memory.total_mib, group as u32, groups);
-            let memory = Some(RunnerMemory { total_mib, ..machine.memory });
+            let total = machine.resources.total.iter();
+            let total =
+                total.map(|(it, amount)| (it.clone(), part_of(amount, group as u32, groups)));
+            let resources = RunnerResources { total: total.collect(), ..machine.resources };
+            let total_mib = resources.total.memory_mib();
             let offer = Offer {
                 runner: machine.runner.clone(),
                 boot: runtime.random(),
                 slots: part_of(machine.slots, group as u32, groups),
                 pools: machine.pools.clone(),
                 capabilities: Some(Capabilities {
-                    memory,
+                    resources: Some(resources),
                     transient: machine.transient,
                     ..Capabilities::default()
                 }),
@@ -287,6 +274,7 @@ impl Runners {
                 part_of(settings.warm.instances_max as u32, group as u32, groups) as usize;
             if let Some(containers) = &mut settings.containers {
                 containers.labels.extend(crate::tasks_unit::label());
+                containers.devices.divide(group, groups as usize);
                 containers.origins_dir = Some(machine.dir.join("origins"));
             } else {
                 // It is that of all processes together, and each runner has its own.

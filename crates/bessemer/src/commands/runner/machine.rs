@@ -1,14 +1,13 @@
 //! What a remote runner's configuration offers to tasks.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_model::{PoolName, RunnerId};
-use bessemer_runner::process::{Limits, PackageCache, Settings};
+use bessemer_runner::process::{PackageCache, Settings};
 
 use crate::commands::node::{MACHINE_LABEL, Machine};
-use crate::config::{RunnerConfig, TasksOnStop, memory};
+use crate::config::{RunnerConfig, TasksOnStop};
 use crate::exit::{Exit, ended};
 use crate::world::tokio_runtime::TokioRuntime;
 
@@ -21,25 +20,10 @@ pub(super) fn machine(
             .context("cannot read the host name; set --name")?,
         name => name.to_owned(),
     };
-    let limits = Limits {
-        memory_bytes: memory::undeclared_bytes(config.task_memory_bytes_max),
-        processes: config.task_processes_max,
-        cpu_percent: config.task_cpu_percent_max,
-        cpu_weight: config.task_cpu_weight,
-        files: config.task_files_max,
-        disk_bytes: config.task_disk_bytes_max,
-        cgroup: config.task_cgroup.clone(),
-    };
+    let limits = config.task_limits();
     let stacks = config.stacks.stacks().map_err(anyhow::Error::msg)?;
-    let archives = &config.container_images_dir;
-    let containers = config.container_images.containers(&config.container_engine, archives);
-    let mut containers = containers.map_err(anyhow::Error::msg)?;
+    let mut containers = config.task_containers().map_err(anyhow::Error::msg)?;
     if let Some(containers) = &mut containers {
-        containers.allows_insecure = config.insecure_container_engine;
-        containers.disk_percent_max = config.container_disk_percent_max;
-        let helpers = config.container_credential_helpers.credential_helpers();
-        containers.credential_helpers = helpers.map_err(anyhow::Error::msg)?;
-        containers.idle_max = Duration::from_millis(config.container_idle_ms_max);
         containers.labels = vec![(MACHINE_LABEL, name.trim().to_owned())];
     }
     let isolation = config.task_isolation().map_err(|why| ended(Exit::Usage, why))?;
@@ -58,7 +42,7 @@ pub(super) fn machine(
     let machine = Machine {
         runner: RunnerId::new(name.trim()),
         slots: config.slots,
-        memory: memory::offered(config.task_memory_bytes_max, config.task_memory_total_bytes),
+        resources: config.task_resources(),
         pools: config.pools.0.iter().map(|pool| PoolName::new(&**pool)).collect(),
         dir: config.data_dir.clone(),
         settings,

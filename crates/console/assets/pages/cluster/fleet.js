@@ -31,7 +31,8 @@ import { serves } from "./model.js";
  * @typedef {import("./model.js").Status} Status
  * @typedef {{name: string, state: string, pools: string[], slots: number, used: number,
  *   drained: boolean, program_version?: string, last_contact_ms?: number, memory_mib?: number,
- *   memory_used_mib?: number}} Runner
+ *   memory_used_mib?: number, cpus?: number, cpus_used?: number, volumes?: string[],
+ *   devices?: Record<string, number>, devices_used?: Record<string, number>}} Runner
  * @typedef {{name: string, runners: number, slots: number, used: number, waiting: number,
  *   reserved: Record<string, number>, start_within_ms?: number, punctual: number, late: number,
  *   memory_mib?: number, disk_mib?: number, project_only?: string}} Pool
@@ -135,6 +136,25 @@ export function Runners({ status }) {
       numeric: true,
       cell: ({ memory_mib: total, memory_used_mib: used = 0 }) =>
         total && `${formatBytes(used * MIB)} of ${formatBytes(total * MIB)}`,
+    },
+    runners.some((runner) => runner.cpus_used) && {
+      label: "Requested cores",
+      numeric: true,
+      cell: ({ cpus, cpus_used: used = 0 }) => cpus && `${used} of ${cpus}`,
+    },
+    runners.some((runner) => runner.devices) && {
+      label: "Devices in use",
+      cell: ({ devices = {}, devices_used: used = {} }) => {
+        const counts = new Map(Object.entries(used));
+        const all = Object.entries(devices);
+        return all
+          .map(([name, total]) => `${counts.get(name) ?? 0} of ${total} ${name}`)
+          .join(", ");
+      },
+    },
+    runners.some((runner) => runner.volumes) && {
+      label: "Volumes",
+      cell: (runner) => runner.volumes?.join(", "),
     },
     {
       label: "Version",

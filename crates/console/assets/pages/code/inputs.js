@@ -3,7 +3,8 @@
 /**
  * @typedef {import("../tasks/common.js").Destination} TaskDestination
  * @typedef {{label: string, type: string, min?: number, max?: number, options?: string[],
- *   placeholder?: string}} Input The props of a `Field`. The first option is the default.
+ *   step?: string, placeholder?: string}} Input The props of a `Field`. The first option is
+ *   the default.
  */
 
 /**
@@ -40,6 +41,11 @@
  * @property {"pinned" | "latest"} [revision_policy]
  * @property {string} [architecture]
  * @property {number} [disconnect_grace_ms]
+ * @property {number} [cpus]
+ * @property {number} [disk_mib]
+ * @property {number} [shm_mib]
+ * @property {Array<string>} [devices]
+ * @property {Array<string>} [volumes]
  * @property {string} [git_commit]
  */
 
@@ -64,6 +70,9 @@ export const SETTING_INPUTS = {
   retry_delay_max_ms: { label: "Back off up to", type: "duration", placeholder: "Fixed if a delay is set" },
   priority: { label: "Priority", type: "select", options: ["low", "medium", "high"] },
   memory_mib: { label: "Memory in MiB", type: "number", min: 16, placeholder: "Runner's limit" },
+  cpus: { label: "CPU cores", type: "number", min: 0, step: "any", placeholder: "Shared" },
+  disk_mib: { label: "Disk in MiB", type: "number", min: 1, placeholder: "Runner's limit" },
+  shm_mib: { label: "Shared memory in MiB", type: "number", min: 1, placeholder: "64" },
   concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
   warm_min: { label: "Instances kept ready per runner", type: "number", min: 0, max: 100, placeholder: "0" },
   instance_concurrency: { label: "Tasks per instance", type: "number", min: 1, max: 1000, placeholder: "1, or a worker's threads" },

@@ -3,6 +3,7 @@
 import {
   Card,
   Chart,
+  formatBytes,
   formatCount,
   formatDuration,
   formatPercent,
@@ -17,6 +18,7 @@ import {
   setQuery,
   useGet,
 } from "../../kit.js";
+import { formatMib } from "../tasks/common.js";
 import { RecentTasks } from "../tasks/recent.js";
 import { successRate } from "./stats.js";
 
@@ -26,7 +28,7 @@ import { successRate } from "./stats.js";
  *   final_failures: number}} Counts
  * @typedef {Counts & {run_ms: number, run_ms_p50?: number, run_ms_p95?: number, run_ms_p99?: number,
  *   wait_ms_p50?: number, wait_ms_p95?: number, unresolved_failures: number,
- *   days: (Counts & {day: string})[]}} Stats
+ *   peak_memory_bytes_max?: number, cpus_mean?: number, days: (Counts & {day: string})[]}} Stats
  */
 
 const RANGES = ["7", "30", "90"];
@@ -81,8 +83,11 @@ function Figures({ project, code: { name: code, waiting, running }, stats, days 
   );
 }
 
-/** @param {{stats: Stats}} props */
-function Durations({ stats }) {
+/** @param {{stats: Stats, code: Props["code"]}} props */
+function Durations({ stats, code }) {
+  const { peak_memory_bytes_max: peak, cpus_mean: cpus } = stats;
+  /** @type {(used: string | number, requested?: string | number) => string} */
+  const beside = (used, requested) => (requested ? `${used} of ${requested}` : `${used}`);
   return h(KeyValues, {
     items: [
       ["Run time, median", formatDuration(stats.run_ms_p50)],
@@ -91,6 +96,11 @@ function Durations({ stats }) {
       ["Wait, median", formatDuration(stats.wait_ms_p50)],
       ["Wait, p95", formatDuration(stats.wait_ms_p95)],
       ["Total run time", formatDuration(stats.run_ms)],
+      peak && [
+        "Peak memory",
+        beside(formatBytes(peak), code.memory_mib && formatMib(code.memory_mib)),
+      ],
+      cpus !== undefined && ["CPU cores, mean", beside(cpus, code.cpus)],
     ],
   });
 }
@@ -131,7 +141,7 @@ export function Overview({ project, code, query }) {
         h(
           Card,
           { title: "Durations", description: "Estimates. Run time excludes cold starts." },
-          h(Durations, { stats: current }),
+          h(Durations, { stats: current, code }),
         ),
     ),
     h(RecentTasks, {

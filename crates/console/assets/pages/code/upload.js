@@ -31,6 +31,7 @@ const PACKAGE_BYTES_MAX = 256 << 20;
 const ROWS = [
   ["retries", "retry_delay_ms", "retry_delay_max_ms"],
   ["pool", "timeout_ms", "memory_mib"],
+  ["cpus", "disk_mib", "shm_mib"],
   ["concurrency_max", "priority"],
 ];
 /** The plain inputs without a place of their own, which end the form. */

@@ -50,6 +50,9 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {string} [egress_address]
  * @property {string} [version] Of its worker.
  * @property {boolean} [cold_start]
+ * @property {number} [exit_code]
+ * @property {number} [peak_memory_bytes]
+ * @property {number} [cpu_ms]
  * @property {number} [code_ms]
  * @property {number} [create_ms]
  * @property {number} [run_ms]
@@ -98,6 +101,7 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {boolean} [no_retry]
  * @property {number} [retry_after_ms]
  * @property {number} [memory_mib]
+ * @property {number} [cpus]
  *
  * @typedef {TaskStatus & TaskSettings} Task
  */

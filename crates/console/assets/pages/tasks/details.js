@@ -6,6 +6,7 @@ import {
   Body,
   CopyButton,
   Empty,
+  formatBytes,
   formatDuration,
   h,
   href,
@@ -86,6 +87,7 @@ export function Properties({ project, task }) {
       ["Priority", task.priority],
       ["Timeout", formatDuration(task.timeout_ms)],
       task.memory_mib && ["Memory", formatMib(task.memory_mib)],
+      task.cpus && ["CPU cores", task.cpus],
       schedule && ["Schedule", h("a", { href: href(project, "schedules", [schedule]) }, schedule)],
       ["Due", time(task.slot_at_ms)],
       ["Created", time(task.created_at_ms)],
@@ -153,6 +155,21 @@ export function Attempts({ project, task }) {
       },
       { label: "Assigned", cell: (attempt) => h(Time, { ms: attempt.assigned_at_ms }) },
       { label: "Run time", numeric: true, cell: runTime },
+      attempts.some((attempt) => attempt.cpu_ms !== undefined) && {
+        label: "CPU time",
+        numeric: true,
+        cell: (attempt) => formatDuration(attempt.cpu_ms),
+      },
+      attempts.some((attempt) => attempt.peak_memory_bytes) && {
+        label: "Peak memory",
+        numeric: true,
+        cell: ({ peak_memory_bytes: bytes }) => bytes && formatBytes(bytes),
+      },
+      attempts.some((attempt) => attempt.exit_code) && {
+        label: "Exit code",
+        numeric: true,
+        cell: (attempt) => attempt.exit_code?.toString(),
+      },
       { label: "Outcome", wide: true, cell: outcome },
     ],
   });

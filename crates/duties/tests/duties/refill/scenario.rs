@@ -17,7 +17,7 @@ use bessemer_engine::{read_work, read_workers};
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::{
     Capabilities, CodeSettings, End, Event, LimitsPatch, NewTask, PoolSettings, Priority, Program,
-    Ran, Rate, Report, Reserved, RunnerMemory, Scheduling, Share, TaskOptions, Took, Upload,
+    Ran, Rate, Report, Reserved, RunnerResources, Scheduling, Share, TaskOptions, Took, Upload,
 };
 use bessemer_model::{
     ClusterVersion, CodeName, Command, Millis, NewMessage, NodeId, PoolName, ProjectId, QueueName,
@@ -302,7 +302,7 @@ impl Scenario {
             containers: worker.is_none() && self.sometimes(Images, 50),
             handlers: true,
             lambda_compat: true,
-            memory: worker.is_none().then_some(RunnerMemory { total_mib, task_mib_max: None }),
+            resources: worker.is_none().then(|| RunnerResources::memory(total_mib, None)),
             concurrent_instances,
             threads: if has_threads { self.rng.between(1, 3) } else { 0 },
             mixed_concurrency: has_threads && self.rng.between(0, 1) == 1,

@@ -52,7 +52,7 @@ fn end_one(state: &mut State, bytes: usize) -> TaskId {
             timeout: Millis(1),
             delay: Millis::ZERO,
             pool: PoolName::new("default"),
-            memory_mib: 0,
+            resources: Default::default(),
             label: "".into(),
             retries: 0,
             retry_delay: Millis::ZERO,

@@ -121,6 +121,8 @@ fn compiler_job(job: &Job, interpreter: &Interpreter, pinned: Option<&str>) -> J
         image: pinned.unwrap_or(&job.program.image).into(),
         env: interpreter.env.clone(),
         config: Box::default(),
+        volumes: None,
+        devices: Vec::new(),
         // Not a container that a task has had. This kind keeps the fewest spare ones.
         warm: job.program.warm || is_reused(&job.program),
         ..job.program.clone()
@@ -193,7 +195,9 @@ impl Shared {
         sources: &[PathBuf],
     ) -> Result<Box<Worker>, NoPlace> {
         let name = format!("compile.{}", boot_ms());
-        let mut sandbox = Box::pin(self.sandboxes.create(&name, job, true, *detected)).await?;
+        let mut sandbox =
+            Box::pin(self.sandboxes.create(&name, job, true, *detected, Default::default()))
+                .await?;
         if sandbox.image_id() != interpreter.image_id.as_deref() {
             sandbox.remove().await;
             return Err(NoPlace::Machine("the image has changed".to_owned()));

@@ -148,7 +148,7 @@ impl Place for Call {
         let times = self.instance.worker.times();
         match self.is_cold {
             true => Times { is_cold_start: true, ..times },
-            false => Times { run: times.run, ..Times::default() },
+            false => Times { run: times.run, usage: times.usage, ..Times::default() },
         }
     }
 

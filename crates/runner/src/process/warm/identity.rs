@@ -6,6 +6,7 @@ use bessemer_model::work::{Job, Program, Sensitive, TaskLimits, WarmVersion};
 use bessemer_package::{Layout, Start};
 
 use super::loader::Loader;
+use crate::containers::Bind;
 
 /// All that an instance keeps from its start.
 #[derive(Clone)]
@@ -21,6 +22,8 @@ pub(super) struct Identity {
     handler: Box<str>,
     /// Of the package, once it is unpacked.
     pub layout: Option<Arc<Layout>>,
+    /// What its volumes were at its start. It would keep writing to an unmounted file system.
+    pub binds: Vec<Bind>,
     /// One for each code package whose tasks it ran.
     pub versions: Vec<WarmVersion>,
 }
@@ -41,7 +44,8 @@ impl Identity {
         let versions = vec![job.warm.as_ref().map(|warm| warm.version).unwrap_or_default()];
         let (project, secrets, limits) = (job.project, job.secrets.clone(), job.limits);
         let handler = job.program.handler.clone();
-        Identity { project, program, secrets, limits, digest, handler, layout: None, versions }
+        let (layout, binds) = (None, Vec::new());
+        Identity { project, program, secrets, limits, digest, handler, layout, binds, versions }
     }
 
     /// That of the job that it was created from.
@@ -52,6 +56,10 @@ impl Identity {
     /// What its code package declares; 0 for nothing.
     pub fn memory_mib(&self) -> u64 {
         self.program.memory_mib.unwrap_or(0).into()
+    }
+
+    pub fn has_device(&self, kind: &str) -> bool {
+        self.program.devices.iter().any(|request| *request.kind == *kind)
     }
 
     /// Records the image, as `NAME@DIGEST`, that the instance was started from.

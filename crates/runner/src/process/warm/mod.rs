@@ -27,6 +27,7 @@ use super::files::{HEADERS, headers_json};
 use super::results::{ATTRIBUTES, attributes_json};
 use super::worker::{Worker, ms};
 use crate::backend::{NoPlace, Package, Place};
+use crate::containers::Bind;
 use call::{Call, invocation};
 pub use egress::WorkerEgress;
 use identity::Identity;
@@ -137,13 +138,13 @@ impl Processes {
         if let Some(local) = &self.sandboxes.local {
             return self.acquire_local(local, job).await;
         }
-        let identity = Identity::of(job);
+        let (identity, binds) = (Identity::of(job), self.binds(job).await?);
         while let Some((mut instance, claim)) = self.instances.take(&identity).await {
-            match instance.write_inputs(job).await {
-                Ok(()) => return Ok((instance, claim)),
-                // An earlier attempt may have put something in the way.
-                Err(_) => instance.worker.remove().await,
+            // An earlier attempt may have put something in the way of the inputs.
+            if claim.identity.binds == binds && instance.write_inputs(job).await.is_ok() {
+                return Ok((instance, claim));
             }
+            instance.worker.remove().await;
         }
         sleep(self.instances.backoff(identity.version())).await;
         let mut claim = self.instances.admit(identity);
@@ -152,8 +153,21 @@ impl Processes {
         Ok((instance, claim))
     }
 
+    /// As `Containers::binds`.
+    async fn binds(&self, job: &Job) -> Result<Vec<Bind>, NoPlace> {
+        match &self.containers {
+            Some(containers) => containers.binds(&job.program).await.map_err(NoPlace::Machine),
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// As `Backend::warm_up`.
     pub(super) async fn start_standby(&self, job: &Job, package: Option<Package<'_>>) -> bool {
+        // A standby instance takes no device away from another one.
+        let mut devices = self.containers.iter().map(|containers| containers.devices());
+        if devices.any(|all| all.acquire(&job.program.devices).is_err()) {
+            return false;
+        }
         let Some(mut claim) = self.instances.admit_standby(job) else { return false };
         let started = self.ready_instance(&mut claim, job, package).await;
         claim.note_start(started.is_ok());
@@ -229,10 +243,11 @@ impl Processes {
             template.program.env.retain(|(name, _)| !name.starts_with("AWS_"));
             local.equip(&mut environment);
         }
+        let binds = self.binds(job).await?;
         let worker = self.worker((&name, 0), &template, package, environment).await?;
         settings.counts.starts.fetch_add(1, Ordering::Relaxed);
         let identity = Arc::make_mut(&mut claim.identity);
-        identity.layout = worker.home.layout.clone();
+        (identity.layout, identity.binds) = (worker.home.layout.clone(), binds);
         if let Some(image) = &worker.pinned {
             identity.pin(image);
         }

@@ -2,7 +2,7 @@
 //!
 //! Invariants: an instance is either idle here or has one `Claim`; an idle one has the runner's
 //! present lease. At `instances_max`, a start replaces an idle instance. Idle instances give
-//! their declared memory to tasks that need it. Up to `instances_max` further ones may be draining,
+//! their declared memory and their devices to tasks that need it. Up to `instances_max` further ones may be draining,
 //! so that a long attempt does not delay the replacement of its shared instance.
 
 mod fixed;
@@ -21,6 +21,7 @@ use super::identity::Identity;
 use super::{Instance, WorkerEgress};
 use crate::backend::Place;
 use crate::process::Api;
+use crate::process::worker::Worker;
 
 /// For an instance whose result is being reported: far less than a cold start takes.
 const RETURNS_WITHIN: Duration = Duration::from_millis(20);
@@ -264,6 +265,14 @@ impl Pool {
         {
             self.discard(state.idle.remove(index));
         }
+    }
+
+    /// Takes the least recently used idle instance that has such a device, for the caller to stop.
+    pub fn evict_for(&self, kind: &str) -> Option<Box<Worker>> {
+        let mut state = self.state();
+        let index = state.idle.iter().position(|idle| idle.identity.has_device(kind))?;
+        self.settings.counts.idle.fetch_sub(1, Ordering::Relaxed);
+        Some(state.idle.remove(index).instance.worker)
     }
 
     /// Makes room for a task that runs in no instance.

@@ -131,8 +131,8 @@ impl Diagnosis<'_> {
         let serving = all.iter().filter(|it| !it.lost && it.slots > 0 && it.pools.contains(pool));
         let fitting = serving.clone().filter(|it| eligible.contains(&&it.id));
         let slots: u64 = fitting.clone().map(|it| u64::from(it.offered())).sum();
-        let (memory, mib) =
-            (service.pool_memory(project, pool, &needs)?, code.settings.program.memory_mib);
+        let (supply, wanted) =
+            (service.pool_supply(project, pool, &needs)?, code.settings.program.resources());
 
         let unserved = if let Some(hint) = service.restriction_hint(project, pool)? {
             Some(hint)
@@ -146,7 +146,7 @@ impl Diagnosis<'_> {
         } else if slots == 0 {
             service.drain_hint(project, pool)?
         } else {
-            mib.and_then(|mib| memory.misfit(mib))
+            supply.misfit(&wanted)
         };
         let (kind, needs_action, hint) = if let Some(hint) = unserved {
             (WaitKind::NoRunner, true, hint)
@@ -159,7 +159,7 @@ impl Diagnosis<'_> {
                 "Pool {pool} has {slots} for this trigger, and none is free. Add runners or slots"
             );
             (WaitKind::RunnersBusy, is_old, hint)
-        } else if let Some(hint) = mib.and_then(|mib| memory.shortage(mib))
+        } else if let Some(hint) = supply.shortage(&wanted)
             && self.is_unexplained()
         {
             (WaitKind::RunnersBusy, is_old, hint)

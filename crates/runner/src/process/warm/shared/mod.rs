@@ -105,7 +105,8 @@ impl Processes {
         if let Some((_, why)) = holding.failure.as_ref().filter(|(at, _)| *at > arrived_at) {
             return Err(NoPlace::Task(why.clone()));
         }
-        let current = holding.current.as_ref();
+        let binds = self.binds(&job).await?;
+        let current = holding.current.as_ref().filter(|it| it.identity.binds == binds);
         let current = current.filter(|it| is_local || it.identity.serves(&Identity::of(&job)));
         let current = current.filter(|it| !self.instances.is_stale(it.started_at));
         let joined = current.and_then(|it| Member::join(&it.group, &invocation.assigned));

@@ -1,4 +1,4 @@
-//! Declared memory in the placer's view: which runners a task could ever fit, and claims.
+//! Requested resources in the placer's view: which runners a task could ever fit, and claims.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,40 +7,34 @@ use std::time::Duration;
 
 use bessemer_engine::read_work::RunnerView;
 use bessemer_engine::{Fault, read_pools, read_waiting};
-use bessemer_model::work::RunnerMemory;
+use bessemer_model::work::Resources;
 use bessemer_model::{CodeId, PoolName, RunnerId};
 use bessemer_placement::{Claim, Code, View};
 use bessemer_seam::kv::KvRead;
-use bessemer_seam::mutants::{self, Mutant};
 
 use crate::eligible::both;
 
 /// How long a claim lasts unless it is renewed. The placer sees every code about once a second.
 const CLAIM_AGE_MAX: Duration = Duration::from_secs(3);
 
-pub(crate) fn free_mib(runner: &RunnerView) -> u32 {
-    let used = if mutants::on(Mutant::MemoryNotCounted) { 0 } else { runner.memory_used_mib };
-    RunnerMemory::of(runner.capabilities.as_ref()).total_mib.saturating_sub(used)
-}
-
-/// The runners of `pool` that would take a task of `mib` if they were idle.
+/// The runners of `pool` that would take a task that requests `wanted` if they were idle.
 pub(crate) fn fitting(
     rows: &dyn KvRead,
     runners: &[RunnerView],
     pool: &PoolName,
-    mib: u32,
+    wanted: &Resources,
 ) -> Result<Arc<[RunnerId]>, Fault> {
-    let limit = read_pools::limits(rows, pool)?.memory_mib;
+    let limits = read_pools::limits(rows, pool)?;
     let fits = |runner: &&RunnerView| {
         !runner.lost
             && runner.slots > 0
             && runner.pools.contains(pool)
-            && mib <= RunnerMemory::of(runner.capabilities.as_ref()).largest_mib(limit)
+            && wanted.fits_in(&runner.largest(limits))
     };
     Ok(runners.iter().filter(fits).map(|runner| runner.id.clone()).collect())
 }
 
-/// Restricts the tasks that declare memory to the runners that they fit, and sets `lacks_memory`.
+/// Restricts the tasks that request resources to the runners that they fit, and sets `lacks_resources`.
 pub(crate) fn restrict(
     rows: &dyn KvRead,
     runners: &[RunnerView],
@@ -48,16 +42,16 @@ pub(crate) fn restrict(
 ) -> Result<(), Fault> {
     for (id, code) in codes {
         let mut known = BTreeMap::new();
-        for task in code.tasks.iter_mut().filter(|task| task.memory_mib > 0) {
-            let fitting = match known.entry((task.pool.clone(), task.memory_mib)) {
+        for task in code.tasks.iter_mut().filter(|task| !task.resources.is_empty()) {
+            let fitting = match known.entry((task.pool.clone(), task.resources.clone())) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => {
-                    new.insert(Some(fitting(rows, runners, &task.pool, task.memory_mib)?))
+                    new.insert(Some(fitting(rows, runners, &task.pool, &task.resources)?))
                 }
             };
             task.only = both(&task.only, fitting);
         }
-        code.lacks_memory = !known.is_empty() && read_waiting::running(rows, *id)? == 0;
+        code.lacks_resources = !known.is_empty() && read_waiting::running(rows, *id)? == 0;
     }
     Ok(())
 }
