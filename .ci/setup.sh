@@ -67,6 +67,8 @@ missing_packages() {
   have python3 || echo python3
   # The image of the tests of containers.
   if [ "$1" = test ] && have dockerd && ! have_static_busybox; then echo busybox-static; fi
+  # The image of examples/media-pipeline.
+  if [ "$1" = test ] && have dockerd && can_install; then have ffmpeg || echo ffmpeg; fi
   if [ "$1" = test ] || [ "$1" = quick ]; then
     have jq || echo jq
     have openssl || echo openssl

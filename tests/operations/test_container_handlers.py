@@ -30,14 +30,14 @@ PROGRESS = """wget -q -O /dev/null --header "Authorization: Bearer $TOKEN" \\
     $BESSEMER_URL/v1/projects/$BESSEMER_PROJECT/tasks/$TASK_ID/progress"""
 
 
-def python_image() -> bytes:
-    """BusyBox, this machine's Python, and the handler as `/app/baked.py`."""
+def python_image(**programs: str) -> bytes:
+    """BusyBox, this machine's Python, further programs, and the handler as `/app/baked.py`."""
 
     def needed(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
         name = entry.name.rpartition("/")[2]
         return None if name.startswith(("test", "config-", "site-packages")) else entry
 
-    packed = io.BytesIO(containers.image(python3=sys.executable))
+    packed = io.BytesIO(containers.image(python3=sys.executable, **programs))
     with tarfile.open(fileobj=packed, mode="a") as archive:
         archive.add(sysconfig.get_path("stdlib"), filter=needed)
         module = tarfile.TarInfo("app/baked.py")

@@ -45,10 +45,10 @@ exports.run = task("run", async (waits) => {
 """
 
 
-def sdk_image() -> bytes:
+def sdk_image(**programs: str) -> bytes:
     """Adds the shared libraries of the modules that the SDK imports."""
     files = [getattr(module, "__file__", sys.executable) for module in (_ssl, binascii)]
-    packed = io.BytesIO(python_image())
+    packed = io.BytesIO(python_image(**programs))
     with tarfile.open(fileobj=packed, mode="a", dereference=True) as archive:
         for library in set(re.findall(r"=> (/\S+)", execute("ldd", *files).stdout)):
             if library[1:] not in archive.getnames():
