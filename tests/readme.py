@@ -131,6 +131,8 @@ def start(
 ) -> str | None:
     """As `failure`, for one command that runs until `stack` closes."""
     log = stack.enter_context(tempfile.NamedTemporaryFile("ab"))
+    # A deploy of the page's directory would otherwise pack a worker's changing files.
+    env = env | {"TMPDIR": stack.enter_context(tempfile.TemporaryDirectory())}
     process = subprocess.Popen(
         [*INTERPRETERS["sh"], f"exec {example.code}"], env=env, cwd=directory,
         stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=clusters.die_with_parent,

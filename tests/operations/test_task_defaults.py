@@ -100,11 +100,13 @@ class Defaults(ProjectTest):
     def test_explain_names_the_memory_that_a_task_waits_for(self) -> None:
         (warning,) = self.put_code("job", "true", memory_mib=2001)["warnings"]
         self.assertIn("task_memory_total_bytes", warning)
-        self.assertIn(warning, self.do(f"task explain {self.do('task submit job')}"))
+        first = self.do("task submit job")
+        self.assertIn(warning, self.do(f"task explain {first}"))
+        # The waiting task moves to this revision, which fits.
         self.put_code("job", "sleep 60", memory_mib=1500)
-        first, second = self.do("task submit job"), self.do("task submit job")
+        second = self.do("task submit job")
         wait_until("a start", 30, lambda: self.get(f"tasks/{first}")["state"] == "running")
-        self.assertIn("more than 500 MiB left", self.do(f"task explain {second}"))
+        self.assertIn("more than 500 MiB of memory left", self.do(f"task explain {second}"))
         self.assertEqual(self.node.metric("bessemer_pool_declared_memory_bytes"), 1500 << 20)
         self.do(f"task cancel {second}")
         self.put_code("slow", "true", memory_mib=100, limits={"rate": "1/h"})

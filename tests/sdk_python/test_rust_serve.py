@@ -181,6 +181,7 @@ class Serving(RustWorkerTest):
         self.assertIn("post:results", code["allow"])
         # A worker ignores these settings, or always runs its own code whatever they say.
         ignored = {"name", "memory_mib", "warm_min", "revision"}
+        ignored |= {"cpus", "disk_mib", "shm_mib", "volumes", "devices"}
         source = (ROOT / "crates/client/examples/test_app.rs").read_text()
         for key in bessemer._settings.SETTING_KINDS.keys() - ignored:
             self.assertIn(f"    .{key}(", source, "the Rust client lacks a setting of the SDKs")
