@@ -149,6 +149,7 @@ declare module "node:util" {
   const types: {
     isProxy(value: unknown): boolean;
     isDate(value: unknown): value is Date;
+    isNativeError(value: unknown): boolean;
     isMap(value: unknown): boolean;
     isSet(value: unknown): boolean;
     isUint8Array(value: unknown): value is Uint8Array;

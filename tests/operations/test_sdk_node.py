@@ -19,6 +19,16 @@ class WithoutCluster(unittest.TestCase):
     def test_input(self):
         execute("node", SDK / "test/input.test.mjs")
 
+    def test_batches(self):
+        execute("node", SDK / "test/batches.test.mjs")
+
+    def test_streams(self):
+        execute("node", SDK / "test/streams.test.mjs")
+
+    @pytest.mark.slow
+    def test_memory_is_bounded_on_resuming(self):
+        execute("node", "--expose-gc", SDK / "test/large-steps.test.mjs")
+
     def test_eager(self):
         execute("node", SDK / "test/eager.test.mjs")
 
@@ -87,6 +97,33 @@ class Steps(WorkerTest):
     @pytest.mark.slow
     def test_deployed(self) -> None:
         self.prepare()
+        (self.work / "node_modules/bessemer").unlink()
+        (self.work / "package.json").write_text("{}")
+        self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)
+        self.bessemer("deploy")
+        self.execute("node", "cluster.mjs")
+
+
+@pytest.mark.slow
+class Pipeline(WorkerTest):
+    """Streams, batches and large steps, in each kind of process."""
+
+    config = {"runner_slots": 4}
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.use_node()
+        shutil.copytree(SDK / "test/pipeline", self.work, dirs_exist_ok=True)
+
+    def test_in_a_worker(self) -> None:
+        self.start("--processes", "2").ready()
+        self.execute("node", "cluster.mjs")
+
+    def test_served(self) -> None:
+        self.start("--processes", "2", "--", "node", "serve.mjs").ready()
+        self.execute("node", "cluster.mjs")
+
+    def test_deployed(self) -> None:
         (self.work / "node_modules/bessemer").unlink()
         (self.work / "package.json").write_text("{}")
         self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)

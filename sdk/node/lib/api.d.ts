@@ -30,7 +30,19 @@ export type { schemas, TaskSettings };
  *   parameter has a default value, the function gets that default.
  * - A schedule must have a payload if the function's first parameter has no default value.
  *   `bessemer deploy` checks this.
+ *
+ * With the setting `batch`, the function takes an array of items, and returns a `BatchTask`.
  */
+export function task<Item, R extends BatchReturn>(
+  name: string,
+  settings: TaskSettings & { batch: number },
+  run: (items: Item[]) => R,
+): BatchTask<Item, R>;
+export function task(
+  name: string,
+  settings: TaskSettings & { batch: number },
+  run: (...args: never) => unknown,
+): "With batch, the function must take one array, and return an array or nothing";
 export function task<Args extends unknown[], R>(
   name: string,
   run: (...args: Args) => R,
@@ -46,6 +58,38 @@ export interface Task<Args extends unknown[], R> extends RemoteTask<Args, Return
   /** Calls the function directly in this process, for example in a unit test. */
   (...args: Args): R;
 }
+
+/**
+ * What `task` returns for a function with the setting `batch`. Each submit takes one item, and is a
+ * job with its own id, result, retries and cancellation. The cluster passes up to `batch` waiting
+ * items with the same key to one call. A queue trigger passes the bodies of its messages. The
+ * function cannot be a group's callback.
+ *
+ * - Return an array with one entry for each item, in the same order. If the function returns
+ *   nothing, each item has the result `null`. Anything else fails all items without a retry.
+ * - An entry that is an `Error` fails only its item, as if that job had thrown it. An error that
+ *   the function throws fails all items.
+ * - An item that cannot be decoded, or whose result is not JSON, fails alone without a retry.
+ * - `current().items` describes each item. The other fields of `current()`, the log and the
+ *   progress are those of the first task. Steps, waits and `emit` throw a `StepError`.
+ * - `aroundCall` hooks run once for the call. They get only the headers that all items share.
+ * - In `testing.eager`, the items of one `submitAll`, group or `waitTasks` share calls. Any other
+ *   item runs alone, and so does a retry.
+ */
+export interface BatchTask<Item, R> extends RemoteTask<[item: Item], ItemResult<Awaited<R>>> {
+  /** Calls the function directly in this process, with all items. */
+  (items: Item[]): R;
+}
+
+/** What a function with the setting `batch` may return. */
+// biome-ignore lint/suspicious/noConfusingVoidType: a function without a `return` must match.
+export type BatchReturn = readonly unknown[] | void | PromiseLike<readonly unknown[] | void>;
+
+/** The result of one item, if its function returns `R`. */
+export type ItemResult<R> = R extends readonly (infer Entry)[] ? Returned<NoError<Entry>> : null;
+
+// A result with a name and a message also extends `Error`.
+type NoError<T> = T extends Error ? ("stack" extends keyof T ? never : T) : T;
 
 /** What `task` returns, with any arguments and result. */
 export interface AnyTask {
@@ -131,7 +175,7 @@ export interface RemoteTask<Args extends unknown[] = unknown[], R = unknown> ext
    * rejects with a `TypeError` if an argument is not JSON, such as a `Date`, `Map`, `Buffer`,
    * `bigint`, `NaN` or instance of a class.
    */
-  submit: (...args: Args) => Submission<TaskHandle<R>, R>;
+  submit: (...args: Args) => TaskSubmission<R>;
   /**
    * Creates a task, and resolves to its result. The token needs only the `invoke` permission,
    * unless the task is delayed or unique.
@@ -200,13 +244,16 @@ export interface Call<R = unknown> {
   readonly task: schemas.NewTask;
   readonly options: SubmitOptions;
   /** Creates the task, and resolves to its handle once it is durable. */
-  submit(): Submission<TaskHandle<R>, R>;
+  submit(): TaskSubmission<R>;
   /** As `submit().result(options)`, in one request where the options allow it. */
   invoke(options?: WaitOptions): Promise<R>;
 }
 
 /** A promise of a handle, with a shortcut to the handle's result. */
 export type Submission<Handle, R> = Promise<Handle> & { result(options?: WaitOptions): Promise<R> };
+
+/** The submission of one job, which also has a shortcut to the job's stream. */
+export type TaskSubmission<R> = Submission<TaskHandle<R>, R> & Pick<TaskHandle<R>, "stream">;
 
 /** The type of the result of a `Call`. */
 export type ResultOf<C> = C extends Call<infer R> ? R : never;
@@ -239,6 +286,20 @@ export class TaskHandle<R = unknown> {
    * throws `TaskFailed` or `ResultTimeout`.
    */
   result(options?: WaitOptions): Promise<R>;
+  /**
+   * Yields the events of the job's stream, each once and in order, and returns after the job's
+   * `end`. It continues through outages and at other nodes. It does not throw if the job fails, so
+   * check the `state` of that `end`, or call `result`. The token needs the permission `read`.
+   *
+   * A new attempt can replace earlier items, so pass the events to a `StreamOutput`. `T` is the
+   * type of the emitted values, which is not checked.
+   */
+  stream<T = unknown>(options?: StreamOptions): AsyncGenerator<StreamEvent<T>, void>;
+  /**
+   * Creates a URL at which a browser's `EventSource` reads this stream, and nothing else, without a
+   * token. Treat it as a secret: it cannot be revoked before it expires.
+   */
+  streamUrl(options?: StreamUrlOptions): Promise<string>;
   /** The latest try. */
   status(): Promise<schemas.Task>;
   /** Cancels the latest try. Resolves to false if the task had already completed or failed. */
@@ -296,6 +357,110 @@ export interface Deletion {
   kept: schemas.KeptTask[];
 }
 
+// Section: Streams
+
+/** The options of `TaskHandle.stream`. `timeoutMs` is for the whole stream. */
+export interface StreamOptions extends WaitOptions {
+  /** The `cursor` of the last event that you have. Default: start at the first event. */
+  after?: string;
+  /** Includes the events of the jobs that this job has submitted, but not those of their children. */
+  children?: boolean;
+}
+
+/** The options of `TaskHandle.streamUrl`. */
+export interface StreamUrlOptions {
+  /** How long the URL is valid, from 1 second to 24 hours. Default: 15 minutes. */
+  ttlMs?: number;
+  /** As in `StreamOptions`. The token must be allowed to read all tasks of the project. */
+  children?: boolean;
+  /** The address at which browsers reach the cluster. Default: the node that the client uses. */
+  baseUrl?: string;
+}
+
+/** One event of a job's stream. Its `kind` says which further fields it has. */
+export type StreamEvent<T = unknown> =
+  | StreamItem<T>
+  | StreamProgress
+  | StreamRestart
+  | StreamGap
+  | StreamEnd;
+
+/** The fields of every `StreamEvent`. */
+export interface StreamEventSource {
+  /** Pass it as `after` to continue behind this event. */
+  readonly cursor: string;
+  /** The id of the first try of the event's job, so it is the same in every retry. */
+  readonly taskId: string;
+  /** The name of that job's function. */
+  readonly function: string;
+  /** Whether the event belongs to a child of the job that is being read. */
+  readonly isChild: boolean;
+  /** When it was stored, in milliseconds since the Unix epoch. */
+  readonly atMs: number;
+}
+
+/** A value that the job has passed to `emit`. */
+export interface StreamItem<T = unknown> extends StreamEventSource {
+  readonly kind: "item";
+  readonly value: T;
+  /** The name of the step that has emitted it. */
+  readonly step: string | undefined;
+}
+
+/** A call of `current().progress`. */
+export interface StreamProgress extends StreamEventSource {
+  readonly kind: "progress";
+  readonly percent: number;
+  readonly message: string;
+}
+
+/**
+ * A new attempt replaces the job's earlier items, after a retry, a lost worker or a durable wait.
+ * `StreamOutput` applies it for you.
+ */
+export interface StreamRestart extends StreamEventSource {
+  readonly kind: "restart";
+  /** The items of these saved steps stay valid, and are not emitted again. */
+  readonly keepSteps: readonly string[];
+}
+
+/** Items are missing here. */
+export interface StreamGap extends StreamEventSource {
+  readonly kind: "gap";
+  /** How many. Undefined if the stream is full, so that the attempt's further items are missing. */
+  readonly count: number | undefined;
+}
+
+/** The job has ended, and has no retry left. A child has one only if it has other events. */
+export interface StreamEnd extends StreamEventSource {
+  readonly kind: "end";
+  readonly state: "complete" | "error" | "timed_out" | "cancelled";
+}
+
+/**
+ * Collects a job's output from its events, without the items that a restart has replaced.
+ *
+ * ```js
+ * const output = new StreamOutput();
+ * for await (const event of answer.submit("Why?").stream()) {
+ *   output.apply(event);
+ *   show(output.text());
+ * }
+ * ```
+ *
+ * Its methods describe the job that is being read. For a child, pass the `taskId` of its events.
+ */
+export class StreamOutput<T = unknown> {
+  /** Pass every event, in order. To continue with `after`, keep using the same object. */
+  apply(event: StreamEvent<T>): void;
+  /** The values of the valid items, oldest first. */
+  values(taskId?: string): T[];
+  /** Joins those values that are strings. */
+  text(taskId?: string): string;
+  /** Whether items may be missing from `values`. */
+  hasGap(taskId?: string): boolean;
+}
+
 // Section: Inside a task
 
 /**
@@ -342,6 +507,22 @@ export interface Attempt {
   readonly key?: string | undefined;
   /** The reference that the task was submitted with. */
   readonly reference?: string | undefined;
+  /** With the setting `batch`, one entry for each item of the function's array. Otherwise empty. */
+  readonly items: readonly BatchItem[];
+  /**
+   * Appends a value to the job's stream, for `TaskHandle.stream`. It returns at once. The first
+   * item is sent immediately, and later ones together, every 100 ms. All items are stored before a
+   * step is saved, a wait begins, or the attempt ends. Outside a task, it only checks the value.
+   *
+   * - The value is converted as a result without the typed codec is; see `Returned`. It throws a
+   *   `TypeError` if that fails, or if the JSON has more than 64 KiB. Secrets are not masked.
+   * - A stream holds 8 MiB. Up to 8 MiB more wait in memory during an outage. Beyond either limit,
+   *   items are dropped, readers get a `gap`, and the job continues.
+   * - Items are sent only while the event loop runs, so a long synchronous loop delays them.
+   * - It writes only to the attempt in whose context `current` was called. For a callback of a
+   *   shared connection or queue, call `current` at the start of the function or the step.
+   */
+  readonly emit: (value: unknown) => void;
   /** Clamps to 0 to 100 percent, and only logs a failure. Outside a cluster it does nothing. */
   progress(percent: number, message?: string): Promise<void>;
   /**
@@ -359,6 +540,13 @@ export interface Attempt {
   readonly sleep: typeof sleep;
   readonly waitSignal: typeof waitSignal;
   readonly waitTasks: typeof waitTasks;
+}
+
+/** Describes the job or the message that one item of a batch belongs to. */
+export interface BatchItem
+  extends Pick<Attempt, "taskId" | "originalId" | "retry" | "retriesLeft"> {
+  /** What the `aroundSubmit` hooks have set for this item. */
+  readonly headers: Record<string, string>;
 }
 
 /**
@@ -482,7 +670,7 @@ export type Results<R> = (R | TaskFailed)[];
 // Section: Steps and waits
 
 /**
- * Calls `run(...args)` and saves its result, of up to 64 KiB. Later attempts and retries get that
+ * Calls `run(...args)` and saves its result, of up to 1 MiB. Later attempts and retries get that
  * result without the call. An error is not saved. Outside a task, it only makes the call. Prefer
  * `current().step`, which does not depend on the asynchronous context of its caller.
  *
@@ -674,6 +862,10 @@ export interface OutboxHandle<Handle, R> {
   sent(options?: WaitOptions): Promise<Handle>;
   /** As `sent`, and then waits for the result. */
   result(options?: WaitOptions): Promise<R>;
+  /** As `sent`, and then as `TaskHandle.stream`. A group has no stream, and throws a `TypeError`. */
+  stream<T = unknown>(options?: StreamOptions): AsyncGenerator<StreamEvent<T>, void>;
+  /** As `sent`, and then as `TaskHandle.streamUrl`. */
+  streamUrl(options?: StreamUrlOptions): Promise<string>;
 }
 
 /** A row that is not sent yet. Its times are in milliseconds since the Unix epoch. */

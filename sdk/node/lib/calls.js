@@ -2,7 +2,7 @@
 
 const { sendInBatches } = require("./batches.js");
 const { CLIENT, send, substitutes } = require("./client.js");
-const { TaskHandle, invoke, submission } = require("./handles.js");
+const { TaskHandle, invoke, taskSubmission } = require("./handles.js");
 const { aroundSubmits, registry } = require("./hooks.js");
 const { decodeArguments } = require("./json.js");
 const { attemptTrace, placeholderParent, writeState } = require("./metadata.js");
@@ -85,9 +85,9 @@ class Call {
     };
   }
 
-  /** @returns {api.Submission<TaskHandle, unknown>} */
+  /** @returns {api.TaskSubmission<unknown>} */
   submit() {
-    return submission(() => Call.submitting([this], ([call]) => submitOne(call)));
+    return taskSubmission(() => Call.submitting([this], ([call]) => submitOne(call)));
   }
 
   /** @param {api.WaitOptions} [options] */

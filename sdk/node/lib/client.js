@@ -5,7 +5,7 @@ const { randomUUID } = require("node:crypto");
 const timers = require("node:timers/promises");
 const { version } = require("../package.json");
 const { fallbackUrl, loadConfig } = require("./config.js");
-const { isInTask, isWorker, requestingAttempt } = require("./context.js");
+const { isAttached, isInTask, isWorker, requestingAttempt } = require("./context.js");
 const {
   ConfigurationError,
   NotApplied,
@@ -135,7 +135,7 @@ const mayWait = (error) =>
 function isRepeatable(request) {
   const tasks = tasksOf(request);
   if (tasks.length > 0) return tasks.every((task) => task.name || task.once);
-  return /^\/references|\/(steps|waits)$/.test(request.path);
+  return /^\/references|\/(steps|waits|stream)$/.test(request.path);
 }
 
 function acceptsUnknownByDefault() {
@@ -324,6 +324,12 @@ class Client {
     return client.#config.project;
   }
 
+  /** The node that gets the next request, once one has been made. @param {api.Client} [given] */
+  static originOf(given) {
+    const client = clientOf(given);
+    return `${client.#config?.urls[client.#preferred].origin}`;
+  }
+
   /** The default client's token, which `serve` attaches with. */
   static defaultToken() {
     return loadConfig(defaultClient.#options).token;
@@ -400,4 +406,30 @@ function send(client, request, options) {
   return (substitutes.at(-1) ?? clientOf(client)).send(request, options);
 }
 
-module.exports = { CLIENT, Client, clientOf, configure, generateKey, pause, send, substitutes };
+/** The task's own cluster, whatever `configure` has selected. */
+const ownClient = new Client();
+
+/**
+ * Sends a request that only the attempt's own token may make.
+ * @template T
+ * @param {import("./context.js").Variables} variables
+ * @param {Request<T>} request
+ * @param {SendOptions} [options]
+ */
+function sendAsAttempt(variables, request, options) {
+  // An attached process got no cluster from its worker, so it uses the one that it attached with.
+  const client = isAttached() ? undefined : ownClient;
+  return send(client, request, { ...options, token: variables.BESSEMER_TOKEN });
+}
+
+module.exports = {
+  CLIENT,
+  Client,
+  clientOf,
+  configure,
+  generateKey,
+  pause,
+  send,
+  sendAsAttempt,
+  substitutes,
+};

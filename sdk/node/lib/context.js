@@ -60,6 +60,9 @@ function owningAttempt() {
   return own && !completed.has(own) ? own : (soleAttempt() ?? own);
 }
 
+/** @param {Variables} variables */
+const hasEnded = (variables) => ended.has(variables);
+
 /** Whether the attempt has ended while another one is running. @param {Variables} variables */
 const isSuperseded = (variables) => ended.has(variables) && running.size > 0;
 
@@ -72,7 +75,7 @@ const isInTask = () =>
 /** @type {<T>(variables: Variables | undefined, run: () => T) => T} */
 const withAttempt = (variables, run) => storage.run(variables, run);
 
-/** Runs an attempt from start to end. @type {<T>(variables: Variables, run: () => T) => Promise<T>} */
+/** Runs an attempt from start to end. @type {<T>(variables: Variables, run: () => Promise<T>) => Promise<T>} */
 async function runAttempt(variables, run) {
   running.add(variables);
   try {
@@ -87,6 +90,7 @@ module.exports = {
   attachment,
   attemptVariables,
   completed,
+  hasEnded,
   hosts,
   isAttached,
   isInTask,

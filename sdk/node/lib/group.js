@@ -2,6 +2,7 @@
 // Invariant: a repeated submit, also by another run of the same task, creates only what is missing.
 
 const { randomUUID } = require("node:crypto");
+const { batchPreparers } = require("./batch-items.js");
 const { split } = require("./batches.js");
 const { CLIENT, send } = require("./client.js");
 const { requestingAttempt } = require("./context.js");
@@ -89,6 +90,11 @@ async function create(name, requests, client) {
 /** @type {(next: api.RemoteTask<any>, args: unknown[], client?: api.Client) => api.Call} */
 function prepareCallback(next, args, client) {
   expect("A group's callback", next, ["a task function", (value) => Boolean(value?.prepare)]);
+  if (batchPreparers.has(next.prepare)) {
+    throw new TypeError(
+      `${next.name} has the setting batch, so it cannot be a group's callback. Submit it from one.`,
+    );
+  }
   // With a placeholder for the results, an error names the right parameter.
   next.prepare([], ...args);
   const call = next.prepare(...args);

@@ -14,6 +14,7 @@ const { decode, decodeField, expectJson } = require("./json.js");
 const { isMarked } = require("./metadata.js");
 const operations = require("./operations.js");
 const { DURATION, FLAG, NAME, SIGNAL, check, expect } = require("./options.js");
+const { STREAM_OPTIONS, createStreamUrl, readStream } = require("./stream-reader.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Request } from "./client.js" */
@@ -39,6 +40,12 @@ class Wait {
 
   pollMs() {
     return Math.min(POLL_MS_MAX, Math.max(0, Math.ceil(this.deadline - performance.now())));
+  }
+
+  /** @param {{ cause: unknown }} [outage] */
+  checkDeadline(outage) {
+    if (performance.now() < this.deadline) return;
+    throw new ResultTimeout(`Timed out waiting for ${this.subject}. It was not cancelled.`, outage);
   }
 
   /** Near the deadline, it replaces the client's timeout. @param {number} waitMs */
@@ -67,12 +74,7 @@ class Wait {
         if (this.deadline === Infinity && !Client.knowsCluster(client)) throw cause;
         outage = { cause };
       }
-      if (performance.now() >= this.deadline) {
-        throw new ResultTimeout(
-          `Timed out waiting for ${this.subject}. It was not cancelled.`,
-          outage,
-        );
-      }
+      this.checkDeadline(outage);
       await pause(Math.min(REPEAT_MS, this.deadline - performance.now()), signal);
     }
   }
@@ -241,6 +243,18 @@ class TaskHandle {
     return taskResult(new Wait(`task ${this.id}`, this.#client, options), this.id);
   }
 
+  /** @param {api.StreamOptions} options */
+  stream(options = {}) {
+    const { after, children, ...limits } = check("stream", options, STREAM_OPTIONS);
+    const wait = new Wait(`the stream of task ${this.id}`, this.#client, limits);
+    return readStream(this.id, wait, { after, children });
+  }
+
+  /** @param {api.StreamUrlOptions} options */
+  streamUrl(options = {}) {
+    return createStreamUrl(this.id, this.#client, options);
+  }
+
   status() {
     return latestTry(this.id, (id) => send(this.#client, operations.getTask(id)));
   }
@@ -373,7 +387,7 @@ class GroupHandle {
 }
 
 /**
- * @template {TaskHandle | GroupHandle} H
+ * @template {api.TaskHandle<any> | GroupHandle} H
  * @param {() => Promise<H>} submit
  */
 function submission(submit) {
@@ -383,13 +397,23 @@ function submission(submit) {
   return Object.assign(handle, { result });
 }
 
+/** @param {() => Promise<api.TaskHandle<any>>} submit */
+function taskSubmission(submit) {
+  const handle = submission(submit);
+  /** @param {api.StreamOptions} [options] @returns {AsyncGenerator<api.StreamEvent<any>, void>} */
+  async function* stream(options) {
+    yield* (await handle).stream(options);
+  }
+  return Object.assign(handle, { stream });
+}
+
 module.exports = {
   GroupHandle,
   TaskHandle,
   Wait,
   invoke,
   memberResults,
-  readJournal,
   readMembers,
   submission,
+  taskSubmission,
 };

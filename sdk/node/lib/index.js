@@ -32,6 +32,7 @@ const { Queue } = require("./queue.js");
 const { Schedule } = require("./schedule.js");
 const { serve } = require("./serve.js");
 const { sleep, step, stepKey, waitSignal, waitTasks } = require("./steps.js");
+const { StreamOutput } = require("./stream-reader.js");
 const { remote, task } = require("./task.js");
 const { testing } = require("./testing.js");
 
@@ -54,6 +55,7 @@ module.exports = {
   Schedule,
   SoftTimeout,
   StepError,
+  StreamOutput,
   TaskFailed,
   TaskHandle,
   TypedValue,

@@ -1,15 +1,16 @@
-// One attempt's view of its run's journal, which is loaded on first use.
+// One attempt's view of its run's journal, which is read from its first use on.
 // Invariant: no step runs while a wait is requested, because an open wait makes the cluster refuse
 // its result.
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { createHash } = require("node:crypto");
 const { setImmediate, setTimeout: pause } = require("node:timers/promises");
-const { Client, send } = require("./client.js");
-const { attemptVariables, completed, isAttached } = require("./context.js");
+const { sendAsAttempt } = require("./client.js");
+const { attemptVariables, completed } = require("./context.js");
 const { Rejected, StepError, isRejected } = require("./errors.js");
-const { readJournal } = require("./handles.js");
 const operations = require("./operations.js");
+const { SavedSteps } = require("./saved-steps.js");
+const { existingWriter } = require("./stream-writer.js");
 
 /** @import { Request } from "./client.js" */
 /** @import { Variables } from "./context.js" */
@@ -19,8 +20,6 @@ const ROWS_MAX = 1000;
 const BUSY_MS = 500;
 const SUSPENDED = Symbol("suspended");
 
-/** The task's own cluster, whatever `configure` has selected. */
-const client = new Client();
 /** @type {WeakMap<Variables, Journal>} */
 const journals = new WeakMap();
 
@@ -39,20 +38,18 @@ function runningStep() {
 const never = () => new Promise(() => {});
 
 class Journal {
-  run = "";
   isSuspended = false;
   openWait = "";
   /** When the newest of the steps that this attempt has skipped was saved, or 0. */
   skippedAtMs = 0;
   #variables;
+  #batchOf;
   #hasEnded = false;
-  /** @type {Promise<void> | undefined} */
-  #loading;
-  /** As they were at the load. @type {Map<string, Step>} */
-  #rows = new Map();
+  /** It is created on first use. @type {SavedSteps | undefined} */
+  #saved;
   /** The names that this attempt has used. @type {Set<string>} */
   #used = new Set();
-  /** How many of those are not in `#rows`. */
+  /** How many of those are not in `#saved`. */
   #added = 0;
   /** @type {Set<Promise<unknown>>} */
   #running = new Set();
@@ -62,12 +59,29 @@ class Journal {
   /** Ends the function with an error that it cannot catch. @type {(error: Error) => void} */
   fail = () => {};
 
-  /** @param {Variables} variables @param {boolean} isTyped */
-  constructor(variables, isTyped) {
+  /**
+   * @param {Variables} variables @param {boolean} isTyped
+   * @param {string} [batchOf] The function's name, if it has the setting `batch`.
+   */
+  constructor(variables, isTyped, batchOf) {
     this.#variables = variables;
     this.taskId = `${variables.TASK_ID}`;
     this.isTyped = isTyped;
+    this.#batchOf = batchOf;
     journals.set(variables, this);
+  }
+
+  get run() {
+    return this.#saved?.run ?? "";
+  }
+
+  /** @param {string} call As the function has written it. */
+  refuseInBatch(call) {
+    if (!this.#batchOf) return;
+    throw new StepError(
+      `${call} cannot be used in ${this.#batchOf}, because one call of a function with the ` +
+        "setting batch serves several jobs. Move it to a function without batch.",
+    );
   }
 
   /** Resolves to the function's result, or to SUSPENDED. @param {() => unknown} run */
@@ -108,19 +122,15 @@ class Journal {
 
   /** @type {<T>(name: string, kind: unknown, work: (row?: Step) => Promise<T>) => Promise<T>} */
   async #reserve(name, kind, work) {
-    this.#loading ??= this.#load().catch((error) => {
-      this.#loading = undefined;
-      throw error;
-    });
-    await this.#loading;
-    const row = this.#rows.get(name);
+    this.#saved ??= this.#open();
+    const row = await this.#saved.take(name);
     if (this.#used.has(name)) {
       throw new StepError(`The step name ${name} is used twice. In a loop, add the index to it.`);
     }
     if (row && row.kind !== kind) {
       throw new StepError(`${name} is stored with the kind ${row.kind}, not ${kind}. Rename it.`);
     }
-    if (!row && this.#rows.size + this.#added >= ROWS_MAX) {
+    if (!row && this.#saved.size + this.#added >= ROWS_MAX) {
       throw new StepError(`A run has at most ${ROWS_MAX} steps. Continue in another task.`);
     }
     this.#used.add(name);
@@ -135,7 +145,7 @@ class Journal {
     }
   }
 
-  async #load() {
+  #open() {
     const { RESERVED_COUNT, BESSEMER_TOKEN, BESSEMER_EAGER } = this.#variables;
     if (RESERVED_COUNT) {
       throw new StepError("A queue worker cannot use steps. Submit a task from it.");
@@ -143,14 +153,15 @@ class Journal {
     if (!BESSEMER_TOKEN && !BESSEMER_EAGER) {
       throw new StepError("Steps need the task's token. Run it on a cluster, or in testing.eager.");
     }
-    const found = await readJournal(this.taskId, (request) => this.#send(request));
-    this.run = found.run;
-    this.#rows = new Map(found.steps.map((row) => [row.name, row]));
+    return new SavedSteps((previous) =>
+      this.#send(operations.listSteps(this.taskId, { previous })),
+    );
   }
 
   /** @param {string} name @param {string} value @param {number} runMs */
   save(name, value, runMs) {
-    return this.#send(operations.saveStep(this.taskId, { name, value, run_ms: Math.round(runMs) }));
+    const body = { name, value, run_ms: Math.round(runMs) };
+    return this.#checkpoint(operations.saveStep(this.taskId, body));
   }
 
   /**
@@ -165,7 +176,7 @@ class Journal {
     } while (this.#running.size > 0 || this.#waiting);
     if (this.#hasEnded) return never();
     check();
-    const request = this.#send(operations.beginWait(this.taskId, wait)).then((row) => {
+    const request = this.#checkpoint(operations.beginWait(this.taskId, wait)).then((row) => {
       if (row.state === "open") this.#suspend(wait.name);
       return row;
     });
@@ -182,12 +193,19 @@ class Journal {
     this.#leave();
   }
 
+  /**
+   * Stores the emitted items first, because a saved step does not emit them again.
+   * @type {<T>(request: Request<T>) => Promise<T>}
+   */
+  async #checkpoint(request) {
+    await existingWriter(this.#variables)?.flush();
+    return this.#send(request);
+  }
+
   /** @type {<T>(request: Request<T>) => Promise<T>} */
   async #send(request) {
     try {
-      // An attached process got no cluster from its worker, so it uses the one that it attached with.
-      const target = isAttached() ? undefined : client;
-      return await send(target, request, { token: this.#variables.BESSEMER_TOKEN });
+      return await sendAsAttempt(this.#variables, request);
     } catch (cause) {
       if (!(cause instanceof Rejected)) throw cause;
       // A reopened wait can run its children again only once the cancelled ones have stopped.

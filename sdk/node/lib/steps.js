@@ -26,11 +26,16 @@ const { packResult } = require("./results.js");
 /** @import { Race } from "./races.js" */
 
 const NAME_BYTES_MAX = 255;
-const VALUE_BYTES_MAX = 65_536;
+const VALUE_BYTES_MAX = 2 ** 20;
 const WAIT_MS_MAX = 366 * 86_400_000;
+/** The function that starts each kind of row. */
+const CALLS = { step: "step", sleep: "sleep", signal: "waitSignal", tasks: "waitTasks" };
 
-/** Checks that a step or wait may start here. Undefined outside a task. @param {string} name */
-function journalFor(name) {
+/**
+ * Checks that a step or wait may start here. Undefined outside a task.
+ * @param {string} name @param {keyof typeof CALLS} kind
+ */
+function journalFor(name, kind) {
   const isText = typeof name === "string" && /^\P{Surrogate}+$/u.test(name);
   if (!isText || Buffer.byteLength(name) > NAME_BYTES_MAX) {
     throw new StepError(`A step's name must be text of 1 to ${NAME_BYTES_MAX} bytes.`);
@@ -44,6 +49,7 @@ function journalFor(name) {
   if (!journal && isInTask()) {
     throw new StepError(`${name} is outside a task function. Define the handler with task().`);
   }
+  journal?.refuseInBatch(`${CALLS[kind]}(${JSON.stringify(name)})`);
   return journal;
 }
 
@@ -74,7 +80,7 @@ function encode(name, result, isTyped) {
 
 /** @type {(name: string, run: Function, ...args: unknown[]) => Promise<any>} */
 async function step(name, run, ...args) {
-  const journal = journalFor(name);
+  const journal = journalFor(name, "step");
   orStepError(() => expect(`The second argument of step ${name}`, run, FUNCTION));
   /** @param {string} key */
   const call = (key) => inStep.run({ journal, name, key }, async () => run(...args));
@@ -117,7 +123,7 @@ function refuseRace(journal, name, { combinator }) {
  * @returns {Promise<Partial<api.schemas.Step>>}
  */
 async function wait(race, name, kind, timeout_ms, calls = []) {
-  const journal = journalFor(name);
+  const journal = journalFor(name, kind);
   if (!journal) {
     throw new StepError(`Only a task can wait for ${name}. In a test, submit it in testing.eager.`);
   }

@@ -1,11 +1,12 @@
 // Defines task functions, and references to remote ones.
 
+const { batchPreparers, notOneItem } = require("./batch-items.js");
 const { Call, SUBMIT_OPTIONS } = require("./calls.js");
-const { submission } = require("./handles.js");
+const { taskSubmission } = require("./handles.js");
 const { encodeArguments, parameterNames } = require("./json.js");
 const { Limit, keyControls } = require("./limits.js");
 const operations = require("./operations.js");
-const { DURATION, FUNCTION, NAME, check, expect, oneOf } = require("./options.js");
+const { DURATION, FUNCTION, NAME, between, check, expect, oneOf } = require("./options.js");
 const { DEFINITION } = require("./runtime/modules.cjs");
 const { HOST } = require("./runtime/session.cjs");
 const { SETTINGS } = require("./settings.js");
@@ -42,6 +43,7 @@ const LOCAL_SETTINGS = {
 };
 /** @type {import("./options.js").Kind} */
 const LIMIT = ["a Limit or its name", (value) => value instanceof Limit || NAME[1](value)];
+const BATCH = between(1, 1000);
 /** The longest delay of a timer. */
 const SOFT_TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
@@ -56,15 +58,19 @@ function reference(name, about, options = {}) {
   /** @param {unknown[]} args */
   const prepare = (...args) => {
     if (about.definition) defined.set(name, about.definition);
+    if (about.definition?.settings.batch && args.length !== 1) {
+      throw new TypeError(notOneItem(name, args.length));
+    }
     const isTyped = about.codec === "typed";
     return new Call(name, encodeArguments(name, about.parameters, args, isTyped), options, isTyped);
   };
+  if (about.definition?.settings.batch) batchPreparers.add(prepare);
   return {
     name,
     prepare,
     ...keyControls(options.client, (body) => operations.setCodeKey(name, body)),
     invoke: async (...args) => prepare(...args).invoke(),
-    submit: (...args) => submission(async () => prepare(...args).submit()),
+    submit: (...args) => taskSubmission(async () => prepare(...args).submit()),
     options: (more) => reference(name, about, { ...options, ...check(name, more, SUBMIT_OPTIONS) }),
   };
 }
@@ -82,19 +88,23 @@ const remote = (name, options = {}) => {
 /** @param {string} name @param {[Function] | [api.TaskSettings, Function]} rest */
 function task(name, ...rest) {
   expect("The first argument of task(name, settings, function)", name, NAME);
+  /** @type {[api.TaskSettings, Function]} */
   const [settings, run] = rest.length === 1 ? [{}, rest[0]] : rest;
   expect("The last argument of task(name, settings, function)", run, FUNCTION);
   /** @type {Definition} */
   const definition = {
     name,
     run,
-    settings: check(name, settings, { ...SETTINGS, ...LOCAL_SETTINGS, limit: LIMIT }),
+    settings: check(name, settings, { ...SETTINGS, ...LOCAL_SETTINGS, limit: LIMIT, batch: BATCH }),
     origin: new Error(),
-    needsArgument: run.length > 0,
+    needsArgument: run.length > 0 || Boolean(settings?.batch),
   };
   const { codec, softTimeoutMs, timeoutMs = SOFT_TIMEOUT_MS_MAX } = definition.settings;
   if (softTimeoutMs === 0 || (softTimeoutMs && softTimeoutMs >= timeoutMs)) {
     throw new TypeError(`softTimeoutMs of ${name} must be above 0 and below timeoutMs.`);
+  }
+  if (definition.settings.batchWaitMs !== undefined && !definition.settings.batch) {
+    throw new TypeError(`${name} has batchWaitMs without batch. Set batch, or remove batchWaitMs.`);
   }
   defined.set(name, definition);
   imported.add(name);

@@ -1,19 +1,24 @@
 // Serves the SDK's requests in this process, so that tests use its real encoding and handles.
 
 const { randomUUID } = require("node:crypto");
-const { substitutes } = require("./client.js");
+const { unwrap } = require("./batch-items.js");
+const { pause, substitutes } = require("./client.js");
 const { requestingAttempt } = require("./context.js");
 const { ConfigurationError, PermanentError, Rejected, StepError } = require("./errors.js");
 const { decodeArguments, expectJson } = require("./json.js");
 const { readHeaders, realTrace } = require("./metadata.js");
 const { FLAG, FUNCTION, OBJECT, check, expect } = require("./options.js");
 const { defined } = require("./task.js");
-const { handleEvent } = require("./worker.js");
+const { EagerStreams } = require("./testing-streams.js");
+const { handleBatch, handleEvent } = require("./worker.js");
 
 /** @import * as api from "./api.js" */
+/** @import { Definition } from "./task.js" */
 /** @typedef {Record<string, any>} Json */
 
 const RESULT_BYTES_MAX = 2 ** 20;
+/** How often a reader looks at the stream of a job that is still running. */
+const STREAM_POLL_MS = 10;
 /** The retries that a function can ask for if it sets no `retries`. */
 const REQUESTED_RETRIES_MAX = 100;
 /** @type {Json} */
@@ -44,6 +49,7 @@ class Eager {
   unique = new Map();
   once = new Map();
   journals = new Map();
+  streams = new EagerStreams();
   /** The task of each early id. */
   earlyIds = new Map();
   #clockMs = 0;
@@ -60,12 +66,15 @@ class Eager {
   }
 
   /** @param {Json} request @param {import("./client.js").SendOptions} options */
-  async send({ method, path, query, body: given }, { idempotencyKey, trace } = {}) {
+  async send({ method, path, query, body: given }, { idempotencyKey, trace, signal } = {}) {
     if (this.responses.has(idempotencyKey)) return this.responses.get(idempotencyKey);
     const [, kind, segment, action] = path.split("/").map(decodeURIComponent);
     const name = (kind === "tasks" && this.earlyIds.get(segment)) || segment;
     if (action === "retry") {
       throw new ConfigurationError("A manual retry needs a cluster. Use `bessemer dev`.");
+    }
+    if (action === "stream" && path.endsWith("/urls")) {
+      throw new ConfigurationError("A stream's URL needs a cluster. Use `bessemer dev`.");
     }
     const body = given && JSON.parse(JSON.stringify(given));
     /** @type {Json} */
@@ -74,6 +83,7 @@ class Eager {
     else if (kind === "task-deletions") value = this.deleteAll(body.tasks);
     else if (kind === "tasks" && this.deleted.has(name)) value = find(new Map(), name, "Task");
     else if (kind === "tasks" && method === "DELETE") value = this.delete(name);
+    else if (action === "stream") return this.stream(name, query, body, signal);
     else if (kind === "tasks" && name) value = this.task(name, action, body);
     else if (kind === "tasks" && method === "GET") {
       const { code, key, label } = query;
@@ -129,6 +139,8 @@ class Eager {
     const defaults = { state: "waiting", message: "", percent: 0, label: "", pool: "default" };
     this.calls.push(call);
     this.tasks.set(id, { ...defaults, ...fields, id, group, created_at_ms: Date.now() });
+    const parent = this.tasks.get(requestingAttempt()?.TASK_ID);
+    if (parent) this.streams.adopt(this.tasks.get(id), parent);
     return this.tasks.get(id);
   }
 
@@ -160,7 +172,7 @@ class Eager {
     for (const [index, { early_id }] of tasks.entries()) {
       if (early_id) this.earlyIds.set(early_id, calls[index].id);
     }
-    for (const { id } of calls) await this.execute(this.tasks.get(id));
+    await this.executeAll(calls.map(({ id }) => this.tasks.get(id)));
     return { ids: calls.map(({ id }) => id), existed };
   }
 
@@ -176,14 +188,53 @@ class Eager {
     return task.again ? this.latest(task.again) : task;
   }
 
+  /** Tasks that were submitted together share batches. @param {Json[]} tasks */
+  async executeAll(tasks) {
+    for (const task of tasks) {
+      const definition = defined.get(task.code);
+      if (this.runs && definition?.settings.batch && task.state === "waiting") {
+        const mayJoin = (/** @type {Json} */ one) =>
+          ["code", "key", "pool", "state"].every((field) => one[field] === task[field]);
+        const items = [...new Set(tasks)].filter(mayJoin).slice(0, definition.settings.batch);
+        await this.executeBatch(definition, items);
+      } else await this.execute(task);
+    }
+  }
+
+  /** @param {Definition} definition @param {Json[]} tasks */
+  async executeBatch(definition, tasks) {
+    const attempts = tasks.map((task) => this.begin(definition, task, 0, 0));
+    const outcomes = handleBatch(definition, attempts, attempts[0].variables);
+    await Promise.allSettled([outcomes]);
+    const errors = [];
+    for (const [index, { finish }] of attempts.entries()) {
+      // With `propagate`, the first error must not leave the other items running.
+      try {
+        await finish(outcomes.then((all) => unwrap(all[index])));
+      } catch (error) {
+        errors.push(error);
+      }
+    }
+    if (errors.length > 0) throw errors[0];
+  }
+
   /** @type {(task: Json, retry?: number, throttled?: number) => Promise<void>} */
   async execute(task, retry = 0, throttled = 0) {
     const definition = defined.get(task.code);
     if (!this.runs || !definition || task.state !== "waiting") return;
+    const { event, variables, finish } = this.begin(definition, task, retry, throttled);
+    await finish(handleEvent(definition, event, variables));
+  }
+
+  /**
+   * Starts an attempt. Its `finish` records the outcome, and runs the retries.
+   * @param {Definition} definition @param {Json} task @param {number} retry @param {number} throttled
+   */
+  begin(definition, task, retry, throttled) {
     const next = { original: task.id, ...task, id: newId() };
     const { retries } = definition.settings;
     const left = retries === undefined ? 0 : retries - retry;
-    const custom = {
+    const variables = {
       TASK_ID: task.id,
       TASK_ORIGINAL_ID: task.original,
       TASK_EARLY_ID: task.early_id,
@@ -198,16 +249,28 @@ class Eager {
       BESSEMER_EAGER: "1",
     };
     Object.assign(task, { state: "running", started_at_ms: Date.now() });
+    this.streams.beginAttempt(task, this.journals.get(task.original ?? task.id));
+    /** @param {Promise<unknown>} outcome */
+    const finish = (outcome) =>
+      this.finish(task, outcome, { next, retries, left, retry, throttled });
+    return { event: JSON.parse(task.payload), variables, finish };
+  }
+
+  /**
+   * @param {Json} task @param {Promise<unknown>} outcome
+   * @param {{ next: Json, retries?: number, left: number, retry: number, throttled: number }} tries
+   * @returns {Promise<void>}
+   */
+  async finish(task, outcome, { next, retries, left, retry, throttled }) {
     try {
-      const result = JSON.stringify(
-        await handleEvent(definition, JSON.parse(task.payload), custom),
-      );
+      const result = JSON.stringify(await outcome);
       const result_bytes = Buffer.byteLength(result);
       if (result_bytes > RESULT_BYTES_MAX) {
         throw new PermanentError(`The result has more than ${RESULT_BYTES_MAX} bytes.`);
       }
       this.results.set(task.id, result);
       end(task, "complete", { result_bytes });
+      this.streams.end(task);
     } catch (thrown) {
       const { name = "Error", message = String(thrown), stack, bessemerRetry } = Object(thrown);
       const { bessemerCause } = Object(thrown);
@@ -226,6 +289,7 @@ class Eager {
         this.tasks.set(next.id, next);
         return this.execute(next, retry + 1);
       }
+      this.streams.end(task);
       if (this.propagate) throw thrown;
       console.error(`Task ${task.id} of ${task.code} failed:`, thrown);
     }
@@ -235,7 +299,7 @@ class Eager {
   task(id, action, body) {
     const task = find(this.tasks, id, "Task");
     if (action === "result") return { body: this.results.get(id) };
-    if (action === "progress") Object.assign(task, body);
+    if (action === "progress") this.streams.progress(Object.assign(task, body), { ...body });
     if (action === "cancel") end(task, "cancelled");
     if (action === "signals" && this.latest(id).ended_at_ms) {
       throw new Rejected(409, "TaskEnded", `Task ${id} has ended. Use the signals option of eager`);
@@ -244,6 +308,20 @@ class Eager {
       return this.journal(task.original ?? id, action, body);
     }
     return { ...task };
+  }
+
+  /** @type {(id: string, query: Json, body?: Json, signal?: AbortSignal) => Promise<Json>} */
+  async stream(id, query, body, signal) {
+    signal?.throwIfAborted();
+    const task = find(this.tasks, id, "Task");
+    if (body) return this.streams.append(task, body);
+    const page = this.streams.read(this.latest(id), query);
+    if (page.ended || page.events.length > 0) return page;
+    if (!this.runs) {
+      throw new ConfigurationError("A recorded task has no stream. Use testing.eager().");
+    }
+    await pause(STREAM_POLL_MS);
+    return page;
   }
 
   /** @type {(fields: Json) => Json[]} */
@@ -341,7 +419,7 @@ class Eager {
   async seal(name, group) {
     const { head, trace, members, status } = group;
     Object.assign(status, { state: "sealed", callback_on_success: head.callback_on_success });
-    for (const id of members.values()) await this.execute(this.tasks.get(id));
+    await this.executeAll([...members.values()].map((id) => this.tasks.get(id)));
     if (this.runs && status.state === "sealed") {
       const failed = this.members(group).filter(({ state }) => state !== "complete").length;
       if (!failed || !head.callback_on_success) end(status, "complete");

@@ -1,5 +1,6 @@
 // Runs a task function inside a worker: turns the loader's event into arguments.
 
+const { entriesOf, isError, responseOf, runItems, unwrap } = require("./batch-items.js");
 const { isPacked, unpack } = require("./codec.js");
 const {
   hosts,
@@ -9,6 +10,7 @@ const {
   signals,
   withAttempt,
 } = require("./context.js");
+const { boundEmit, finishStream } = require("./emit.js");
 const { PermanentError, Retry, SoftTimeout, isRejected, withCause } = require("./errors.js");
 const { memberResults } = require("./handles.js");
 const { around, registry, start } = require("./hooks.js");
@@ -20,7 +22,9 @@ const { FLAG, check } = require("./options.js");
 const { reportProgress } = require("./progress.js");
 const { packResult } = require("./results.js");
 const { boundSteps } = require("./steps.js");
+const { streamOwners } = require("./stream-writer.js");
 
+/** @import { Item, Outcome } from "./batch-items.js" */
 /** @import { Variables } from "./context.js" */
 /** @import { Definition } from "./task.js" */
 /**
@@ -33,13 +37,19 @@ const { boundSteps } = require("./steps.js");
  */
 
 const HIDDEN = { enumerable: false };
+/** The variables of each item that a batch's function gets. @type {WeakMap<Variables, Variables[]>} */
+const batches = new WeakMap();
 
 /** @param {any} value */
 const isLambdaContext = (value) =>
   typeof value?.getRemainingTimeInMillis === "function" && Boolean(value.clientContext?.custom);
 
-/** @type {(run: Function, event: any, variables: Variables) => Promise<unknown[]>} */
-async function argumentsOf(run, event, { TASK_GROUP: group, TRACESTATE, SCHEDULE_ID }) {
+/** @type {(definition: Definition, event: any, variables: Variables) => Promise<unknown[]>} */
+async function argumentsOf(
+  { needsArgument },
+  event,
+  { TASK_GROUP: group, TRACESTATE, SCHEDULE_ID },
+) {
   if (group && event?.group === group && "total" in event && "results_dropped" in event) {
     const extra = event.payload ? decodeArguments(decode(event.payload), true) : [];
     return [await memberResults(group), ...extra];
@@ -47,16 +57,32 @@ async function argumentsOf(run, event, { TASK_GROUP: group, TRACESTATE, SCHEDULE
   // An empty payload arrives as `{}`, or as the scheduled event. It must not replace a default.
   const isEmpty = event?.constructor === Object && Object.keys(event).length === 0;
   const isScheduled = event?.["detail-type"] === "Scheduled Event";
-  if (isScheduled && run.length > 0) {
+  if (isScheduled && needsArgument) {
     throw new PermanentError(
       "The function takes an argument. Give the schedule a payload, or the parameter a default.",
     );
   }
-  if (run.length === 0 && (isEmpty || isScheduled)) return [];
+  if (!needsArgument && (isEmpty || isScheduled)) return [];
   // In a chain, the event is a result, and the marker is inherited.
   if (isMarked(TRACESTATE) && isPacked(event)) return [unpack(event)];
   // A schedule cannot carry the marker, but its payload is never a stranger's.
   return decodeArguments(event, isMarked(TRACESTATE) || Boolean(SCHEDULE_ID));
+}
+
+/**
+ * Returns the error to report for one that the function has thrown, or has returned for an item.
+ * @param {unknown} thrown @param {Definition["settings"]["retryOn"]} retryOn
+ */
+function failureOf(thrown, retryOn) {
+  // Node's own functions wrap the reason of an abort.
+  const { name, cause } = Object(thrown);
+  const error = name === "AbortError" && cause instanceof SoftTimeout ? cause : thrown;
+  const isListed = retryOn?.some((type) => error instanceof Object(type)) ?? true;
+  // A retry would lack the same permission.
+  const mayPass = isListed && !isRejected(error, "Forbidden");
+  if (mayPass || "bessemerRetry" in Object(error)) return error;
+  if (Object.isExtensible(error)) return Object.assign(Object(error), { bessemerRetry: false });
+  return new PermanentError(String(error), { cause: error });
 }
 
 /**
@@ -75,15 +101,7 @@ async function apply({ run, settings: { retryOn, softTimeoutMs } }, args, journa
   try {
     return (await journal.during(() => run(...args))) ?? null;
   } catch (thrown) {
-    // Node's own functions wrap the reason of an abort.
-    const { name, cause } = Object(thrown);
-    const error = name === "AbortError" && cause instanceof SoftTimeout ? cause : thrown;
-    const isListed = retryOn?.some((type) => error instanceof Object(type)) ?? true;
-    // A retry would lack the same permission.
-    const mayPass = isListed && !isRejected(error, "Forbidden");
-    if (mayPass || "bessemerRetry" in Object(error)) throw error;
-    if (Object.isExtensible(error)) throw Object.assign(Object(error), { bessemerRetry: false });
-    throw new PermanentError(String(error), { cause: error });
+    throw failureOf(thrown, retryOn);
   } finally {
     clearTimeout(timer);
     if (soft) hard?.removeEventListener("abort", forward);
@@ -106,49 +124,143 @@ function encodeResult({ name, settings }, result, { TRACESTATE, TASK_GROUP }) {
   }
 }
 
-/** @type {(definition: Definition, args: unknown[], variables: Variables) => Promise<unknown>} */
-async function call(definition, args, variables) {
-  const soft = definition.settings.softTimeoutMs ? new AbortController() : undefined;
+/** A hook must not apply one item's header, such as its tenant, to the others. @param {Variables[]} items */
+function sharedHeaders(items) {
+  const [first, ...others] = items.map((item) => readHeaders(item.TRACESTATE));
+  return Object.fromEntries(
+    Object.entries(first).filter(([name, value]) => others.every((one) => one[name] === value)),
+  );
+}
+
+/**
+ * @param {Definition} definition
+ * @param {unknown[]} args
+ * @param {Variables} variables
+ * @param {(result: unknown) => unknown} encode
+ * @returns {Promise<any>}
+ */
+async function call(
+  definition,
+  args,
+  variables,
+  encode = (result) => encodeResult(definition, result, variables),
+) {
+  const { name, settings } = definition;
+  const soft = settings.softTimeoutMs ? new AbortController() : undefined;
   const hard = signals.get(variables);
   if (soft) signals.set(variables, soft.signal);
   /** For the output of `bessemer worker`. The cluster ignores it. @type {object | undefined} */
   let suspension;
   const work = async () => {
-    const journal = new Journal(variables, definition.settings.codec === "typed");
+    const journal = new Journal(
+      variables,
+      settings.codec === "typed",
+      settings.batch ? name : undefined,
+    );
     const result = await apply(definition, args, journal, soft, hard);
-    if (result !== SUSPENDED) return encodeResult(definition, result, variables);
+    if (result !== SUSPENDED) return encode(result);
     suspension = { $bessemer: "suspended", name: journal.openWait };
     return undefined;
   };
   /** @param {unknown} result */
   const report = (result) => suspension ?? result;
   if (registry.calls.size === 0) return report(await work());
-  const headers = readHeaders(variables.TRACESTATE);
-  const info = { name: definition.name, args, headers, ...attemptTrace(), attempt: current() };
+  const headers = sharedHeaders(batches.get(variables) ?? [variables]);
+  const info = { name, args, headers, ...attemptTrace(), attempt: current() };
   return report(await around(registry.calls, info, work));
 }
 
 /**
+ * Runs a function that has the setting `batch`, as one attempt with `variables`.
+ * @type {(definition: Definition, items: Item[], variables: Variables) => Promise<Outcome[]>}
+ */
+function callBatch(definition, items, variables) {
+  const { name, settings } = definition;
+  /** @type {(entry: unknown, owner: Variables) => unknown} */
+  const encodeEntry = (entry, owner) => {
+    if (isError(entry)) return failureOf(entry, settings.retryOn);
+    try {
+      return encodeResult(definition, entry, owner);
+    } catch (error) {
+      return error;
+    }
+  };
+  return runAttempt(variables, () =>
+    runItems(name, items, (values, owners) => {
+      batches.set(variables, owners);
+      return call(definition, [values], variables, (returned) =>
+        entriesOf(name, returned, owners.length).map((entry, at) => encodeEntry(entry, owners[at])),
+      );
+    }),
+  );
+}
+
+/** @type {(definition: Definition, event: unknown, variables: Variables) => Item} */
+const itemOf = (definition, event, variables) => ({
+  variables,
+  decode: () => argumentsOf(definition, event, variables),
+});
+
+/**
  * @param {Definition} definition
- * @param {SqsRecord[]} records
+ * @param {{ event?: unknown, event_base64?: string, variables: Variables }[]} tasks
  * @param {Variables} variables
  */
+async function handleBatch(definition, tasks, variables) {
+  if (!definition.settings.batch) {
+    throw new PermanentError(
+      `${definition.name} got a batch of tasks, but takes one task. Set batch in its task() call, ` +
+        "or remove batch from the manifest.",
+    );
+  }
+  await start();
+  const items = tasks.map(({ event, event_base64: bytes, variables: own }) =>
+    itemOf(definition, bytes === undefined ? event : Buffer.from(bytes, "base64"), own),
+  );
+  return callBatch(definition, items, variables);
+}
+
+/** @type {(record: SqsRecord, variables: Variables) => Variables} */
+function messageVariables({ receiptHandle, attributes }, variables) {
+  // A redelivered message is in another batch, so each has an identity of its own.
+  const own = {
+    ...variables,
+    TASK_ORIGINAL_ID: receiptHandle.split("-")[0],
+    RESERVED_COUNT: attributes.ApproximateReceiveCount,
+  };
+  signals.set(own, signals.get(variables));
+  hosts.set(own, hosts.get(variables));
+  streamOwners.set(own, variables);
+  return own;
+}
+
+/** @param {SqsRecord} record */
+const bodyOf = ({ body, messageAttributes }) =>
+  messageAttributes?.["bessemer.encoding"]?.stringValue === "base64"
+    ? Buffer.from(body, "base64")
+    : decode(body);
+
+/** Logs the error, and returns its entry of `batchItemFailures`. @param {SqsRecord} record @param {unknown} error */
+function messageFailure({ messageId }, error) {
+  const { bessemerCause } = Object(error);
+  if (bessemerCause === "throttled") {
+    console.error(`Rate limited: message ${messageId} is delivered again.`);
+  } else {
+    console.error(`Message ${messageId} failed:`, error);
+  }
+  const hint = Object(error).bessemerRetry ?? undefined;
+  const bessemerRetry =
+    hint === undefined || typeof hint === "boolean" ? hint : String(hint).slice(0, 64);
+  const cause = bessemerCause === "throttled" ? { bessemerCause } : {};
+  return { itemIdentifier: messageId, bessemerRetry, ...cause };
+}
+
+/** @type {(definition: Definition, records: SqsRecord[], variables: Variables) => Promise<unknown>} */
 async function handleMessages(definition, records, variables) {
   /** @param {SqsRecord} record */
-  const handle = ({ body, receiptHandle, attributes, messageAttributes }) => {
-    // A redelivered message is in another batch, so each has an identity of its own.
-    const own = {
-      ...variables,
-      TASK_ORIGINAL_ID: receiptHandle.split("-")[0],
-      RESERVED_COUNT: attributes.ApproximateReceiveCount,
-    };
-    signals.set(own, signals.get(variables));
-    hosts.set(own, hosts.get(variables));
-    const value = () =>
-      messageAttributes?.["bessemer.encoding"]?.stringValue === "base64"
-        ? Buffer.from(body, "base64")
-        : decode(body);
-    return runAttempt(own, () => call(definition, [value()], own));
+  const handle = (record) => {
+    const own = messageVariables(record, variables);
+    return runAttempt(own, () => call(definition, [bodyOf(record)], own));
   };
   if (records.length === 1) return handle(records[0]);
   const batchItemFailures = [];
@@ -157,19 +269,23 @@ async function handleMessages(definition, records, variables) {
       await handle(record);
     } catch (error) {
       signals.get(variables)?.throwIfAborted();
-      const { bessemerCause } = Object(error);
-      if (bessemerCause === "throttled") {
-        console.error(`Rate limited: message ${record.messageId} is delivered again.`);
-      } else {
-        console.error(`Message ${record.messageId} failed:`, error);
-      }
-      const hint = Object(error).bessemerRetry ?? undefined;
-      const bessemerRetry =
-        hint === undefined || typeof hint === "boolean" ? hint : String(hint).slice(0, 64);
-      const cause = bessemerCause === "throttled" ? { bessemerCause } : {};
-      batchItemFailures.push({ itemIdentifier: record.messageId, bessemerRetry, ...cause });
+      batchItemFailures.push(messageFailure(record, error));
     }
   }
+  return { batchItemFailures };
+}
+
+/** @type {typeof handleMessages} */
+async function handleMessageBatch(definition, records, variables) {
+  const items = records.map((record) => ({
+    variables: messageVariables(record, variables),
+    decode: () => [bodyOf(record)],
+  }));
+  const outcomes = await callBatch(definition, items, items[0].variables);
+  if (records.length === 1) return unwrap(outcomes[0]);
+  const batchItemFailures = outcomes.flatMap((outcome, index) =>
+    "error" in outcome ? [messageFailure(records[index], outcome.error)] : [],
+  );
   return { batchItemFailures };
 }
 
@@ -184,24 +300,57 @@ async function handleMessages(definition, records, variables) {
 async function handleEvent(definition, event, variables, signal, host) {
   signals.set(variables, signal);
   hosts.set(variables, host);
-  await start();
-  if (event?.Records?.[0]?.eventSource === "aws:sqs") {
-    return handleMessages(definition, event.Records, variables);
+  try {
+    return await dispatch(definition, event, variables);
+  } finally {
+    await finishStream(variables, signal);
   }
+}
+
+/** @type {(definition: Definition, event: any, variables: Variables) => Promise<unknown>} */
+async function dispatch(definition, event, variables) {
+  if (variables.BESSEMER_BATCH) {
+    const ids = event.map((/** @type {{ id: string }} */ task) => task.id);
+    return responseOf(await handleBatch(definition, event, variables), ids);
+  }
+  await start();
+  const { batch } = definition.settings;
+  if (event?.Records?.[0]?.eventSource === "aws:sqs") {
+    return (batch ? handleMessageBatch : handleMessages)(definition, event.Records, variables);
+  }
+  if (batch) return unwrap((await handleBatch(definition, [{ event, variables }], variables))[0]);
   return runAttempt(variables, async () =>
-    call(definition, await argumentsOf(definition.run, event, variables), variables),
+    call(definition, await argumentsOf(definition, event, variables), variables),
   );
 }
+
+/** @param {Variables} variables */
+function identityOf(variables) {
+  const { TASK_ID: taskId = "", TASK_ORIGINAL_ID: originalId = taskId, RESERVED_COUNT } = variables;
+  // A job from an outbox has the id that its submitter's handle has.
+  const jobId = variables.TASK_EARLY_ID ?? originalId;
+  const { TASK_RETRY = 0, TASK_RETRIES_LEFT = 0 } = variables;
+  return {
+    taskId: taskId === originalId ? jobId : taskId,
+    originalId: jobId,
+    retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),
+    retriesLeft: RESERVED_COUNT ? undefined : Number(TASK_RETRIES_LEFT),
+  };
+}
+
+/** @param {Variables} variables */
+const itemsOf = (variables) =>
+  (batches.get(variables) ?? []).map((item) => ({
+    ...identityOf(item),
+    headers: readHeaders(item.TRACESTATE),
+  }));
 
 /** @returns {import("./api.js").Attempt} */
 function current() {
   const owner = owningAttempt();
   const variables = owner ?? {};
   const { TASK_ID: taskId = "", TASK_ORIGINAL_ID: originalId = taskId, RESERVED_COUNT } = variables;
-  // A job from an outbox has the id that its submitter's handle has.
-  const jobId = variables.TASK_EARLY_ID ?? originalId;
   const attempt = Number(variables.TASK_ATTEMPT ?? 1);
-  const { TASK_RETRY = 0, TASK_RETRIES_LEFT = 0 } = variables;
   const isEager = Boolean(variables.BESSEMER_EAGER);
   const canReport = () => taskId && (isEager || isAttached() || process.env.BESSEMER_URL);
   /** @type {import("./api.js").Attempt["backOff"]} */
@@ -214,12 +363,9 @@ function current() {
     return withCause(new Retry("Rate limited", { afterMs }), "throttled");
   };
   const fields = {
-    taskId: taskId === originalId ? jobId : taskId,
-    originalId: jobId,
+    ...identityOf(variables),
     attempt,
     isRetry: attempt > 1 || (RESERVED_COUNT ? Number(RESERVED_COUNT) > 1 : originalId !== taskId),
-    retry: RESERVED_COUNT ? Number(RESERVED_COUNT) - 1 : Number(TASK_RETRY),
-    retriesLeft: RESERVED_COUNT ? undefined : Number(TASK_RETRIES_LEFT),
     isEager,
     key: variables.TASK_KEY,
     group: variables.TASK_GROUP,
@@ -227,13 +373,21 @@ function current() {
     /** @type {(percent: number, message?: string) => Promise<void>} */
     async progress(percent, message) {
       if (!canReport()) return;
-      await withAttempt(variables, () => reportProgress(taskId, percent, message));
+      await withAttempt(variables, () => reportProgress(variables, percent, message));
     },
   };
   const signal = signals.get(variables) ?? new AbortController().signal;
   // Not enumerable, so that the other fields can be spread into JSON.
   return Object.defineProperties(
-    { ...fields, ...boundSteps(owner), backOff, signal, isSuspended: false },
+    {
+      ...fields,
+      ...boundSteps(owner),
+      emit: boundEmit(),
+      backOff,
+      signal,
+      isSuspended: false,
+      items: [],
+    },
     {
       signal: {
         enumerable: false,
@@ -242,7 +396,9 @@ function current() {
           return signal;
         },
       },
+      items: { enumerable: false, get: () => itemsOf(variables) },
       backOff: HIDDEN,
+      emit: HIDDEN,
       step: HIDDEN,
       stepKey: HIDDEN,
       sleep: HIDDEN,
@@ -253,4 +409,4 @@ function current() {
   );
 }
 
-module.exports = { current, handleEvent, isLambdaContext };
+module.exports = { current, handleBatch, handleEvent, isLambdaContext };

@@ -181,7 +181,7 @@ for (const [message, run] of [
   [/1 to 255 bytes/, () => step("é".repeat(128), assert.fail)],
   [/control character/, () => step("line\n", assert.fail)],
   [/number of milliseconds/, () => sleep(1000)],
-  [/more than 65536 bytes/, () => step("a", () => "é".repeat(32_768))],
+  [/more than 1048576 bytes/, () => step("a", () => "é".repeat(2 ** 19))],
   [/promise at the key 0/, () => step("a", () => [Promise.resolve()])],
   [/at most 1000 steps/, endless],
   [/inside the step a/, () => step("a", () => sleep("b", 1))],

@@ -9,6 +9,7 @@ import {
   Outbox,
   Queue,
   remote,
+  StreamOutput,
   serve,
   step,
   submitAll,
@@ -19,7 +20,9 @@ import {
 } from "bessemer";
 import implementation from "../lib/index.js";
 
-implementation satisfies Omit<typeof api, "default">;
+// One overload of `task` only reports a mistake, so no implementation has its type.
+implementation satisfies Omit<typeof api, "default" | "task">;
+implementation.task("a", {}, Number) satisfies api.Task<[], unknown>;
 
 type Same<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -88,7 +91,50 @@ typeOf(await (await outbox.submit(pool, members)).result()).is<api.Results<strin
 typeOf(await (await outbox.submitAll(pool, [count.prepare()]))[0].sent()).is<
   api.TaskHandle<number>
 >(true);
+const embed = task("embed", { batch: 50, batchWaitMs: 2000 }, async (texts: string[]) =>
+  texts.map((text) => (text ? [text.length] : new RangeError("empty"))),
+);
+typeOf(await embed.submit("a").result()).is<number[]>(true);
+typeOf(await embed(["a"])).is<(number[] | RangeError)[]>(true);
+typeOf(await waitTasks("a", [embed.prepare("a")])).is<[number[]]>(true);
+typeOf(
+  await group([embed.prepare("a")])
+    .submit()
+    .result(),
+).is<api.Results<number[]>>(true);
+typeOf(await (await outbox.submit(pool, embed.prepare("a"))).result()).is<number[]>(true);
+const store = task("store", { batch: 9 }, async (_: readonly { id: number }[]) => {});
+typeOf(await store.invoke({ id: 1 })).is<null>(true);
+const greet = task("greet", { batch: 9 }, (all: string[]) =>
+  all.map((name) => ({ name, message: "" })),
+);
+typeOf(await greet.invoke("a")).is<{ name: string; message: string }>(true);
+declare const sharedSettings: api.TaskSettings;
+typeOf(await task("plain", sharedSettings, (ids: number[]) => ids).invoke([1])).is<number[]>(true);
+await serve([embed, store]);
+typeOf(current().emit({ token: "a" })).is<void>(true);
+const output = new StreamOutput<string>();
+for await (const event of count.submit().stream<string>({ children: true })) {
+  output.apply(event);
+  if (event.kind === "item") typeOf(event.value).is<string>(true);
+  if (event.kind === "restart") typeOf(event.keepSteps).is<readonly string[]>(true);
+  // @ts-expect-error: only an item has a value
+  event.value;
+}
+typeOf(output.values()).is<string[]>(true);
+for await (const event of (await outbox.submit(pool, count.prepare())).stream()) {
+  typeOf(event).is<api.StreamEvent>(true);
+}
+typeOf(await (await count.submit()).streamUrl({ ttlMs: 60_000 })).is<string>(true);
 
+// @ts-expect-error: a submit takes one item
+embed.submit(["a"]);
+// @ts-expect-error: a direct call takes the array
+embed("a");
+// @ts-expect-error: the function takes one item
+task("single", { batch: 9 }, (text: string) => [text]).submit("a");
+// @ts-expect-error: the function returns one result
+task("total", { batch: 9 }, (texts: string[]) => texts.length).submit("a");
 // @ts-expect-error: the transaction is missing
 outbox.submit(count.prepare());
 // @ts-expect-error: a remote function cannot run here

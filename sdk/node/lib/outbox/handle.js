@@ -4,6 +4,8 @@ const { pause } = require("../client.js");
 const { BessemerError, ResultTimeout, isRejected } = require("../errors.js");
 const { GroupHandle, TaskHandle, Wait } = require("../handles.js");
 const operations = require("../operations.js");
+const { check } = require("../options.js");
+const { STREAM_OPTIONS, URL_OPTIONS } = require("../stream-reader.js");
 
 /** @import * as api from "../api.js" */
 /**
@@ -38,10 +40,37 @@ class OutboxHandle {
 
   /** @param {api.WaitOptions} [options] */
   async result(options) {
+    const { handle, timeoutMs } = await this.#findWithin(options);
+    return handle.result({ ...options, timeoutMs });
+  }
+
+  /** @param {api.StreamOptions} options */
+  async *stream(options = {}) {
+    const { after, children, ...limits } = check("stream", options, STREAM_OPTIONS);
+    const task = this.#task();
+    const { timeoutMs } = await this.#findWithin(limits);
+    yield* task.stream({ ...options, timeoutMs });
+  }
+
+  /** @param {api.StreamUrlOptions} options */
+  async streamUrl(options = {}) {
+    check("streamUrl", options, URL_OPTIONS);
+    const task = this.#task();
+    await this.sent();
+    return task.streamUrl(options);
+  }
+
+  #task() {
+    if (this.id) return new TaskHandle(this.id, { client: this.#source.client });
+    throw new TypeError(`The group ${this.group} has no stream. Read those of its members.`);
+  }
+
+  /** Also returns the time that is left. @param {api.WaitOptions} [options] */
+  async #findWithin(options) {
     const wait = new Wait(`outbox row ${this.row}`, this.#source.client, options);
     const handle = await this.#find(wait);
     const timeoutMs = options?.timeoutMs && Math.max(0, wait.deadline - performance.now());
-    return handle.result({ ...options, timeoutMs });
+    return { handle, timeoutMs };
   }
 
   /** @param {Wait} wait */

@@ -32,6 +32,17 @@ async function insert(body, { id = randomBytes(16).toString("hex"), ...columns }
   return id;
 }
 
+test("a handle's stream and its URL wait for the row", async () => {
+  const handle = await submit(echo.prepare(1));
+  const [url, first] = await Promise.all([
+    handle.streamUrl(),
+    handle.stream().next(),
+    handle.sent().then((task) => task.cancel()),
+  ]);
+  assert.deepEqual([first.value.kind, first.value.state], ["end", "cancelled"]);
+  assert.match(await (await fetch(url)).text(), /event: end/);
+});
+
 test("the writer sends a row by itself after the commit", async () => {
   // With this clock standing still, the writer polls however slow the machine is.
   const { now } = Date;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { Client, ConfigurationError, group, hooks, Outbox, task, testing } from "bessemer";
+import { Client, ConfigurationError, current, group, hooks, Outbox, task, testing } from "bessemer";
 import { collect, echo, outbox, pool, transaction } from "./app.mjs";
 
 const eagerly = (name, body, options) => test(name, () => testing.eager(body, options));
@@ -25,6 +25,22 @@ eagerly("a task runs only after its commit", async (calls) => {
   assert.deepEqual(argumentsOf(calls), ["kept"]);
   assert.equal(await handle.result(), "kept");
   assert.deepEqual(await outbox.list(), []);
+});
+
+eagerly("a handle reads its job's stream, and a group has none", async () => {
+  const handle = await submit(task("say", (word) => current().emit(word)).prepare("hi"));
+  const seen = [];
+  for await (const event of handle.stream()) seen.push(event.value ?? event.state);
+  assert.deepEqual(seen, ["hi", "complete"]);
+  const members = await submit(group([echo.prepare(1)]));
+  await assert.rejects(members.stream().next(), { name: "TypeError", message: /no stream/ });
+});
+
+eagerly("each item of a batch has its own handle", async () => {
+  const sized = task("sized", { batch: 9 }, (all) => all.map((one) => [one, all.length]));
+  const calls = [sized.prepare("a"), sized.prepare("b")];
+  const [, second] = await transaction((db) => outbox.submitAll(db, calls));
+  assert.deepEqual(await second.result(), ["b", 2]);
 });
 
 test("the end of a test mode submits what was committed, with its options", async () => {
