@@ -1,6 +1,7 @@
 """Only type-checked. `mypy --strict` fails if a line that is marked as an error has none."""
 
-from typing import assert_type
+from collections.abc import Sequence
+from typing import Any, assert_type
 
 import bessemer
 
@@ -13,6 +14,67 @@ def notify(user_id: int) -> str:
 @bessemer.task
 async def count(results: list[str | bessemer.TaskFailed]) -> int:
     return len(results)
+
+
+@bessemer.task(batch=50, batch_wait="2s")
+def embed(texts: list[str]) -> list[list[float]]:
+    return [[0.5] for _ in texts]
+
+
+@bessemer.task(batch=50, retries=3)
+def parse(texts: Sequence[str], base: int = 10) -> list[int | Exception]:
+    return [int(text, base) if text else ValueError() for text in texts]
+
+
+@bessemer.task(batch=50)
+async def fetch(urls: list[str]) -> list[bytes | BaseException]:
+    return [url.encode() for url in urls]
+
+
+@bessemer.task(batch=50)
+def store(rows: list[int]) -> None:
+    pass
+
+
+@bessemer.task(batch=50)
+async def send(rows: list[int]) -> None:
+    pass
+
+
+@bessemer.task(batch=50)
+def check(rows: list[int]) -> list[ValueError | None] | None:
+    return None
+
+
+async def batches() -> None:
+    assert_type(embed.submit("x").result(), list[float])
+    assert_type(embed(["x"]), list[list[float]])
+    assert_type(embed.options(key="acme")(["x"]), list[list[float]])
+    assert_type(parse.options(key="acme").invoke("7"), int)
+    assert_type(parse(["7"]), list[int | Exception])
+    assert_type(await fetch.ainvoke("x"), bytes)
+    assert_type(await fetch(["x"]), list[bytes | BaseException])
+    assert_type(store.invoke(7), None)
+    assert_type(send.invoke(7), None)
+    assert_type(check.invoke(7), None)
+    assert_type(bessemer.group([parse.call("7")]).submit().result(), list[int])
+    assert_type(bessemer.wait_tasks("all", [parse.call("7")]), list[int])
+    assert_type(bessemer.current().items[0], bessemer.BatchItem)
+    bessemer.serve([embed, fetch, store])
+    embed.submit(["x"])  # type: ignore[arg-type]
+    embed("x")  # type: ignore[arg-type]
+    bessemer.task(batch=5)(lambda first, second: None)  # type: ignore[call-overload]
+
+
+async def streams(handle: bessemer.TaskHandle[str]) -> None:
+    output = bessemer.StreamOutput()
+    for event in handle.stream(children=True):
+        output.apply(event)
+        assert_type(event.value, Any)
+    async for event in handle.astream(after="7"):
+        assert_type(event, bessemer.StreamEvent)
+        assert event.kind != "finish"  # type: ignore[comparison-overlap]
+    assert_type(await handle.astream_url(ttl="5m"), str)
 
 
 async def accepted() -> None:

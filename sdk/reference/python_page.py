@@ -28,8 +28,9 @@ has the fields of the [HTTP API](http-api.md). An argument `client` replaces the
 TOPICS = {
     "Functions": "task function Function register_type",
     "Submitting jobs": "Call submit_all TaskHandle delete_tasks Deletion",
-    "Inside a task": "current Attempt Retry PermanentError SoftTimeout",
+    "Inside a task": "current Attempt BatchItem Retry PermanentError SoftTimeout",
     "Steps and waits": "step astep step_key sleep wait_signal wait_tasks",
+    "Streams": "StreamEvent StreamOutput",
     "Groups": "group Group GroupHandle",
     "Limits and schedules": "Limit Schedule",
     "Serving from your own program": "serve serve_async serving",

@@ -73,9 +73,10 @@ def impatient():
 
 @bessemer.task(retries=1)
 def hoarding(count):
-    size = sum(len(bessemer.step(str(n), str, "x" * 65_000)) for n in range(count))
-    bessemer.sleep("nap", "1ms")
-    return size
+    """Each result has 1 MiB of JSON, which doubles in a request."""
+    text = '"' * (2**19 - 1)
+    intact = sum(bessemer.step(str(n), str, text) == text for n in range(count))
+    return [intact, len(bessemer.wait_signal("approved"))]
 
 
 @bessemer.task

@@ -163,11 +163,17 @@ class Deployed(Everywhere, StepTest):
         self.assertRegex(self.ended(task["id"])["message"], "StepError.*queue worker")
         self.assertEqual(self.effects(), [])
 
+    def test_a_step_and_a_signal_may_have_1_mib(self):
+        handle = self.suspended(self.function("hoarding").submit(1))
+        handle.signal("approved", "x" * (2**20 - 2))
+        self.assertEqual(handle.result(60), [1, 2**20 - 2])
+
     @pytest.mark.slow
     def test_a_journal_has_pages_and_a_size_limit(self):
-        handle = self.function("hoarding").submit(20)
-        self.assertEqual((handle.result(60), len(handle.steps())), (20 * 65_000, 21))
-        self.assert_misuse(self.function("hoarding").submit(200), "Cannot save '128'")
+        handle = self.suspended(self.function("hoarding").submit(20))
+        handle.signal("approved", "yes")
+        self.assertEqual((handle.result(60), len(handle.steps())), ([20, 3], 21))
+        self.assert_misuse(self.function("hoarding").submit(40), "Cannot save '3[12]'")
 
 
 @pytest.mark.slow

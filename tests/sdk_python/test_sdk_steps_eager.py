@@ -80,7 +80,7 @@ def test_the_typed_codec_applies_to_steps_but_not_to_lookalikes():
     [
         ("used twice", lambda: [step("a", int), step("a", pytest.fail)]),
         ("used twice", lambda: [step("a", int), bessemer.sleep("a", 1)]),
-        ("65,537 bytes", lambda: [step(str(n), str, "x" * n) for n in (65534, 65535)]),
+        ("1,048,577 bytes", lambda: [step(str(n), str, "x" * (2**20 - n)) for n in (2, 1)]),
         ("has the type set", lambda: step("a", set)),
         ("is nan", lambda: step("a", float, "nan")),
         ("'1000' exceeds", lambda: [step(str(n), int) for n in range(2000)]),

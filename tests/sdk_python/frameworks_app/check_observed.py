@@ -77,6 +77,18 @@ class Eager(unittest.TestCase):
         self.assertEqual((mechanism["type"], mechanism["handled"]), ("bessemer", False))
         self.assertEqual(event["transaction"], "decline")
 
+    def test_sentry_gets_the_unplanned_errors_of_a_batch(self):
+        def partly(items):
+            is_retry = bessemer.current().retry
+            return None if is_retry else [1, KeyError("unknown"), bessemer.Retry()]
+
+        with bessemer.testing.eager(), mock.patch("bessemer._eager.LOG"):
+            bessemer.submit_all(map(bessemer.task(partly, batch=3).call, range(3)))
+        self.assertEqual([one["exception"]["values"][-1]["type"] for one in EVENTS], ["KeyError"])
+        finished = SPANS.get_finished_spans()
+        counts = [one.attributes.get("messaging.batch.message_count") for one in finished]
+        self.assertEqual(list(filter(None, counts)), [3, 1])
+
     def test_sentry_gets_the_spans_of_its_queue_monitoring(self):
         is_streaming = not sentry_sdk.VERSION.startswith("2.") or "SENTRY_OPTIONS" in os.environ
         start = sentry_sdk.traces.start_span if is_streaming else sentry_sdk.start_transaction

@@ -350,6 +350,14 @@ class PlainSubmits(WithCluster):
         tasks = [bessemer.TaskHandle(one.id).status() for one in (first, second)]
         self.assertEqual((tasks[0]["id"], tasks[0]["reference"]), (tasks[1]["id"], "free"))
 
+    def test_a_handle_has_a_stream_after_the_commit(self):
+        with transaction.atomic():
+            handle = confirm.submit(1)
+            self.assertRaisesRegex(bessemer.Error, "not committed", list, handle.stream())
+        handle.cancel()
+        self.assertEqual([one.state for one in handle.stream(timeout=60)], ["cancelled"])
+        self.assertIn("/streams/", handle.stream_url())
+
     def test_a_handle_reports_a_refusal(self):
         with self.assertLogs("bessemer", "ERROR"), transaction.atomic():
             handle = bessemer.function("misspelled").submit()

@@ -2,6 +2,9 @@
 
 __version__ = "0.6.0"
 
+import importlib as _importlib
+import typing as _typing
+
 from . import hooks
 from ._client import Client
 from ._codec import register_type
@@ -45,8 +48,22 @@ from ._steps import (
 )
 from ._tasks import Call, TaskHandle, asubmit_all, submit_all
 
+if _typing.TYPE_CHECKING:
+    from ._batch_handler import BatchItem
+    from ._streams import StreamEvent, StreamOutput
+else:
+    # Every task process imports the SDK, and few of them need these modules.
+    _LAZY = {"BatchItem": "_batch_handler", "StreamEvent": "_streams", "StreamOutput": "_streams"}
+
+    def __getattr__(name):
+        if name not in _LAZY:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(_importlib.import_module(f".{_LAZY[name]}", __name__), name)
+
+
 __all__ = [
     "Attempt",
+    "BatchItem",
     "Call",
     "Client",
     "ConfigurationError",
@@ -69,6 +86,8 @@ __all__ = [
     "Schedule",
     "SoftTimeout",
     "StepError",
+    "StreamEvent",
+    "StreamOutput",
     "TaskFailed",
     "TaskHandle",
     "Unavailable",

@@ -23,7 +23,7 @@ from . import __version__
 from ._config import Config, is_in_task, is_on, refuse_while_describing
 from ._errors import NotApplied, OutcomeUnknown, Rejected, TaskFailed, Unavailable
 from ._http import Node, Response
-from ._io import Io
+from ._io import BLOCKING, Io
 from ._outage import Outage
 from ._request import IMPORTED, Request, segment
 from ._values import Duration, decode, encode, milliseconds
@@ -260,6 +260,10 @@ class Client:
                         raise
         raise refusal
 
+    def _base_url(self) -> str:
+        node = self._cluster.nodes[self._cluster.preferred]
+        return f"{'https' if node.uses_tls else 'http'}://{node.authority}"
+
     def _waits_for(self, function: str) -> bool:
         return self._accepts_unknown or function in IMPORTED
 
@@ -270,7 +274,8 @@ class Client:
         timeout = math.inf if self._outlasts_outages else self._timeout
         try:
             admit_by = until if wait else min(until, time.monotonic() + timeout)
-            release = await io.admit(wait > 0, admit_by)
+            # The readers of idle streams must not make the reader of a live one wait for its turn.
+            release = await (BLOCKING if request.follows_stream() else io).admit(wait > 0, admit_by)
         except TimeoutError:
             raise tries.error() from None
         try:

@@ -15,13 +15,15 @@ from typing import TYPE_CHECKING, Any
 from . import _operations as operations
 from ._client import LOG, TIMEOUT_SECONDS_MAX, Client
 from ._config import VARIABLES, refuse_while_describing
-from ._errors import Error, Retry
+from ._errors import Error, Retry, StepError
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._masking import masked
 from ._metadata import real_parent
+from ._outlet import PROCESS_OUTLET, Outlet
 from ._values import Delay, delay_milliseconds
 
 if TYPE_CHECKING:
+    from ._batch_handler import BatchItem
     from ._group_names import Claim
     from ._journal import Journal
     from ._loops import LoopWait
@@ -37,8 +39,11 @@ class Attempt:
     Outside a task, as in a unit test, its ids are empty.
     """
 
-    def __init__(self, variables: Mapping[str, str], context: object = None) -> None:
+    def __init__(
+        self, variables: Mapping[str, str], context: object = None, outlet: Outlet | None = None
+    ) -> None:
         self._variables = variables
+        self._outlet = outlet or Outlet()
         # The loader's task, if it shares its process with others.
         self._shared: Any = getattr(context, "_shared_task", None)
         # What a hook must not wait for on a shared event loop. The call awaits it afterwards.
@@ -49,6 +54,11 @@ class Attempt:
         self._wait: LoopWait | None = None
         self._has_ended = False
         self._group_claims: dict[str, Claim] = {}
+        # The name of the running function, if that has `batch`.
+        self._batch_function = ""
+        self.items: list[BatchItem] = []
+        """In a function that has `batch`, a `BatchItem` for each entry of its list, and otherwise
+        empty. The other attributes, the log and the progress are then those of the first task."""
         self.is_suspended = False
         """Whether the function has reached an open wait, so that the task continues in a later
         attempt."""
@@ -103,6 +113,27 @@ class Attempt:
             return default_client()
         token, traceparent = map(self._variables.get, ("BESSEMER_TOKEN", "TRACEPARENT"))
         return task_client(token, real_parent(traceparent))
+
+    def emit(self, value: object) -> None:
+        """Adds a JSON value to the job's stream, which `TaskHandle.stream` reads.
+
+        It only buffers the value, so `async def` functions call it too. The first item is sent at
+        once, and later ones together every 100 ms. The SDK stores all items before it saves a step,
+        waits, reports progress or ends the attempt.
+
+        A stream holds about 8 MiB. Further items become a `gap`, as do those that exceed the buffer
+        during an outage, and the job continues. Secrets are not masked. Outside a cluster, the
+        method only checks the value.
+
+        Raises:
+            TypeError: The value is not JSON. The typed codec does not apply.
+            ValueError: The value has more than 64 KiB of JSON.
+            Error: The function has `batch`, the attempt has ended, or the call comes from another
+                process or from a thread that has neither the task's context nor this object.
+        """
+        from ._stream_writer import emit
+
+        emit(self, value)
 
     def progress(self, percent: int | float, message: str = "") -> None:
         """Reports the task's progress. Outside a cluster, it does nothing.
@@ -183,6 +214,13 @@ class Attempt:
         throttled.bessemer_cause = "throttled"
         return throttled
 
+    def _refuse_in_batch(self, call: str) -> None:
+        if self._batch_function:
+            raise StepError(
+                f"{call} cannot be used in {self._batch_function}(), because one call of a "
+                "function that has batch serves several jobs. Move it to a function without batch."
+            )
+
     def _can_report(self) -> bool:
         # An attached process may have found its development cluster without BESSEMER_URL.
         has_cluster = "BESSEMER_URL" in os.environ or "BESSEMER_ATTACH" in os.environ
@@ -198,7 +236,9 @@ class Attempt:
             # In this order, NaN becomes 0.
             whole = int(min(100, max(0, float(percent))))
             request = operations.set_progress(self._id, {"percent": whole, "message": message})
-            await self.client._call(io, request, time.monotonic() + REPORT_SECONDS_MAX)
+            deadline = time.monotonic() + REPORT_SECONDS_MAX
+            await self._outlet.flush(io, deadline)  # The report follows the items in the stream.
+            await self.client._call(io, request, deadline)
         except (Error, TypeError, ValueError, OverflowError) as error:
             LOG.warning("Cannot report progress: %s", error)
 
@@ -222,7 +262,7 @@ def current() -> Attempt:
         return attempt
     # A worker that is not a handler has a process of its own, with the attempt in its environment.
     is_process = "TASK_ATTEMPT" in os.environ and "PAYLOAD_FILE" in os.environ
-    return Attempt(os.environ if is_process else {})
+    return Attempt(os.environ if is_process else {}, None, PROCESS_OUTLET)
 
 
 def configure(client: Client | None) -> None:

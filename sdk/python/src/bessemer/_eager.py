@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import bdb
 import contextvars
+import itertools
 import math
 import os
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
@@ -18,8 +20,9 @@ from ._client import LOG, Client
 from ._codec import envelope
 from ._context import current
 from ._eager_loop import EAGER_LOOP, in_thread
+from ._eager_streams import Stream, Streams
 from ._errors import ConfigurationError, PermanentError, Rejected, StepError
-from ._functions import DEFINED
+from ._functions import DEFINED, Function
 from ._http import Response
 from ._io import ASYNCIO, Io, run
 from ._loops import in_context
@@ -50,6 +53,19 @@ class Submitted(SubmitInfo):
 
 def now_ms() -> int:
     return int(time.time() * 1000)
+
+
+def job_of(task: Json) -> str:
+    return str(task.get("original", task["id"]))
+
+
+def retries_left(function: Function[..., Any, Any], retry: int) -> int:
+    retries = function._settings.get("retries")
+    return 0 if retries is None else int(retries - retry)
+
+
+def batch_key(task: Json) -> list[Any]:
+    return [task.get(field) for field in ("code", "key", "pool", "state")]
 
 
 def find(rows: dict[str, Json], name: str, kind: str) -> Json:
@@ -97,6 +113,11 @@ class EagerClient(Client):
         self.once: dict[tuple[str, str], str] = {}
         # Their rows stay in `tasks`, because groups and unique values refer to them.
         self.deleted: set[str] = set()
+        self.streams = Streams()
+
+    def _base_url(self) -> str:
+        """No server listens, so the name is one that never resolves."""
+        return "http://eager.invalid"
 
     async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
         kind, name, action, *_ = *map(unquote, request.path.split("/")[1:]), "", ""
@@ -121,6 +142,8 @@ class EagerClient(Client):
             value = self.delete_all(request.body["tasks"])
         elif kind == "tasks" and action in ("steps", "waits", "signals"):
             value = self.step(name, action, request)
+        elif kind == "tasks" and action == "stream":
+            value = self.stream(name, request)
         elif kind == "tasks":
             value = self.task(name, action, request) if name else await self.submit(io, request)
         elif kind == "task-groups":
@@ -135,7 +158,7 @@ class EagerClient(Client):
                 "Queues need a cluster. Use bessemer.testing.local_cluster(), or mock the queue."
             )
         is_wait = request.query.get("wait_ms") is not None
-        if is_wait and "ended_at_ms" not in value and not self.runs:
+        if is_wait and not (self.runs or "ended_at_ms" in value or value.get("ended")):
             raise ConfigurationError("A recorded task has no result. Use bessemer.testing.eager().")
         if key:
             self.responses[key] = value
@@ -160,6 +183,8 @@ class EagerClient(Client):
         inherited = task.pop("inherited_key", None) or current().key
         if inherited and not task.get("key"):
             task.update(key=inherited, is_key_inherited=True)
+        submitter = self.tasks.get(current()._id)
+        self.streams.jobs[call.id] = Stream(call.name, job_of(submitter) if submitter else "")
         self.tasks[call.id] = {**task, "group": call.group} if call.group else task
         return self.tasks[call.id]
 
@@ -187,8 +212,7 @@ class EagerClient(Client):
         for new, id in zip(request.body["tasks"], ids):
             if "early_id" in new:
                 self.aliases[new["early_id"]] = id
-        for id in ids:
-            await self.execute(io, self.tasks[id])
+        await self.execute_all(io, ids)
         return {"ids": ids, "existed": existed}
 
     def latest(self, id: str) -> Json:
@@ -196,36 +220,73 @@ class EagerClient(Client):
             id = self.tasks[id]["again"]
         return self.tasks[id]
 
-    async def execute(self, io: Io, task: Json) -> None:
-        if not self.runs or task["state"] != "waiting":
-            return
-        function, first = DEFINED[task["code"]], dict(task)
-        retries = function._settings.get("retries")
+    async def execute_all(self, io: Io, ids: Iterable[str]) -> None:
+        """Tasks of a function that has `batch` share their first attempt, and are retried alone."""
+        tasks = [self.tasks[id] for id in dict.fromkeys(ids)] if self.runs else []
+        for index, task in enumerate(tasks):
+            if task["state"] != "waiting":
+                continue
+            function = DEFINED[task["code"]]
+            later = (tasks[at] for at in range(index, len(tasks)))
+            similar = (one for one in later if batch_key(one) == batch_key(task))
+            batch = list(itertools.islice(similar, function._settings.get("batch", 1)))
+            firsts = [dict(one) for one in batch]
+            errors = await self.attempt(io, function, batch, 0, 1)
+            failures = [await self.retry(io, function, *one) for one in zip(firsts, errors)]
+            for one, error in zip(batch, failures):
+                if error is not None:
+                    if self.propagate:
+                        raise error
+                    id = self.latest(one["id"])["id"]
+                    LOG.error("Task %s of %s failed", id, one["code"], exc_info=error)
+
+    async def retry(
+        self, io: Io, function: Function[..., Any, Any], first: Json, error: BaseException | None
+    ) -> BaseException | None:
+        """Continues a job after its first attempt. Returns the error of its last task."""
+        task, retries = self.tasks[first["id"]], function._settings.get("retries")
         retry, throttled = 0, 0
-        while True:
-            left = 0 if retries is None else retries - retry
-            error = await self.attempt(io, function._handler, task, retry, left, throttled + 1)
-            if error is None:
-                return
+        while error is not None:
+            left = retries_left(function, retry)
+            if retries is None and asks_for_retry(error) and cause_of(error) != "throttled":
+                left = REQUESTED_RETRIES_MAX - retry
             # No time passes here, so a count replaces the cluster's limit of three days.
             if cause_of(error) == "throttled" and throttled < REQUESTED_RETRIES_MAX:
                 throttled += 1
                 del task["error"], task["message"]
-                continue
-            if retries is None and asks_for_retry(error) and cause_of(error) != "throttled":
-                left = REQUESTED_RETRIES_MAX - retry
-            if left == 0 or hint_of(error) is False:
-                if self.propagate:
-                    raise error
-                LOG.error("Task %s of %s failed", task["id"], task["code"], exc_info=error)
-                return
-            retry, throttled, id = retry + 1, 0, os.urandom(12).hex()
-            task["again"] = id
-            task = self.tasks[id] = {**first, "id": id, "original": first["id"]}
+            elif left == 0 or hint_of(error) is False:
+                break
+            else:
+                retry, throttled, id = retry + 1, 0, os.urandom(12).hex()
+                task["again"] = id
+                task = self.tasks[id] = {**first, "id": id, "original": first["id"]}
+            (error,) = await self.attempt(io, function, [task], retry, throttled + 1)
+        self.streams.finish(first["id"], task["state"])
+        return error
 
     async def attempt(
-        self, io: Io, handler: Handler, task: Json, retry: int, left: int, number: int
-    ) -> Exception | None:
+        self, io: Io, function: Function[..., Any, Any], tasks: list[Json], retry: int, number: int
+    ) -> list[BaseException | None]:
+        """Makes one call, and returns the error of each of its tasks."""
+        items = [self.start(task, retry, retries_left(function, retry), number) for task in tasks]
+        handler, variables = function._handler, items[0]["variables"]
+        try:
+            if "batch" in function._settings:
+                variables = {**variables, "BESSEMER_BATCH": str(len(items))}
+                entries = await dispatch(io, handler, items, variables)
+            else:
+                entries = [{"result": await dispatch(io, handler, items[0]["event"], variables)}]
+        except BaseException as error:
+            errors = [self.end(task, {"error": error}) for task in tasks]
+            if isinstance(error, bdb.BdbQuit) or not isinstance(error, Exception):
+                for task in tasks:
+                    self.streams.finish(job_of(task), "error")
+                raise
+            return errors
+        return [self.end(task, entry) for task, entry in zip(tasks, entries)]
+
+    def start(self, task: Json, retry: int, left: int, number: int) -> Json:
+        """Returns the task as an item of a batch event."""
         variables = {
             "TASK_ID": task["id"],
             "TASK_ORIGINAL_ID": task.get("original"),
@@ -240,28 +301,23 @@ class EagerClient(Client):
             "BESSEMER_EAGER": "1",
         }
         task.update(state="running", started_at_ms=now_ms())
-        try:
-            given = {name: value for name, value in variables.items() if value}
-            result = encode(await dispatch(io, handler, decode(task["payload"]), given)).encode()
-            if len(result) > RESULT_BYTES_MAX:
-                raise PermanentError(f"The result has more than {RESULT_BYTES_MAX:,} bytes.")
-        except BaseException as error:
-            kind = type(error).__name__
-            task.update(state="error", message=f"{kind}: {error}")
-            task["error"] = {
-                "type": kind,
-                "message": str(error),
-                "traceback": format_error(error),
-            }
-            if isinstance(error, bdb.BdbQuit) or not isinstance(error, Exception):
-                raise
-            return error
-        else:
-            self.results[task["id"]] = result
-            task.update(state="complete", result_bytes=len(result))
-            return None
-        finally:
-            task["ended_at_ms"] = now_ms()
+        self.streams.begin_attempt(job_of(task), self.journals.get(job_of(task), ()))
+        given = {name: value for name, value in variables.items() if value}
+        return {"id": task["id"], "event": decode(task["payload"]), "variables": given}
+
+    def end(self, task: Json, entry: Json) -> BaseException | None:
+        task["ended_at_ms"] = now_ms()
+        error: BaseException | None = entry.get("error")
+        if error is None:
+            if len(result := encode(entry["result"]).encode()) <= RESULT_BYTES_MAX:
+                self.results[task["id"]] = result
+                task.update(state="complete", result_bytes=len(result))
+                return None
+            error = PermanentError(f"The result has more than {RESULT_BYTES_MAX:,} bytes.")
+        kind = type(error).__name__
+        task.update(state="error", message=f"{kind}: {error}")
+        task["error"] = {"type": kind, "message": str(error), "traceback": format_error(error)}
+        return error
 
     def task(self, id: str, action: str, request: Request[Any]) -> Json | bytes:
         task = find(self.tasks, id, "Task")
@@ -269,11 +325,24 @@ class EagerClient(Client):
             return self.results.get(id, b"")
         if action == "progress":
             task.update(request.body)
+            self.streams.record(job_of(task), "progress", **request.body)
         if action == "cancel":
             if task["state"] in ("complete", "error"):
                 raise Rejected(f"Task {id} has ended.", "TaskEnded", 409)
-            task.update(state="cancelled", ended_at_ms=now_ms())
+            self.cancel(task)
         return dict(task)
+
+    def cancel(self, task: Json) -> None:
+        task.update(state="cancelled", ended_at_ms=now_ms())
+        self.streams.finish(job_of(task), "cancelled")
+
+    def stream(self, id: str, request: Request[Any]) -> Json:
+        job = job_of(find(self.tasks, id, "Task"))
+        if request.method == "GET":
+            return self.streams.read(job, request.query["after"], request.query["children"])
+        if request.path.endswith("/urls"):
+            return {"path": f"/streams/{job}"}
+        return self.streams.append(job, request.body["items"])
 
     def matching(self, fields: Json) -> list[Json]:
         retained = (task for id, task in self.tasks.items() if id not in self.deleted)
@@ -286,6 +355,7 @@ class EagerClient(Client):
         for one in first, *(task["id"] for task in self.matching({"original": first})):
             self.deleted.add(one)
             self.results.pop(one, None)
+        self.streams.jobs[first].is_deleted = True
         return {}
 
     def delete_all(self, ids: list[str]) -> Json:
@@ -350,9 +420,10 @@ class EagerClient(Client):
         if action == "members":
             return {"members": self.members(group)}
         if action == "cancel" and "ended_at_ms" not in status:
-            for row in status, *map(self.latest, members.values()):
-                if "ended_at_ms" not in row:
-                    row.update(state="cancelled", ended_at_ms=now_ms())
+            status.update(state="cancelled", ended_at_ms=now_ms())
+            for task in map(self.latest, members.values()):
+                if "ended_at_ms" not in task:
+                    self.cancel(task)
         states = [one["state"] for one in self.members(group)]
         counts = {one: states.count(one) for one in ("pending", "complete", "failed", "cancelled")}
         return {"name": name, "total": len(states), **counts, **status}
@@ -361,8 +432,7 @@ class EagerClient(Client):
         head, status = group["head"], group["status"]
         status["state"] = "sealed"
         status["callback_on_success"] = head.get("callback_on_success", False)
-        for id in group["members"].values():
-            await self.execute(io, self.tasks[id])
+        await self.execute_all(io, group["members"].values())
         if self.runs and status["state"] == "sealed":
             status.update(state="complete", ended_at_ms=now_ms())
             failed = sum(one["state"] != "complete" for one in self.members(group))
@@ -375,7 +445,7 @@ class EagerClient(Client):
             task = self.create(new, self.describe(new, name))
             task["payload"] = encode({**event, "payload": new["payload"]})
             status["callback"] = {"task": task["id"]}
-            await self.execute(io, task)
+            await self.execute_all(io, [task["id"]])
 
     def schedule(self, name: str, action: str, request: Request[Any]) -> Json:
         if not name:

@@ -35,6 +35,8 @@ from ._worker import Handler, is_lambda_context
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Unpack
 
+    from ._batch_types import BatchDecorator, BatchFunction, BatchSettings
+
     P = ParamSpec("P")
 else:
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has none.
@@ -42,6 +44,8 @@ else:
 # What a direct call returns, and the task's result. They differ for `async def`.
 R = TypeVar("R")
 V = TypeVar("V")
+# An item of a function that has `batch`.
+T = TypeVar("T")
 
 PAYLOAD_BYTES_MAX = 1 << 20
 # Pools that calls may choose although no function names them. A worker serves them too.
@@ -49,6 +53,14 @@ EXTRA_POOLS: set[str] = set()
 CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)"}
 # For eager mode. Of two functions with one name, it has the one that was last defined or used.
 DEFINED: dict[str, Function[..., Any, Any]] = {}
+
+
+def handler_class(fields: dict[str, Any]) -> type[Handler]:
+    if "batch" not in fields:
+        return Handler
+    from ._batch_handler import BatchHandler
+
+    return BatchHandler
 
 
 class Function(KeyControls, Generic[P, R, V]):
@@ -76,7 +88,7 @@ class Function(KeyControls, Generic[P, R, V]):
         self.name = settings.get("name") or named.__name__
         """The name under which the cluster knows the function."""
         self._settings = code_settings(settings)
-        self._handler = Handler(self.name, function, settings)
+        self._handler = handler_class(self._settings)(self.name, function, settings)
         self._options: dict[str, Any] = {}
         self._define()
 
@@ -169,6 +181,11 @@ class Function(KeyControls, Generic[P, R, V]):
     def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
         if self._options.keys() - {"pool", "client"}:
             raise ValueError("A group's callback can have only the options pool and client.")
+        if "batch" in self._settings:
+            raise TypeError(
+                f"{self.name}() has batch, so it cannot be a group's callback. "
+                "Use a callback that submits it."
+            )
         return self._encode(args, kwargs, [[]] if self._handler.takes_event else [])
 
     def _key_request(self, body: Any) -> tuple[Client | None, Request[schemas.KeySettingsOutput]]:
@@ -210,6 +227,12 @@ class Decorator(Protocol):
 
 
 @overload
+def task(**settings: Unpack[BatchSettings]) -> BatchDecorator: ...
+@overload
+def task(
+    function: Callable[[list[T]], Any], /, **settings: Unpack[BatchSettings]
+) -> BatchFunction[T, Any, Any]: ...
+@overload
 def task(
     function: Callable[P, Coroutine[Any, Any, V]], /, **settings: Unpack[Settings]
 ) -> Function[P, Coroutine[Any, Any, V], V]: ...
@@ -223,6 +246,11 @@ def task(function: Any = None, /, **settings: Unpack[Settings]) -> Any:
     The function may be an `async def`, or any other callable except a generator. It must be at the
     top level of a module, unless it is passed to `serve`. If it has other decorators, put this one
     above them. A worker or `bessemer deploy` applies the settings.
+
+    With `batch`, the function takes a list of items, and each submit passes one item. It returns a
+    list with one entry for each item, or `None` if all have succeeded. An entry that is an
+    exception fails only its item, as if the function had raised it. Such a function cannot use
+    steps, durable waits or `Attempt.emit`.
     """
     if function is None:
         code_settings(settings)  # Fails on the decorator's line.

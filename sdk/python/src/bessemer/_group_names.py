@@ -39,7 +39,7 @@ def process_claims(_task_id: str, _attempt: int) -> dict[str, Claim]:
 
 async def is_of_skipped_step(io: Io, client: Client, journal: Journal, name: str) -> bool:
     """Whether a saved step has created the group, which this attempt then has not counted."""
-    skipped = [row for step, row in journal.rows.items() if step in journal.used]
+    skipped = [row for step, row in journal.saved.rows.items() if step in journal.used]
     if not (times := [row["created_at_ms"] for row in skipped if row["kind"] == "step"]):
         return False
     try:

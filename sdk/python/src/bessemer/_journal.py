@@ -21,6 +21,7 @@ from ._context import Attempt
 from ._errors import Rejected, StepError
 from ._io import BLOCKING, Io
 from ._request import Request
+from ._saved_steps import SavedSteps
 from ._values import SURROGATE
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ class Journal:
         self.attempt, self.is_typed = attempt, is_typed
         self.run = ""
         """Empty until the journal has been read."""
-        self.rows: dict[str, schemas.Step] = {}
+        self.saved = SavedSteps(attempt)
         self.used: set[str] = set()
         self.issued: set[object] = set()
         """The calls of `step` that have not returned, including those that are not running yet."""
@@ -140,10 +141,21 @@ class Journal:
         try:
             await self.until(io, lambda: bool(self.run) or self.acquire(owner))
             if not self.run:
-                found = await read_steps(io, self.attempt.client, self.attempt._id)
-                self.rows = {step["name"]: step for step in found["steps"]}
+                run = await self.saved.load(io)
                 with self.lock:
-                    self.run, self.exclusive = found["run"], None
+                    self.run, self.exclusive = run, None
+        finally:
+            self.release(owner)
+
+    async def take_value(self, io: Io, name: str) -> str:
+        """Concurrent steps take turns, so that they share the page that one of them has read."""
+        owner = object()
+        try:
+            await self.until(io, lambda: self.acquire(owner))
+            return await self.saved.take(io, name)
+        except BaseException:
+            self.used.discard(name)  # The caller has not got the value, so it may try again.
+            raise
         finally:
             self.release(owner)
 
@@ -159,19 +171,24 @@ class Journal:
                 raise StepError(
                     f"The step name {name!r} is used twice. In a loop, add the item's id to it."
                 )
-            row = self.rows.get(name)
+            rows = self.saved.rows
+            row = rows.get(name)
             if row and row["kind"] != kind:
                 raise StepError(f"{name!r} is saved as kind {row['kind']}, not {kind}. Rename it.")
-            is_near = not row and len(self.used) + len(self.rows) >= STEPS_MAX
-            if is_near and len(self.used.union(self.rows)) >= STEPS_MAX:
+            is_near = not row and len(self.used) + len(rows) >= STEPS_MAX
+            if is_near and len(self.used.union(rows)) >= STEPS_MAX:
                 raise StepError(
                     f"Step {name!r} exceeds the limit of {STEPS_MAX:,} steps and waits. "
                     "Continue in a new task."
                 )
             self.used.add(name)
-            return row
+        if row and name in self.saved.pages:
+            return {**row, "value": await self.take_value(io, name)}
+        return row
 
     async def write(self, io: Io, request: Request[schemas.Step]) -> schemas.Step:
+        # A saved step does not run again, so its items must be stored first.
+        await self.attempt._outlet.flush(io)
         try:
             row = await self.send(io, request)
         except Rejected as error:

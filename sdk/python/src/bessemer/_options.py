@@ -199,6 +199,10 @@ def code_settings(settings: Settings) -> dict[str, Any]:
     fields = api_fields(named, Settings)
     for name in "name", "codec", "retry_on":
         fields.pop(name, None)
+    if "batch_wait_ms" in fields and "batch" not in fields:
+        raise ValueError("batch_wait needs batch. Set batch to the most items that one call gets.")
+    if fields.get("batch") == 0:
+        raise ValueError("batch must be 1 or more. Omit it for a function that takes one item.")
     soft_ms = fields.pop("soft_timeout_ms", None)
     if soft_ms is not None and not 0 < soft_ms < fields.get("timeout_ms", soft_ms + 1):
         raise ValueError("soft_timeout must be above 0 and below timeout")

@@ -58,7 +58,11 @@ class Request(Generic[T]):
         """Whether the cluster recognizes a repetition even after its idempotency key expires."""
         if tasks := self.tasks():
             return all(one.get("name") or one.get("once") or one.get("retry_of") for one in tasks)
-        return self.path.startswith("/references") or self.path.endswith(("/steps", "/waits"))
+        is_identified = self.path.endswith(("/steps", "/waits", "/stream"))
+        return is_identified or self.path.startswith("/references")
+
+    def follows_stream(self) -> bool:
+        return self.method == "GET" and self.path.endswith("/stream")
 
     def target(self) -> str:
         pairs = [

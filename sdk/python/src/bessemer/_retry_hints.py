@@ -30,7 +30,7 @@ def asks_for_retry(error: BaseException) -> bool:
     return hint is not False and (has_delay or cause_of(error) == "retry_requested")
 
 
-def retry_hint(error: Exception) -> dict[str, bool | str]:
+def retry_hint(error: BaseException) -> dict[str, bool | str]:
     """The fields of a `batchItemFailures` item. Seconds are text, because JSON has no NaN."""
     hint = hint_of(error)
     if hint is None:
@@ -49,7 +49,7 @@ def with_members(error: Any) -> Iterator[BaseException]:
             yield from with_members(member)
 
 
-def decide_retry(error: Exception, retry_on: Any) -> None:
+def decide_retry(error: BaseException, retry_on: Any) -> None:
     """Gives the error a hint, if `retry_on` or the errors inside it call for one."""
     if "bessemer_retry" in dir(error):
         return

@@ -34,9 +34,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-VALUE_BYTES_MAX = 64 << 10
+VALUE_BYTES_MAX = 1 << 20
 WAIT_DAYS_MAX = 366
 DAY_MS = 86_400_000
+CALLS = {"step": "step", "sleep": "sleep", "signal": "wait_signal", "tasks": "wait_tasks"}
 # Event loop iterations in which a step's error ends the function: about two per nested `gather`.
 UNWIND_ITERATIONS = 16
 # The step whose function is running. In eager mode, it may be that of the submitting task.
@@ -51,9 +52,10 @@ def process_journal() -> Journal:
     return journal
 
 
-def current_journal() -> Journal:
+def current_journal(call: str) -> Journal:
     """Outside a task, an empty one whose attempt has no `task_id`."""
     if attempt := ATTEMPT.get():
+        attempt._refuse_in_batch(call)
         if attempt._journal:
             return attempt._journal
         if attempt.is_suspended:
@@ -82,7 +84,7 @@ def running_step(journal: Journal) -> str | None:
 
 
 def journal_for(name: str, kind: str) -> Journal:
-    journal = current_journal()
+    journal = current_journal(f"{CALLS[kind]}({name!r})")
     if outer := running_step(journal):
         raise StepError(f"{name!r} is inside the step {outer!r}. Move it out of that function.")
     if kind != "step" and not journal.attempt.task_id:
@@ -187,7 +189,7 @@ def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwar
     Django transaction is saved when that commits. Outside a task, it only calls the function.
 
     Raises:
-        StepError: The name is used twice, or the result has more than 64 KiB of JSON.
+        StepError: The name is used twice, or the result has more than 1 MiB of JSON.
     """
     return cast("T", run(run_step(BLOCKING, name, function, args, kwargs)))
 
@@ -204,7 +206,7 @@ async def astep(name: str, function: Callable[..., Any], /, *args: Any, **kwargs
 
 
 async def read_key(io: Io, name: str | None) -> str:
-    journal = current_journal()
+    journal = current_journal("step_key()")
     if name is None and (name := running_step(journal)) is None:
         raise StepError("Outside a step's function, step_key needs the step's name.")
     check_name(name)
@@ -275,6 +277,7 @@ async def wait(
                 refuse_race(journal, name)
             refuse_in_transaction(journal, name)
             if calls is not None:
+                await journal.attempt._outlet.flush(io)  # These items precede the children's.
                 known = row and row["group"]
                 body["group"] = known or await submit_children(io, journal, name, calls)
             row = await journal.write(io, operations.begin_wait(journal.attempt._id, body))

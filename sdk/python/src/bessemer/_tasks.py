@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import Any, Generic, TypeVar, cast
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from . import _metadata as metadata
 from . import _operations as operations
@@ -20,8 +20,11 @@ from ._errors import Error, Rejected, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import read_steps, uses_django
 from ._options import CallOptions, api_fields, given_options
-from ._values import Duration, check_json, decode, encode
+from ._values import Duration, check_json, decode, encode, milliseconds
 from ._wait import Wait
+
+if TYPE_CHECKING:
+    from ._streams import Reader, StreamEvent
 
 T = TypeVar("T")
 V = TypeVar("V", covariant=True)
@@ -114,6 +117,96 @@ class TaskHandle(Generic[V]):
         """
         return await self._result(Wait(ASYNCIO, self._client, timeout))
 
+    def stream(
+        self, *, after: str | None = None, children: bool = False, timeout: Duration | None = None
+    ) -> Iterator[StreamEvent]:
+        """Yields the events of the job's stream, up to and including the job's `end`.
+
+        Each stored item arrives once and in order, through retries and through outages of the
+        cluster. A `restart` means that a new attempt replaces earlier items, and `StreamOutput`
+        applies it for you. A job that fails raises nothing here: its `end` has the state.
+
+        Args:
+            after: The `StreamEvent.cursor` of the last event that you have. By default, the stream
+                is read from its start.
+            children: Includes the events of the jobs that this job has started.
+            timeout: How long the whole stream may take. By default, it waits indefinitely.
+
+        Raises:
+            ResultTimeout: The timeout has passed. The job continues.
+        """
+        reader = self._reader(BLOCKING, after, children, timeout)
+        while not reader.has_ended:
+            yield from run(reader.read())
+
+    async def astream(
+        self, *, after: str | None = None, children: bool = False, timeout: Duration | None = None
+    ) -> AsyncIterator[StreamEvent]:
+        """Yields the events of the job's stream, up to and including the job's `end`.
+
+        Each stored item arrives once and in order, through retries and through outages of the
+        cluster. A `restart` means that a new attempt replaces earlier items, and `StreamOutput`
+        applies it for you. A job that fails raises nothing here: its `end` has the state.
+
+        Args:
+            after: The `StreamEvent.cursor` of the last event that you have. By default, the stream
+                is read from its start.
+            children: Includes the events of the jobs that this job has started.
+            timeout: How long the whole stream may take. By default, it waits indefinitely.
+
+        Raises:
+            ResultTimeout: The timeout has passed. The job continues.
+        """
+        reader = self._reader(ASYNCIO, after, children, timeout)
+        while not reader.has_ended:
+            for event in await reader.read():
+                yield event
+
+    def stream_url(
+        self, *, ttl: Duration | None = None, children: bool = False, base_url: str | None = None
+    ) -> str:
+        """Returns a URL at which a browser's `EventSource` reads this stream, and nothing else.
+
+        The URL needs no token and cannot be revoked, so give it only to the job's user.
+
+        Args:
+            ttl: How long the URL is valid, from 1 second to 24 hours. The default is 15 minutes.
+            children: As in `TaskHandle.stream`. It needs a token that may read all tasks.
+            base_url: The address at which browsers reach the cluster. The default is the client's.
+        """
+        return run(self._stream_url(BLOCKING, ttl, children, base_url))
+
+    async def astream_url(
+        self, *, ttl: Duration | None = None, children: bool = False, base_url: str | None = None
+    ) -> str:
+        """Returns a URL at which a browser's `EventSource` reads this stream, and nothing else.
+
+        The URL needs no token and cannot be revoked, so give it only to the job's user.
+
+        Args:
+            ttl: How long the URL is valid, from 1 second to 24 hours. The default is 15 minutes.
+            children: As in `TaskHandle.stream`. It needs a token that may read all tasks.
+            base_url: The address at which browsers reach the cluster. The default is the client's.
+        """
+        return await self._stream_url(ASYNCIO, ttl, children, base_url)
+
+    def _reader(
+        self, io: Io, after: str | None, children: bool, timeout: Duration | None
+    ) -> Reader:
+        from ._streams import Reader
+
+        return Reader(Wait(io, self._client, timeout), self.id, after, children)
+
+    async def _stream_url(
+        self, io: Io, ttl: Duration | None, children: bool, base_url: str | None
+    ) -> str:
+        body: schemas.CreateStreamUrlRequest = {"children": bool(children)}
+        if ttl is not None:
+            body["ttl_ms"] = milliseconds(ttl, "ttl")
+        created = await self._client._call(io, operations.create_stream_url(self.id, body))
+        base_url = base_url or (Client._substitute or self._client)._base_url()
+        return base_url.rstrip("/") + created["path"]
+
     def status(self) -> schemas.Task:
         """Returns the latest try, with `state`, `percent`, `message` and the API's other fields."""
         return run(self._status(BLOCKING))
@@ -177,7 +270,7 @@ class TaskHandle(Generic[V]):
         return await self._retry(ASYNCIO, keep_due, fresh)
 
     def signal(self, name: str, value: object = None) -> Any:
-        """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
+        """Sends up to 1 MiB of JSON to the task's `wait_signal`, which may come later.
 
         The first signal of a name wins. The method returns that signal's value, or `None` if the
         token may not read it.
@@ -188,7 +281,7 @@ class TaskHandle(Generic[V]):
         return run(self._signal(BLOCKING, name, value))
 
     async def asignal(self, name: str, value: object = None) -> Any:
-        """Sends up to 64 KiB of JSON to the task's `wait_signal`, which may come later.
+        """Sends up to 1 MiB of JSON to the task's `wait_signal`, which may come later.
 
         The first signal of a name wins. The method returns that signal's value, or `None` if the
         token may not read it.

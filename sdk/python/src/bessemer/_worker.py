@@ -6,6 +6,7 @@ import base64
 import contextlib
 import inspect
 import logging
+import sys
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
@@ -30,6 +31,7 @@ from ._groups import read_results
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import FUNCTION, Journal, Suspended
 from ._loops import LoopWait, wait_here
+from ._outlet import Outlet
 from ._retry_hints import cause_of, decide_retry, retry_hint
 from ._settings import Settings
 from ._soft_timeout import alarm, limited
@@ -65,6 +67,25 @@ def queue_records(event: object) -> list[dict[str, Any]]:
     if not isinstance(records, list):
         return []
     return [one for one in records if isinstance(one, dict) and one.get("eventSource") == "aws:sqs"]
+
+
+def open_record(record: dict[str, Any], attempt: Attempt) -> Any:
+    """Returns the message's decoded body, and makes the attempt describe that message."""
+    attempt.original_id = record["messageId"]
+    attempt.retry = int(record["attributes"]["ApproximateReceiveCount"]) - 1
+    attempt.is_retry, attempt.retries_left = attempt.retry > 0, None
+    body = record["body"]
+    encoding = record["messageAttributes"].get("bessemer.encoding", {})
+    return decode(base64.b64decode(body) if encoding.get("stringValue") == "base64" else body)
+
+
+def failure_of(record: dict[str, Any], error: BaseException) -> dict[str, Any]:
+    """Logs the error, and returns the message's entry in `batchItemFailures`."""
+    if cause_of(error) == "throttled":
+        LOG.warning("Rate limited: message %s is delivered again.", record["messageId"])
+    else:
+        traceback.print_exception(type(error), error, error.__traceback__)
+    return {"itemIdentifier": record["messageId"], **retry_hint(error)}
 
 
 class Handler:
@@ -128,26 +149,33 @@ class Handler:
     ) -> Any:
         """Runs on the event loop if `wait` is None, and otherwise never suspends."""
         attempts: list[Attempt] = []
+        io, outlet = BLOCKING if wait else ASYNCIO, Outlet()
 
         def new_attempt() -> Attempt:
-            attempts.append(attempt := Attempt(variables, context))
+            attempts.append(attempt := Attempt(variables, context, outlet))
             attempt._wait = wait
             return attempt
 
         if hooks._starts:
             await hooks._start(wait)
         try:
-            return await self.call_all(BLOCKING if wait else ASYNCIO, event, new_attempt)
+            return await self.call_all(io, event, new_attempt)
         finally:
             # The token is valid until the last message of a batch has been handled.
             for attempt in attempts:
                 attempt._has_ended = True
+            await outlet.close(io, sys.exc_info()[1])
 
     async def call_all(self, io: Io, event: Any, new_attempt: Callable[[], Attempt]) -> Any:
         records = queue_records(event)
         if not records:
             attempt = new_attempt()
-            args, kwargs = await self.arguments(io, event, attempt)
+            if "BESSEMER_BATCH" in attempt._variables:
+                raise PermanentError(
+                    f"{self.name}() got a batch, but its decorator does not set batch. "
+                    "Set batch there, or remove it from the manifest."
+                )
+            args, kwargs = await self.arguments(io, event, attempt, "@own")
             try:
                 self.check_shape(len(args), *kwargs)
             except TypeError as error:
@@ -160,25 +188,15 @@ class Handler:
             try:
                 await self.deliver(record, new_attempt())
             except Exception as error:
-                if cause_of(error) == "throttled":
-                    LOG.warning("Rate limited: message %s is delivered again.", record["messageId"])
-                else:
-                    traceback.print_exc()
-                failures.append({"itemIdentifier": record["messageId"], **retry_hint(error)})
+                failures.append(failure_of(record, error))
         return {"batchItemFailures": failures}
 
     async def deliver(self, record: dict[str, Any], attempt: Attempt) -> Any:
-        attempt.original_id = record["messageId"]
-        attempt.retry = int(record["attributes"]["ApproximateReceiveCount"]) - 1
-        attempt.is_retry, attempt.retries_left = attempt.retry > 0, None
-        body = record["body"]
-        encoding = record["messageAttributes"].get("bessemer.encoding", {})
-        if encoding.get("stringValue") == "base64":
-            body = base64.b64decode(body)
-        args = [decode(body)] if self.takes_event else []
-        return await self.call(attempt, args, {}, self.run_plain)
+        body = open_record(record, attempt)
+        return await self.call(attempt, [body] if self.takes_event else [], {}, self.run_plain)
 
-    async def arguments(self, io: Io, event: Any, attempt: Attempt) -> Arguments:
+    async def arguments(self, io: Io, event: Any, attempt: Attempt, own_group: str) -> Arguments:
+        """`own_group` is the alias by which the token can read the attempt's group, if any."""
         # A schedule cannot carry the marker, but its payload is never a stranger's.
         is_marked = metadata.is_marked(attempt._variables.get("TRACESTATE"))
         if given := envelope(event, is_marked or "SCHEDULE_ID" in attempt._variables):
@@ -188,7 +206,7 @@ class Handler:
             payload = fields.get("payload") or '{"args": []}'
             args, kwargs = envelope(decode(payload), True) or ([decode(payload)], {})
             if self.takes_event:
-                name = attempt.group if attempt.is_eager else "@own"
+                name = attempt.group if attempt.is_eager or not own_group else own_group
                 args = [await read_results(Wait(io, attempt.client, None), name), *args]
             return args, kwargs
         if fields.get("detail-type") == "Scheduled Event":

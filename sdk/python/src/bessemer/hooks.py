@@ -48,7 +48,11 @@ class SubmitInfo:
 
 @dataclass
 class CallInfo:
-    """A call of a function by its task. A queue worker makes one for each message."""
+    """A call of a function by its task. A queue worker makes one for each message.
+
+    A function that has `batch` gets one call for all its items. `args` then has their list, and
+    `headers` has only what all items agree on. `attempt.items` has each item's headers and error.
+    """
 
     name: str
     """The name of the function."""

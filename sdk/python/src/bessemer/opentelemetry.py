@@ -60,6 +60,8 @@ def _process(call: hooks.CallInfo) -> Iterator[None]:
         "bessemer.task.attempt": call.attempt.attempt,
         "bessemer.task.retry": call.attempt.retry,
     }
+    if call.attempt.items:
+        attributes["messaging.batch.message_count"] = len(call.attempt.items)
     name, parent = f"process {call.name}", _W3C.extract(carrier)
     with _TRACER.start_as_current_span(name, parent, trace.SpanKind.CONSUMER, attributes) as span:
         with _recording_error_type(span):

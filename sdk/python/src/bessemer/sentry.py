@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import sentry_sdk
 from sentry_sdk.utils import event_from_exception
 
-from . import Attempt, Retry, hooks
+from . import Attempt, BatchItem, Retry, hooks
 from ._functions import DEFINED
 from ._metadata import Expendable
 from ._retry_hints import REQUESTED_RETRIES_MAX, cause_of
@@ -89,7 +89,7 @@ def _span(call: hooks.CallInfo) -> Any:
     return api.start_span(name=call.name, attributes=attributes, parent_span=None)
 
 
-def _capture(error: Exception) -> None:
+def _capture(error: BaseException) -> None:
     options = {"client_options": sentry_sdk.get_client().options} if _IS_VERSION_2 else {}
     mechanism = {"type": "bessemer", "handled": False}
     event, hint = event_from_exception(error, mechanism=mechanism, **options)
@@ -116,19 +116,29 @@ def _report(call: hooks.CallInfo) -> Iterator[None]:
             try:
                 yield
             except Exception as error:
-                if sentry_sdk.is_initialized() and not _is_planned(call, error):
-                    _capture(error)
-                    _flush(attempt)
+                _capture_unplanned(call, [(attempt, error)])
                 raise
+            failed = [(item, item.error) for item in attempt.items if item.error is not None]
+            _capture_unplanned(call, failed)
             if attempt.is_suspended:
                 scope.set_tag("bessemer.suspended", True)
 
 
-def _is_planned(call: hooks.CallInfo, error: Exception) -> bool:
+def _capture_unplanned(
+    call: hooks.CallInfo, failed: Sequence[tuple[Attempt | BatchItem, BaseException]]
+) -> None:
+    errors = [error for job, error in failed if not _is_planned(call.name, job, error)]
+    if errors and sentry_sdk.is_initialized():
+        for error in errors:
+            _capture(error)
+        _flush(call.attempt)
+
+
+def _is_planned(name: str, attempt: Attempt | BatchItem, error: BaseException) -> bool:
     """Whether the function has asked to run again, and will."""
     if cause_of(error) == "throttled":
         return True
-    function, attempt = DEFINED.get(call.name), call.attempt
+    function = DEFINED.get(name)
     has_retries = function is None or "retries" in function._settings
     may_ask = not has_retries and attempt.retry < REQUESTED_RETRIES_MAX
     return isinstance(error, Retry) and (attempt.retries_left != 0 or may_ask)

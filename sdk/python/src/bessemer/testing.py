@@ -4,6 +4,7 @@ The modes `testing.eager` and `testing.record` need no cluster. A mode applies t
 all clients in the process, and differs from a cluster in these ways:
 
 - It ignores delays, sleeps, `expires`, `timeout`, limits, pauses, retention and the manifest.
+- A batch has only items of one group or one `submit_all`, and never waits. Retries run alone.
 - It stores schedules, but never runs them.
 - Using a queue raises an error.
 - `soft_timeout` interrupts a synchronous function only if that runs in the main thread.

@@ -21,7 +21,7 @@ from kombu.exceptions import ContentDisallowed
 
 from .. import _operations as operations
 from .._client import LOG
-from .._context import ATTEMPT, Attempt
+from .._context import Attempt
 from .._errors import PermanentError, Rejected
 from .._schemas import Task
 from .._values import bytes_field
@@ -33,7 +33,7 @@ REVOKED = {"cancelled": "revoked", "expired": "expired"}
 
 def handler(app: Any) -> Callable[[Any, Any], Any]:
     def handle(event: Event, context: Any) -> None:
-        with _state.setting(ATTEMPT, Attempt(context.client_context.custom)):
+        with _state.running(Attempt(context.client_context.custom)):
             if event["reason"] == "successor":
                 return submit_successor(app, event)
             with _state.once(f"{event['task']}/failed"):

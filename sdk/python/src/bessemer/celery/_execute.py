@@ -227,7 +227,7 @@ def handler(app: Any, name: str) -> Callable[[Any, Any], Any]:
             prepare_once()
         variables = context.client_context.custom
         attempt = Attempt(variables, context)
-        with _state.setting(ATTEMPT, attempt):
+        with _state.running(attempt):
             with receive(app, name, event, attempt._id, attempt._job_id, variables) as one:
                 return execute(one)
 

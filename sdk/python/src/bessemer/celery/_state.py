@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
@@ -11,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from .._client import Client
-from .._context import default_client
+from .._context import ATTEMPT, Attempt, default_client
 from .._io import BLOCKING, run
 from .._request import Request
 
@@ -91,6 +92,16 @@ def stays_in_process(app: Any) -> bool:
     """Whether the application keeps the broker of a test suite, and never contacts a cluster."""
     url = str(app.conf.broker_write_url)
     return url.startswith("memory:") or app.conf.broker_transport == "memory"
+
+
+@contextlib.contextmanager
+def running(attempt: Attempt) -> Iterator[None]:
+    """Makes it the current attempt, and stores what it has emitted before its outcome leaves."""
+    with setting(ATTEMPT, attempt):
+        try:
+            yield
+        finally:
+            run(attempt._outlet.close(BLOCKING, sys.exc_info()[1]))
 
 
 def client() -> Client:

@@ -16,7 +16,9 @@ from kombu.exceptions import EncodeError
 
 from .. import _operations as operations
 from .._batches import ITEMS_MAX, split
+from .._context import current
 from .._errors import Rejected
+from .._io import BLOCKING, run
 from . import _errors, _message, _names, _outbox, _replacement, _state, _successor
 
 PAYLOAD_BYTES_MAX = 1 << 20
@@ -183,6 +185,8 @@ def send_retry(app: Any, call: _state.Call, payload: dict[str, Any], pool: str |
         # A retry inherits the first, and the worker checks the second.
         for name in "unique", "expires_ms":
             task.pop(name, None)
+    # The retry may start at once, and the stream then takes no more items of this task.
+    run(current()._outlet.flush(BLOCKING))
     send(app, [task])
     call.is_superseded = True
 

@@ -79,6 +79,8 @@ class Backend(BaseTaskBackend):
                 raise ValueError("immediate must be True or False, and excludes outbox")
             if fixed := sorted({"name", "pool", "priority", "codec"}.intersection(self.options)):
                 raise ValueError(f"django.tasks decides {' and '.join(fixed)}. Remove the option.")
+            if "batch" in self.options:
+                raise ValueError("django.tasks has no batches. Use @bessemer.task(batch=...).")
             code_settings(self.options)
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']: {error}") from None
