@@ -61,12 +61,6 @@ def holding(gate: str) -> None:
     emit("c")
 
 
-@bessemer.task(timeout=1)
-def stalling() -> None:
-    emit("a", "b")
-    time.sleep(600)
-
-
 @bessemer.task
 def consuming(body: str) -> None:
     emit(body, body.upper())

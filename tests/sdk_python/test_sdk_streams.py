@@ -113,10 +113,13 @@ class OnWorker(Everywhere, StreamTest):
         raised = pytest.raises(bessemer.Rejected, self.events, handle)
         self.assertEqual(raised.value.code, "TaskMissing")
 
-    @pytest.mark.slow
-    def test_a_job_that_times_out_keeps_its_items(self) -> None:
-        events = self.events(self.function("stalling").submit())
-        self.assertEqual((brief(events), events[-1].state), (["a", "b", "end"], "timed_out"))
+    def test_items_arrive_while_the_job_runs_and_outlast_its_cancellation(self) -> None:
+        handle = self.function("holding").submit(str(self.owner.tmp / "never"))
+        stream = handle.stream(timeout=self.seconds)
+        self.assertEqual(brief(itertools.islice(stream, 2)), ["a", "b"])
+        handle.cancel()
+        events = self.events(handle)
+        self.assertEqual((brief(events), events[-1].state), (["a", "b", "end"], "cancelled"))
 
 
 @pytest.mark.slow

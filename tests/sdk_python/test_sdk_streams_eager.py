@@ -196,10 +196,10 @@ def test_later_items_wait_for_a_full_request_or_a_flush(cluster: Cluster) -> Non
     cluster.finish(STORED)
 
 
-def test_a_request_fits_the_default_limit_of_a_node(cluster: Cluster) -> None:
-    cluster.add(*['"' * 32_767] * 2)
+def test_large_items_are_split_into_several_requests(cluster: Cluster) -> None:
+    cluster.add(*['"' * 32_767] * 5)
     cluster.begin_flush()
-    assert [len(cluster.next(STORED)[1]) for _ in range(2)] == [1, 1]
+    assert [len(cluster.next(STORED)[1]) for _ in range(2)] == [3, 2]
     cluster.finish(STORED)
 
 

@@ -70,7 +70,7 @@ class Writer:
             SENDERS.start()
 
     def add(self, text: str, step: str) -> None:
-        size = len(encode(text + step).encode()) + OVERHEAD_BYTES
+        size = len((text + step).encode()) + OVERHEAD_BYTES
         with LOCK:
             if self.is_refused:
                 return
@@ -84,7 +84,7 @@ class Writer:
                 self.buffer.append(Buffered(offset, text, step, size))
                 self.count(size)
             if self.is_eager:
-                self.send(self.take())
+                self.send(*self.take())
             else:
                 SENDERS.schedule(self)
         if not has_room:
@@ -104,7 +104,7 @@ class Writer:
         is_urgent = is_full or self.settled < self.awaited
         return min(self.due_at, time.monotonic()) if is_urgent else self.due_at
 
-    def take(self) -> schemas.AppendStreamRequest:
+    def take(self) -> tuple[int, list[schemas.StreamItem]]:
         """Removes the next consecutive items. An offset beyond the stored one records a gap."""
         offset = self.buffer[0].offset if self.buffer else self.emitted
         items: list[schemas.StreamItem] = []
@@ -117,17 +117,17 @@ class Writer:
             total += self.buffer.popleft().size
         self.count(-total)
         self.is_sending, self.due_at = True, time.monotonic() + PERIOD_SECONDS
-        return {"offset": offset, "items": items}
+        return offset, items
 
-    def send(self, body: schemas.AppendStreamRequest) -> None:
+    def send(self, offset: int, items: list[schemas.StreamItem]) -> None:
         """The client retries through an outage, so an error here does not end soon."""
         is_refused = is_unsent = False
         try:
-            request = operations.append_stream(self.task, body)
+            request = operations.append_stream(self.task, {"offset": offset, "items": items})
             if is_refused := run(self.client._call(BLOCKING, request))["closed"]:
                 self.warn("the stream is full, or a newer try writes it")
         except Unavailable as error:
-            is_unsent = bool(body["items"])
+            is_unsent = bool(items)
             self.warn(error)
         except Exception as error:
             is_refused = True
@@ -140,7 +140,7 @@ class Writer:
                 self.count(-self.buffered_bytes)
                 self.settled = self.emitted
             elif not is_unsent:  # Otherwise the next request records these items as a gap.
-                self.settled = body["offset"] + len(body["items"])
+                self.settled = offset + len(items)
 
     async def flush(self, io: Io, until: float) -> None:
         """Threads and coroutines may share a writer, so they wait by polling."""
@@ -203,15 +203,15 @@ class Senders:
         while True:
             with LOCK:
                 writer = self.next_writer()
-                body = writer.take()
+                offset, items = writer.take()
                 self.busy += 1
                 if self.queue:
                     self.wake()
-            writer.send(body)
+            writer.send(offset, items)
             with LOCK:
                 self.busy -= 1
                 self.schedule(writer)
-            del writer, body  # An idle thread must not keep them in memory.
+            del writer, items  # An idle thread must not keep them in memory.
 
 
 SENDERS = Senders()

@@ -6,20 +6,18 @@ import json
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Literal, cast
+from typing import Any, Literal
 
 from . import _operations as operations
 from . import _schemas as schemas
 from ._wait import Wait
-
-Kind = Literal["item", "progress", "restart", "gap", "end"]
 
 
 @dataclass(frozen=True)
 class StreamEvent:
     """An event of a job's stream, from `TaskHandle.stream`."""
 
-    kind: Kind
+    kind: Literal["item", "progress", "restart", "gap", "end"]
     """An `item` is an emitted value, and `progress` a report. At a `restart`, a new attempt
     replaces earlier items. A `gap` marks missing items, and `end` the end of a job."""
     value: Any
@@ -51,7 +49,7 @@ class StreamEvent:
 
 def event_of(fields: schemas.StreamEvent) -> StreamEvent:
     return StreamEvent(
-        kind=cast("Kind", fields["kind"]),
+        kind=fields["kind"],
         # Never unpacked, because a browser reads the same JSON.
         value=json.loads(fields["value"]) if "value" in fields else None,
         cursor=fields["cursor"],
