@@ -43,7 +43,7 @@ class Releases(contextlib.ExitStack):
     def start(self, *options: str, processes: int = 1) -> subprocess.Popen[bytes]:
         """Starts a worker for the last commit, and waits until it takes tasks."""
         env = {
-            "BESSEMER_URL": self.nodes.url(),
+            "BESSEMER_URL": ",".join(self.nodes.urls),
             "BESSEMER_PROJECT": self.project,
             "BESSEMER_TOKEN": self.token,
             "PYTHONPATH": str(ROOT / "sdk/python/src"),

@@ -126,6 +126,7 @@ function BusiestKeys({ project, code: { name: code, limits } }) {
   /** @param {Key} row */
   function limitedBy({ key, limited_by: cause, is_shared, is_inherited }) {
     if (!cause) return is_inherited ? "No limit: the key is inherited" : null;
+    if (cause === "batch_wait") return h(Badge, null, "Its batch is filling");
     const name = (is_shared && limits?.limit) || code;
     const label = PAUSES[cause] ?? LIMIT_INPUTS[cause]?.label ?? cause;
     const onClick = () =>

@@ -87,6 +87,8 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {string} [warning]
  * @property {number} [result_bytes]
  * @property {{messages: number, failed: number}} [batch]
+ * @property {number} [batch_size] The tasks that share its call.
+ * @property {string} [batch_first_task] The one of them that stores the call's log.
  * @property {string} [traceparent]
  * @property {string} [tracestate]
  * @property {string} [group]

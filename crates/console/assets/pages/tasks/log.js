@@ -1,7 +1,6 @@
 // The live log of a task. The whole log is searched, and a window of its rows is in the document.
 
 import {
-  Badge,
   Button,
   Card,
   classes,
@@ -19,22 +18,16 @@ import {
   useRef,
   useState,
 } from "../../kit.js";
+import { FollowBadge } from "./follow.js";
 import { LogBuffer, searchRows } from "./log-buffer.js";
 import { followLog } from "./log-follow.js";
 import { fitting, LogRow } from "./log-rows.js";
 
 const SEARCH_CHARS_MAX = 500;
-const BADGES = {
-  loading: ["Loading", "neutral"],
-  live: ["Live", "ok"],
-  reconnecting: ["Reconnecting", "warn"],
-  ended: ["Ended", "neutral"],
-  failed: ["Stopped", "bad"],
-};
 
 /**
  * @typedef {import("./log-buffer.js").Row} Row
- * @typedef {import("./log-follow.js").LogStatus} LogStatus
+ * @typedef {import("./follow.js").FollowStatus} LogStatus
  *
  * @typedef {object} Position Where the window is, unless it follows the end of the log.
  * @property {number} first Id of its first row.
@@ -139,7 +132,6 @@ export function Log({ project, id, onEnd }) {
       { className: "tasks-log-more" },
       h(Button, { small: true, onClick: () => setPosition(around(rows, edge.id)) }, text),
     );
-  const [badge, tone] = BADGES[status.state];
   const nothing = status.state === "ended" ? "The task wrote no output." : "No output yet.";
 
   return h(
@@ -197,7 +189,7 @@ export function Log({ project, id, onEnd }) {
     h(
       "div",
       { className: "spread tasks-footer" },
-      h("span", { role: "status" }, h(Badge, { tone }, badge)),
+      h("span", { role: "status" }, h(FollowBadge, { status })),
       h("span", { className: "muted small num" }, plural(buffer.lines, "line")),
     ),
     status.error && h(Notice, { tone: "bad", role: "alert" }, status.error),

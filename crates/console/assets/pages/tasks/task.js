@@ -36,6 +36,7 @@ import { Log } from "./log.js";
 import { isDerivedGroup, taskTitle } from "./names.js";
 import { loadTry, useRun } from "./run.js";
 import { OpenWait, previewSteps, SignalDialog, Steps } from "./steps.js";
+import { Stream } from "./stream.js";
 import { Waterfall } from "./waterfall.js";
 
 const RUNNING_EVERY_MS = 2000;
@@ -212,6 +213,7 @@ export function TaskPage({ project, id, tab = "log" }) {
           "div",
           { className: "stack" },
           h(Waterfall, { project, id: task.id, tries, steps, runName, lineage: lineage.data }),
+          h(Stream, { project, id: task.id, tries: tries.length }),
           h(Views, {
             project,
             task,
